@@ -23,13 +23,20 @@ const char* group_head::read(const std::vector<lease_record>& records) {
   return record_->epoch < before->epoch ? "its epoch has fallen" : nullptr;
 }
 
-void group_head::note_crash(const session& revoked, wall_time now) {
+void group_head::note_crashes(const std::vector<session>& revoked, wall_time now) {
+  unwritten_crashes_.insert(unwritten_crashes_.end(), revoked.begin(), revoked.end());
+  std::erase_if(unwritten_crashes_, [&](const session& each) { return !add_crash(each, now); });
+}
+
+/// Returns whether that has changed the record.
+bool group_head::add_crash(const session& revoked, wall_time now) {
   // A session that ended during its hold-off has done no harm.
-  if (!record_ || revoked.record.offered.weight.owns_nothing()) return;
+  if (!record_ || revoked.record.offered.weight.owns_nothing()) return false;
   auto& crashes = record_->crashes;
   std::erase_if(crashes, [&](const auto& each) { return !each.second.is_recent(now); });
   crash_history& history = crashes[revoked.record.member];
-  if (std::exchange(history.last_session, revoked.key) == revoked.key) return;
+  if (history.last_session >= revoked.key) return false;  // Keys sort by age.
+  history.last_session = revoked.key;
   // The life before the first crash says nothing about a loop. It may have lasted for months.
   if (++history.count > 1)
     history.longest_life = std::max(history.longest_life, revoked.record.age);
@@ -38,6 +45,7 @@ void group_head::note_crash(const session& revoked, wall_time now) {
     crashes.erase(std::ranges::min_element(crashes, {},
                                            [](const auto& each) { return each.second.last_at; }));
   }
+  return true;
 }
 
 void group_head::plan(const session_table& sessions, bool needs_new_epoch, base::rng& random) {
@@ -45,7 +53,8 @@ void group_head::plan(const session_table& sessions, bool needs_new_epoch, base:
   proposed_.digest = sessions.digest();
   if (!record_ || !sessions.has_session_with(record_->shard_bits))
     proposed_.shard_bits = sessions.shard_bits();
-  if (needs_new_epoch || !matches(sessions) || record_->shard_bits != proposed_.shard_bits) {
+  if (needs_new_epoch || !matches(sessions) || !unwritten_crashes_.empty() ||
+      record_->shard_bits != proposed_.shard_bits) {
     need_ = need::write;
   } else {
     is_failing_ = false;
@@ -61,6 +70,7 @@ void group_head::written(const std::string& version) {
   is_failing_ = false;
   need_ = version.empty() ? need::read : need::nothing;
   if (version.empty()) return;
+  unwritten_crashes_.clear();
   record_ = proposed_;
   version_ = version;
   highest_epoch_ = proposed_.epoch;

@@ -21,8 +21,9 @@ class group_head {
   /// Takes the head from the answer to a list or a get. Returns the evidence that the store has
   /// gone back, or null.
   const char* read(const std::vector<lease_record>& records);
-  /// Adds a session that had to be revoked to the history of its member.
-  void note_crash(const session& revoked, wall_time now);
+  /// Follows a list. Adds the sessions that had to be revoked to the histories of their members,
+  /// and also those of earlier calls that the store still lacks, since we may be the only witness.
+  void note_crashes(const std::vector<session>& revoked, wall_time now);
   /// Follows a list, and decides whether the head must be written.
   void plan(const session_table& sessions, bool needs_new_epoch, base::rng& random);
   /// Forgets what was planned.
@@ -47,9 +48,12 @@ class group_head {
   std::uint64_t highest_epoch() const { return highest_epoch_; }
 
  private:
+  bool add_crash(const session& revoked, wall_time now);
+
   std::optional<head_record> record_;
   std::string version_;
   head_record proposed_;
+  std::vector<session> unwritten_crashes_;
   need need_ = need::nothing;
   bool is_failing_ = false;
   std::uint64_t highest_epoch_ = 0;

@@ -18,12 +18,17 @@ auto seniority(const announcement& announced, const std::string& name) {
                                                          name);
 }
 
+std::uint64_t process_of(const peer& each) {
+  return each.announced.process;
+}
+
 }  // namespace
 
 reachability::reachability(std::string member, std::uint64_t process, wall_time since)
     : member_(std::move(member)), announced_{.process = process, .since = since} {}
 
 bool reachability::set_view(gossip_view view) {
+  std::ranges::sort(view.peers, {}, process_of);
   const bool is_same =
       std::ranges::equal(view.peers, view_.peers, [](const peer& a, const peer& b) {
         return a.announced == b.announced && a.is_alive == b.is_alive &&
@@ -32,9 +37,7 @@ bool reachability::set_view(gossip_view view) {
   view_ = std::move(view);
   established_.clear();
   for (const peer& each : view_.peers) {
-    if (each.takes_requests() && each.announced.is_established &&
-        each.contact->phase == member_phase::serving)
-      established_.push_back(&each);
+    if (each.serves() && each.announced.is_established) established_.push_back(&each);
   }
   return !is_same;
 }
@@ -148,6 +151,11 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
   });
 }
 
+bool reachability::has_listed_without_a_holder() const {
+  return std::ranges::any_of(absent_for_,
+                             [](const auto& each) { return each.second > duration{}; });
+}
+
 bool reachability::is_cut_off(time_point now) const {
   return minority_since_ && now >= *minority_since_ + cut_off_delay_ && knows_better_connected_;
 }
@@ -163,10 +171,8 @@ offer reachability::offered(duration age, time_point now, wall_time wall) const 
 }
 
 const peer* reachability::peer_of(const session& other) const {
-  const auto found = std::ranges::lower_bound(
-      view_.peers, other.record.member, {},
-      [](const peer& each) -> const std::string& { return each.contact->name; });
-  const bool is_it = found != view_.peers.end() && found->announced.process == other.record.process;
+  const auto found = std::ranges::lower_bound(view_.peers, other.record.process, {}, process_of);
+  const bool is_it = found != view_.peers.end() && process_of(*found) == other.record.process;
   return is_it ? &*found : nullptr;
 }
 

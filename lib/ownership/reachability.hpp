@@ -25,13 +25,15 @@ struct peer {
 
   /// Whether a request that we forward to it can be served.
   bool takes_requests() const { return is_alive && !announced.has_lapsed; }
+  /// Whether it will also go on doing so, as far as gossip knows.
+  bool serves() const { return takes_requests() && contact->phase == member_phase::serving; }
 };
 
 /// What the cluster says at one moment.
 struct gossip_view {
   lifering::weight weight{0};  ///< Ours, or 0 unless our phase is `serving`.
   ring_claims claims{};        ///< Ours, on the group's ring.
-  std::vector<peer> peers{};   ///< Sorted by name.
+  std::vector<peer> peers{};
 };
 
 class reachability {
@@ -68,6 +70,8 @@ class reachability {
   const std::string& conflict() const { return conflict_; }
   /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
   bool misses_a_lease() const { return misses_a_lease_; }
+  /// Whether a list has lacked the record of a peer that said so already then.
+  bool has_listed_without_a_holder() const;
   /// The value for session_record::reach.
   std::uint64_t reach() const { return minority_since_ ? reach_ : 0; }
   /// Its fields `has_lapsed` and `holds_shards` are not set.
@@ -86,7 +90,7 @@ class reachability {
 
   const std::string member_;
   announcement announced_;
-  gossip_view view_;
+  gossip_view view_;                      ///< Its peers are sorted by their processes.
   std::vector<const peer*> established_;  ///< Those peers that any_peer() chooses from.
 
   std::uint64_t former_store_id_ = 0;

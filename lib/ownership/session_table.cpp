@@ -1,6 +1,7 @@
 #include "ownership/session_table.hpp"
 
 #include <algorithm>
+#include <iterator>
 #include <lifering/ring/hash.hpp>
 #include <set>
 #include <string_view>
@@ -11,6 +12,9 @@ namespace {
 /// For how long, and for how many sessions, a return after their end is recognised.
 constexpr duration ended_remembered_for = std::chrono::hours{24};
 constexpr std::size_t ended_remembered_max = 4096;
+
+/// Even while a quarter of the members are leaving, one of so many nearly always stays.
+constexpr std::size_t preference_list_size = 8;
 
 /// 64 bits from two checksums. The text is not chosen by an attacker, and a collision only delays
 /// a move.
@@ -43,7 +47,7 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
   if (known.version != found.version) {
     session_record record = decode_session(found.value)
                                 .value_or(session_record{.member = found.key, .lease = lease_max});
-    has_changed = record.offered != known.record.offered || record.claims != known.record.claims;
+    has_changed = record.offered != known.record.offered;
     known = {found.key, found.version, std::move(record), now, false, known.has_returned};
   }
   known.was_tried = false;
@@ -96,18 +100,20 @@ void session_table::assign_targets(const std::string& own_key) {
   for (const session* each : candidates)
     by_name.emplace(each->record.member, each);
   std::vector<ring_node> nodes;
+  in_ring_.clear();
   includes_us_ = false;
   for (const auto& [name, each] : by_name) {
     includes_us_ |= each->key == own_key;
     const offer& offered = each->record.offered;
-    nodes.push_back({std::string(name), offered.weight, "", 0, offered.claims});
+    nodes.push_back({std::string(name), offered.weight, "", in_ring_.size(), offered.claims});
+    in_ring_.push_back(each);
   }
   ring_.assign(std::move(nodes));
 
   const ring_view ring = ring_.view();
   for (shard_id id = 0; id < places_.size(); ++id) {
     const ring_node* owner = ring.owner_at(id << (32 - shard_bits_));
-    places_[id] = {.target = owner != nullptr ? by_name.at(owner->name) : nullptr};
+    places_[id] = {.target = owner != nullptr ? in_ring_[owner->epoch] : nullptr};
   }
 }
 
@@ -148,6 +154,14 @@ void session_table::collect_claims(const std::string& own_key) {
   }
 }
 
+std::vector<const session*> session_table::preference_list(shard_id id) const {
+  const ring_view ring = ring_.view();
+  std::vector<const session*> list;
+  for (const ring_node* node : ring.owners_at(id << (32 - shard_bits_), preference_list_size))
+    list.push_back(in_ring_[node->epoch]);
+  return list;
+}
+
 bool session_table::has_session_with(unsigned shard_bits) const {
   return std::ranges::any_of(
       sessions_, [=](const auto& each) { return each.second.record.shard_bits == shard_bits; });
@@ -158,9 +172,16 @@ const session* session_table::find(const std::string& key) const {
   return found == sessions_.end() ? nullptr : &found->second;
 }
 
-const session& session_table::successor_of(const std::string& key) const {
+const session* session_table::successor_of(const std::string& key) const {
+  if (sessions_.empty()) return nullptr;
   const auto after = sessions_.upper_bound(key);
-  return (after == sessions_.end() ? sessions_.begin() : after)->second;
+  return &(after == sessions_.end() ? sessions_.begin() : after)->second;
+}
+
+const session* session_table::predecessor_of(const std::string& key) const {
+  if (sessions_.empty()) return nullptr;
+  const auto at = sessions_.lower_bound(key);
+  return &std::prev(at == sessions_.begin() ? sessions_.end() : at)->second;
 }
 
 }  // namespace lifering::ownership_detail

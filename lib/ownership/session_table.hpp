@@ -52,8 +52,7 @@ class session_table {
   changes replace(const std::vector<lease_record>& sessions, const std::string& own_key,
                   time_point sent, time_point now);
 
-  /// Notes one record. Returns whether it calls for a list, because it is overdue or has changed in
-  /// more than its beat.
+  /// Notes one record. Returns whether it is overdue, or its offer has changed.
   bool observe(const lease_record& found, time_point sent, time_point now);
 
   /// Notes that we have tried to erase the session's current version.
@@ -61,14 +60,19 @@ class session_table {
 
   const std::map<std::string, session>& all() const { return sessions_; }
   const session* find(const std::string& key) const;
-  /// The session that the one with this key watches. There must be one.
-  const session& successor_of(const std::string& key) const;
+  /// The session that the one with this key watches, and the one that watches it. Null if the table
+  /// is empty.
+  const session* successor_of(const std::string& key) const;
+  const session* predecessor_of(const std::string& key) const;
   unsigned shard_bits() const { return shard_bits_; }
   bool has_session_with(unsigned shard_bits) const;
   /// Whether the session has our number of shards. Only such sessions are in the ring.
   bool is_like_ours(const session& other) const { return other.record.shard_bits == shard_bits_; }
 
   const place& place_of(shard_id id) const { return places_[id]; }
+  /// The start of the shard's preference list: its target, and those that would take its place.
+  /// Takes linear time in the number of sessions.
+  std::vector<const session*> preference_list(shard_id id) const;
   std::uint64_t digest() const { return digest_; }
   /// Whether our session is in the ring.
   bool includes_us() const { return includes_us_; }
@@ -91,6 +95,7 @@ class session_table {
   std::uint64_t digest_ = 0;
 
   // These are as of the last list.
+  std::vector<const session*> in_ring_;  ///< The epoch of a node of `ring_` is its index here.
   std::vector<place> places_;
   bool includes_us_ = false;
   shard_set assigned_to_us_;
