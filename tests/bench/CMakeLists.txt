@@ -24,6 +24,8 @@ lifering_benchmark(bench_ring ring base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim ring base)
 
 if(TARGET lifering::ownership)
+  lifering_benchmark(bench_holders ownership_machine ring base)
+  target_sources(bench_holders PRIVATE ../ownership/simulator.cpp)
   lifering_program(bench_ownership SOURCES bench_ownership.cpp LINKS lifering::ownership lifering::balancer)
   lifering_program(holder SOURCES holder.cpp
     LINKS lifering::ownership $<TARGET_NAME_IF_EXISTS:lifering::postgres> $<TARGET_NAME_IF_EXISTS:lifering::kubernetes>)
