@@ -1,6 +1,6 @@
-// An instance that holds its share of 60 tenants and prints when its handlers run, for holders.py.
+// An instance that holds its share of the tenants and prints when its handlers run, for holders.py.
 //
-//     holder NAME IP:PORT STORE SEED...
+//     holder NAME IP:PORT STORE TENANTS SEED...
 //
 // STORE is as tests/support/named_store.hpp reads it. All other options are the defaults. It leaves
 // when its standard input ends. Each line of its output is `EVENT TENANT TIME`, in seconds of the
@@ -12,10 +12,13 @@
 #include <lifering/cluster.hpp>
 #include <lifering/ownership.hpp>
 #include <map>
+#include <memory>
 #include <mutex>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <thread>
+#include <vector>
 
 #include "support/named_store.hpp"
 
@@ -23,7 +26,6 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr int tenant_count = 60;
 constexpr auto warm_up = 50ms;
 constexpr auto time_to_store = 10ms;
 
@@ -35,6 +37,36 @@ void print(const char* event, const std::string& tenant, double time = now()) {
   std::printf("%s %s %.6f\n", event, tenant.c_str(), time);
   std::fflush(stdout);
 }
+
+/// Prints the event `list` for each call of list().
+class watched_store final : public lifering::lease_store {
+ public:
+  using records = lifering::result<std::vector<lifering::lease_record>>;
+  using timeout = std::chrono::milliseconds;
+
+  explicit watched_store(const char* name) : store_(lifering_test::named_store(name)) {}
+
+  records list(const std::string& group, timeout time) override {
+    print("list", "-");
+    return store_->list(group, time);
+  }
+  records get(const std::string& group, const std::vector<std::string>& keys,
+              timeout time) override {
+    return store_->get(group, keys, time);
+  }
+  lifering::result<std::optional<std::string>> write(const std::string& group,
+                                                     const lifering::lease_record& record,
+                                                     timeout time) override {
+    return store_->write(group, record, time);
+  }
+  lifering::result<bool> erase(const std::string& group, const std::string& key,
+                               const std::string& version, timeout time) override {
+    return store_->erase(group, key, version, time);
+  }
+
+ private:
+  const std::shared_ptr<lifering::lease_store> store_;
+};
 
 /// The tenants' jobs. All that a job does is to note the last time at which its tenure was valid.
 class jobs {
@@ -80,15 +112,15 @@ class jobs {
 }  // namespace
 
 int main(int argc, char** argv) {
-  if (argc < 5) {
-    std::cerr << "usage: holder NAME IP:PORT STORE SEED...\n";
+  if (argc < 6) {
+    std::cerr << "usage: holder NAME IP:PORT STORE TENANTS SEED...\n";
     return 2;
   }
   lifering::options options;
   options.cluster = "holders";
   options.name = argv[1];
   options.bind = argv[2];
-  options.seeds.assign(argv + 4, argv + argc);
+  options.seeds.assign(argv + 5, argv + argc);
   lifering::cluster cluster(options);
   cluster.start();
 
@@ -117,9 +149,9 @@ int main(int argc, char** argv) {
     work.start(held);
     print("acquired", held.key());
   };
-  lifering::ownership tenants(cluster, lifering_test::named_store(argv[3]),
+  lifering::ownership tenants(cluster, std::make_shared<watched_store>(argv[3]),
                               {acquire, release, lose, pause, resume});
-  for (int number = 0; number < tenant_count; ++number)
+  for (int number = 0; number < std::stoi(argv[4]); ++number)
     tenants.keep_active("tenant-" + std::to_string(number)).or_throw();
   tenants.wait_balanced(2min).or_throw();
   print("balanced", "-");

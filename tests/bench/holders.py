@@ -4,7 +4,7 @@
 
 HOLDER is the program built from holder.cpp. Each instance is a process in a network namespace of its own, on a bridge.
 The store is a PostgreSQL server on that bridge, or a kube-apiserver. Needs root, iproute2 and nftables. With 100 members,
-net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes about three minutes, and fails if a key had two holders
+net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes about four minutes, and fails if a key had two holders
 or if a scenario didn't end with every key held.
 
 An instance counts as a holder from the start of `acquire` or `resume` to the end of `release`, `lose` or `pause`. A
@@ -34,7 +34,6 @@ import namespaces
 import servers
 from namespaces import NODE as STORE_IP, run
 
-TENANTS = 60
 LEASE = 4  # Seconds; the default.
 
 
@@ -63,12 +62,12 @@ class Tenure:
 
 
 class Instance:
-    def __init__(self, name, host, network, store, log):
+    def __init__(self, name, host, network, store, tenants, log):
         seeds = [address(seed) for seed in range(3)]
         self.process = subprocess.Popen(
-            network.inside(arguments.holder, name, f"{address(host)}:7946", store, *seeds),
+            network.inside(arguments.holder, name, f"{address(host)}:7946", store, str(tenants), *seeds),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
-        self.request_counts = queue.Queue()
+        self.request_counts, self.lists = queue.Queue(), 0
         self.tenures, self.is_balanced, self.was_frozen, self.failed_at = [], False, False, math.inf
         self.reader = threading.Thread(target=self.read_events, args=(host, log), daemon=True)
         self.reader.start()
@@ -80,6 +79,8 @@ class Instance:
             event, tenant, at = line.split()
             if event == "balanced":
                 self.is_balanced = True
+            elif event == "list":
+                self.lists += 1
             elif event == "requests":
                 self.request_counts.put((int(tenant), float(at)))
             elif event == "acquiring":
@@ -113,6 +114,7 @@ class Cluster:
 
     def __init__(self, size, log):
         self.size, self.log, self.all, self.running = size, log, [], {}
+        self.tenants = max(60, 10 * size)
 
     def set_up(self, cleanup):
         namespaces.isolate("nft")
@@ -134,7 +136,7 @@ class Cluster:
 
     def start(self, hosts, names=None):
         for host, name in zip(hosts, names or [f"m{host}" for host in hosts]):
-            self.running[host] = Instance(name, host, self.hosts[host], self.store, self.log)
+            self.running[host] = Instance(name, host, self.hosts[host], self.store, self.tenants, self.log)
             self.all.append(self.running[host])
         wait_until(lambda: all(each.is_balanced for each in self.running.values()), "all instances are balanced")
 
@@ -146,7 +148,7 @@ class Cluster:
         def is_settled():
             shares = [each.active_tenants() for each in self.running.values()]
             last_move = max([called, *(tenure.acquiring for each in self.all for tenure in each.tenures)])
-            return len(set().union(*shares)) == TENANTS and (all(shares) or self.size > 5) and now() > last_move + 3
+            return len(set().union(*shares)) == self.tenants and (all(shares) or self.size > 5) and now() > last_move + 3
 
         wait_until(is_settled, "every tenant is held, every instance has its share, and nothing moves")
 
@@ -178,13 +180,30 @@ class Cluster:
         return two_holders, no_holder, sum(tenure.is_lost for each in self.all for tenure in each.tenures)
 
 
+def replace(cluster, hosts, names=None):
+    """The instances leave together, and others start on their hosts."""
+    processes = [cluster.running[host].process for host in hosts]
+    for process in processes:
+        process.stdin.close()
+    if any(process.wait(60) != 0 for process in processes):
+        raise RuntimeError(f"an instance on the hosts {list(hosts)} could not leave")
+    cluster.start(hosts, names)
+
+
 def rolling_restart(cluster):
     for host in range(cluster.size):
-        process = cluster.running[host].process
-        process.stdin.close()
-        if process.wait(60) != 0:
-            raise RuntimeError(f"m{host} could not leave")
-        cluster.start([host])
+        replace(cluster, [host])
+
+
+def rollout(cluster, batch=5):
+    """Replaces all instances by others with new names, as a Deployment does."""
+    before = sum(each.lists for each in cluster.all)
+    rounds = cluster.size // batch
+    for first in range(rounds):
+        hosts = range(first, cluster.size, rounds)  # So the seeds are never gone together.
+        replace(cluster, hosts, [f"new{host}" for host in hosts])
+    lists, took = sum(each.lists for each in cluster.all) - before, now() - cluster.began
+    return f"{took:.0f} s, {lists / took:.0f} lists a second, {lists / cluster.size:.0f} for each instance"
 
 
 def kill(cluster, hosts, seconds=12, back_at=None):
@@ -236,7 +255,7 @@ def stop_store(cluster):
         time.sleep(20)
         cluster.server.start()
     back = now()
-    wait_until(lambda: sum(len(each.active_tenants()) for each in cluster.all) == TENANTS, "every tenant is served again")
+    wait_until(lambda: sum(len(each.active_tenants()) for each in cluster.all) == cluster.tenants, "every tenant is served")
     return f"serving {now() - back:.2f} s after the store's return"
 
 
@@ -258,7 +277,7 @@ def count_requests(cluster):
 
 # For each name, the number of instances and what happens to them.
 SCENARIOS = {
-    "rolling-restart": (4, rolling_restart),
+    "rolling-restart": (5, rolling_restart),
     "kill": (4, lambda cluster: kill(cluster, [3])),
     "kill-4-of-5": (5, lambda cluster: kill(cluster, [0, 1, 2, 3])),
     "new-addresses": (3, lambda cluster: kill(cluster, [1, 2], seconds=3, back_at=[3, 4])),
@@ -270,6 +289,7 @@ SCENARIOS = {
     "receives-nothing": (4, lambda cluster: cluster.filter({3: "drop"}, victims=[3])),
     "rejecting-firewall": (4, lambda cluster: reject(cluster, 3)),
     "requests-5": (5, count_requests),
+    "rollout-50": (50, rollout),
     "requests-100": (100, count_requests),
 }
 
@@ -312,8 +332,8 @@ if unknown := set(arguments.scenarios) - set(SCENARIOS):
 if arguments.isolated:
     sys.exit(0 if play(arguments.scenarios[0]) else 1)
 
-# Starting a hundred processes would disturb the times of the other scenarios, so that comes last.
+# Starting many processes would disturb the times of the other scenarios, so that comes last.
 with concurrent.futures.ThreadPoolExecutor(2 if arguments.kubernetes else 6) as pool:
-    results = list(pool.map(play_isolated, [name for name in arguments.scenarios if SCENARIOS[name][0] < 100]))
-results += [play_isolated(name) for name in arguments.scenarios if SCENARIOS[name][0] >= 100]
+    results = list(pool.map(play_isolated, [name for name in arguments.scenarios if SCENARIOS[name][0] < 50]))
+results += [play_isolated(name) for name in arguments.scenarios if SCENARIOS[name][0] >= 50]
 sys.exit(0 if all(results) else 1)
