@@ -25,11 +25,6 @@ request<result<leave_report>> leave_request(engine& on, milliseconds timeout) {
       on, [timeout](engine& e, swim::command_id id) { e.leave(id, bounded(timeout)); });
 }
 
-request<result<member_names>> agreed_request(engine& on, milliseconds timeout) {
-  return make_request<member_names>(
-      on, [timeout](engine& e, swim::command_id id) { e.agree(id, bounded(timeout)); });
-}
-
 request<result<>> phase_request(engine& on, member_phase phase) {
   return make_request(on, [phase](engine& e, swim::command_id id) {
     e.request_phase(phase);

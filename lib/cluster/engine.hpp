@@ -129,7 +129,7 @@ class engine : public std::enable_shared_from_this<engine> {
 
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
   void leave(swim::command_id id, base::duration timeout);
-  void agree(swim::command_id id, base::duration timeout);
+  void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
   void forget(swim::command_id id, const std::string& name);
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   /// For commands that need nothing from the engine but to be passed on to the protocol.

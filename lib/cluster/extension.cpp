@@ -86,6 +86,17 @@ void extension::tell(question asked, std::chrono::milliseconds timeout) const {
   query_request(engine::of(*cluster_), std::move(asked), timeout)(nullptr);
 }
 
+result<member_names> extension::confirmed(std::chrono::milliseconds timeout) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_wait(on, agreed_request(on, timeout, swim::confirmation::own_record));
+}
+
+pending_call extension::confirmed(std::chrono::milliseconds timeout,
+                                  callback<result<member_names>> done) const {
+  engine& on = engine::of(*cluster_);
+  return run_and_call(on, agreed_request(on, timeout, swim::confirmation::own_record), done);
+}
+
 std::string extension::reason_out_of_touch() const {
   const engine& on = engine::of(*cluster_);
   return cluster_detail::reason_out_of_touch(on.current_situation(), on.options(), true);

@@ -68,6 +68,12 @@ request<result<Value>> ended_request(outcome ended) {
       [ended = std::move(ended)](const auto& done) { done->complete(outcome(ended).as<Value>()); };
 }
 
+inline request<result<member_names>> agreed_request(
+    engine& on, milliseconds timeout, swim::confirmation wanted = swim::confirmation::same_rings) {
+  return make_request<member_names>(
+      on, [=](engine& e, swim::command_id id) { e.agree(id, bounded(timeout), wanted); });
+}
+
 /// The request for messenger::query(), which is also a step of other operations.
 request<result<query_result>> query_request(engine& on, question asked, milliseconds timeout);
 

@@ -21,7 +21,7 @@ decode_error read_sender(const pb::Sender& from, swim::sender& to) {
   if (from.name().size() > swim::name_max) return decode_error::over_limit;
   to.name = from.name();
   to.epoch = from.epoch();
-  to.incarnation = from.incarnation();
+  to.ring_incarnation = from.ring_incarnation();
   to.placement = from.placement();
   to.view_digest = from.view_digest();
   to.ring_fingerprint = from.ring_fingerprint();
@@ -121,12 +121,12 @@ void read_packed(const List& from, std::vector<Number>& to) {
   to.assign(from.begin(), from.end());
 }
 
-bool is_bucket_count(std::size_t count) {
-  return count <= swim::view_buckets_max && std::has_single_bit(count);
+bool is_bucket_count(std::size_t count, std::size_t max) {
+  return count <= max && std::has_single_bit(count);
 }
 
 decode_error read_compare(const pb::ViewCompare& from, swim::view_compare& to) {
-  if (!is_bucket_count(static_cast<std::size_t>(from.buckets_size()))) {
+  if (!is_bucket_count(static_cast<std::size_t>(from.buckets_size()), swim::view_buckets_max)) {
     return decode_error::bad_field;
   }
   read_packed(from.buckets(), to.buckets);
@@ -135,7 +135,8 @@ decode_error read_compare(const pb::ViewCompare& from, swim::view_compare& to) {
 
 decode_error read_summary(const pb::ViewSummary& from, swim::view_summary& to) {
   const std::uint32_t count = from.bucket_count();
-  if (!is_bucket_count(count) || from.names_size() != from.digests_size()) {
+  if (!is_bucket_count(count, swim::summary_buckets_max) ||
+      from.names_size() != from.digests_size()) {
     return decode_error::bad_field;
   }
   if (static_cast<std::size_t>(from.names_size()) > items_max ||

@@ -165,7 +165,7 @@ void write_sender(const swim::sender& from, pb::Sender& to) {
   LIFERING_CHECK(!from.name.empty());
   to.set_name(checked(from.name, swim::name_max));
   to.set_epoch(from.epoch);
-  to.set_incarnation(from.incarnation);
+  to.set_ring_incarnation(from.ring_incarnation);
   to.set_placement(from.placement);
   to.set_view_digest(from.view_digest);
   to.set_ring_fingerprint(from.ring_fingerprint);

@@ -1,5 +1,6 @@
 // Following a change of owners: ring events, waiting for agreement, and leaving without loss.
 #include <future>
+#include <lifering/detail/extension.hpp>
 #include <list>
 
 #include "cluster/facade_support.hpp"
@@ -41,6 +42,42 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   }
   CHECK(returns == 10);
   CHECK(stat(first, "events_merged") > 0);
+}
+
+TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[handover]") {
+  cluster late(member_options("late"));
+  late.start();
+  auto options = member_options("slow");
+  options.ring_gather = 10s;  // It begins to gather with its join.
+  cluster slow(options);
+  slow.start().join(seeds_of(late)).or_throw();
+  REQUIRE(slow.agreed(patience));
+  REQUIRE(slow.ring().find("late") != nullptr);
+  late.drain();
+  CHECK(lifering::extension(late).confirmed(300ms).error == errc::timed_out);
+  CHECK(slow.ring().find("late") != nullptr);
+  auto confirmed = std::async(std::launch::async, [&] { return late.leave(patience); });
+  while (confirmed.wait_for(10ms) != std::future_status::ready)
+    slow.serve();  // Publishes what it has gathered.
+  CHECK(confirmed.get());
+  CHECK(slow.ring().find("late") == nullptr);
+}
+
+TEST_CASE("a leave ends although the rings of its peers are never equal to its own", "[handover]") {
+  cluster leaver(member_options("leaver"));
+  leaver.start();
+  cluster restless(member_options("restless"));
+  restless.start().join(seeds_of(leaver)).or_throw();
+  auto options = member_options("slow");
+  options.ring_gather = 100ms;
+  cluster slow(options);
+  slow.start().join(seeds_of(leaver)).or_throw();
+  REQUIRE(slow.agreed(patience));
+  auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
+  for (unsigned weight = 1000; left.wait_for(1ms) != std::future_status::ready; ++weight)
+    restless.update({.weight = lifering::weight::from_thousandths(weight)});
+  CHECK(left.get());
+  CHECK(slow.ring().find("leaver") == nullptr);
 }
 
 TEST_CASE("our own phase and weight are in our ring when the call returns", "[handover]") {

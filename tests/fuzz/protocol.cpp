@@ -182,7 +182,7 @@ class harness {
     packet made;
     made.from.name = choose_.name();
     made.from.epoch = choose_.epoch();
-    made.from.incarnation = choose_.number();
+    made.from.ring_incarnation = choose_.number();
     made.from.view_digest = choose_.flag() ? member_.view_digest() : 1;
     made.from.ring_fingerprint = choose_.below(2);
     made.from.known_members = choose_.number32();

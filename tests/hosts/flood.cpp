@@ -48,7 +48,6 @@ packet_maker::packet_maker(std::string cluster, const lifering::endpoint& addres
                            std::string pretended, std::uint64_t epoch)
     : codec_(std::move(cluster)), address_(address), pretended_(std::move(pretended)) {
   packet_.from.epoch = pretended_.empty() ? epoch_ : epoch;
-  packet_.from.incarnation = 1;
   packet_.from.known_members = 5;
   packet_.from.placement = lifering::placement_options::slots().id();  // The agents' default.
 }

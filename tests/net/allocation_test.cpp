@@ -57,7 +57,7 @@ class pinger {
     const auto& target = *to.driver().protocol().self();
     packet.from.name = speaker.name();
     packet.from.epoch = speaker.epoch;
-    packet.from.incarnation = speaker.incarnation;
+    packet.from.ring_incarnation = speaker.incarnation;
     packet.from.view_digest = as.driver().protocol().view_digest();
     packet.from.known_members = 2;
     packet.body = swim::ping{1, std::string(target.name()), target.epoch};

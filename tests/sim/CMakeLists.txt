@@ -18,6 +18,7 @@ add_library(lifering_sim OBJECT
   checks/checkers.cpp
   checks/run_history.cpp
   world/cluster.cpp
+  crowd.cpp
   checks/disagreement.cpp
   checks/expectations.cpp
   world/faults.cpp
@@ -66,7 +67,8 @@ endif()
 
 # The simulator's own parts.
 lifering_test(sim
-  SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
+  SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
+    self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire sim
   LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")

@@ -74,7 +74,7 @@ class quiet_cluster {
     heard_.clear();
     heard_.from.name = by.name();
     heard_.from.epoch = by.epoch;
-    heard_.from.incarnation = by.incarnation;
+    heard_.from.ring_incarnation = by.incarnation;
     heard_.from.view_digest = machine_.view_digest();
     heard_.from.known_members = static_cast<std::uint32_t>(machine_.present_members());
   }

@@ -466,5 +466,9 @@ TEST_CASE("malformed view comparisons do no harm", "[swim][hostile]") {
   CHECK(s.count(event_kind::failed) == 0);
   for (int i = 0; i < 1000; ++i)
     s.hear(1, s.saying(1, view_compare{std::vector<std::uint64_t>(128, 9)}));
-  CHECK(s.datagrams.size() <= 64 * 8);
+  const auto lists_members = [](const fixture::sent& each) {
+    const auto* answer = std::get_if<view_summary>(&each.content.body);
+    return answer == nullptr || !answer->buckets.empty();
+  };
+  CHECK(std::ranges::count_if(s.datagrams, lists_members) <= 64 * 8);
 }

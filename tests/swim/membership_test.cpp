@@ -121,7 +121,6 @@ TEST_CASE("a running member refutes a suspicion and is alive again") {
   packet lie;
   lie.from.name = "m2";
   lie.from.epoch = v.machine(1).self()->epoch;
-  lie.from.incarnation = 1;
   update item;
   item.kind = update_kind::suspect;
   item.name = "m3";

@@ -113,7 +113,6 @@ TEST_CASE(
   packet late;
   late.from.name = "m2";
   late.from.epoch = v.machine(1).self()->epoch;
-  late.from.incarnation = 1;
   late.updates.push_back(alive_update(row.subject));
   REQUIRE_FALSE(v.machine(0).find_member("m4", row));
   v.at(0).events.clear();
@@ -143,7 +142,6 @@ TEST_CASE("an unknown instance past the tombstones is admitted once it has answe
   packet answer;
   answer.from.name = "new";
   answer.from.epoch = instance->epoch;
-  answer.from.incarnation = 1;
   answer.body = ack{question.sequence};
   s.give(packet_received{instance->address, answer});
   CHECK(s.count(event_kind::joined, "new") == 1);

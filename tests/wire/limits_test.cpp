@@ -241,14 +241,18 @@ TEST_CASE("The items of a packet are limited in number", "[wire]") {
   CHECK(outcome(body + raw_bytes(view_rows_field, row + row)) == decode_error::over_limit);
 }
 
-TEST_CASE("A view is cut into a power of two of buckets, at most 128", "[wire]") {
+TEST_CASE("A view is cut into a power of two of buckets: at most 128, or 32768 in a summary",
+          "[wire]") {
+  const auto expected = [](std::size_t count, std::size_t max) {
+    const bool is_good = count != 0 && (count & (count - 1)) == 0 && count <= max;
+    return is_good ? decode_error::none : decode_error::bad_field;
+  };
   for (std::size_t count = 0; count < 300; ++count) {
-    const bool is_good = count == 1 || count == 2 || count == 4 || count == 8 || count == 16 ||
-                         count == 32 || count == 64 || count == 128;
-    const auto expected = is_good ? decode_error::none : decode_error::bad_field;
     const auto buckets = raw_bytes(1, std::string(8 * count, '\5'));
-    CHECK(outcome_beside_sender(view_compare_field, buckets) == expected);
-    CHECK(outcome_beside_sender(view_summary_field, raw_number(1, count)) == expected);
+    CHECK(outcome_beside_sender(view_compare_field, buckets) == expected(count, 128));
+    for (const std::size_t more : {count, 256 * count})
+      CHECK(outcome_beside_sender(view_summary_field, raw_number(1, more)) ==
+            expected(more, 32768));
   }
 }
 

@@ -190,8 +190,9 @@ class maker {
 
   swim::view_summary view_summary() {
     swim::view_summary made;
-    made.bucket_count = std::uint32_t{1} << random_.below(8);
-    for (std::uint32_t bucket = 0; bucket < made.bucket_count; ++bucket) {
+    made.bucket_count = std::uint32_t{1} << random_.below(16);
+    const std::uint32_t stride = std::max(1u, made.bucket_count / 128);
+    for (std::uint32_t bucket = 0; bucket < made.bucket_count; bucket += stride) {
       if (random_.chance(1, 3)) made.buckets.push_back(bucket);
     }
     made.names = numbers(random_.below(size_ == extent::small ? 5 : 2'000));

@@ -144,6 +144,12 @@ class LIFERING_API extension {
   /// a message, it is repeated if it is lost, and the application's listeners don't see it.
   void tell(question asked, std::chrono::milliseconds timeout) const;
 
+  /// Like cluster::agreed(), but waits only until the rings of all members have our own changes so
+  /// far. Unlike equal rings, that comes about while other members keep changing.
+  result<member_names> confirmed(std::chrono::milliseconds timeout) const;
+  pending_call confirmed(std::chrono::milliseconds timeout,
+                         callback<result<member_names>> done) const;
+
   // Parts.
 
   /// Registers a part. `name` is that of its report, if it makes any.

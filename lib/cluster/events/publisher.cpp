@@ -116,6 +116,16 @@ void publisher::submit(batch next) {
   advance();
 }
 
+swim::record_ptr publisher::record_in_rings(std::string_view name) const {
+  const base::unique_lock lock(mutex_);
+  for (const record_list* members :
+       {records_.get(), building_.get(), pending_ ? pending_->members.get() : nullptr}) {
+    if (members == nullptr) continue;
+    if (swim::record_ptr found = find_member(*members, name)) return found;
+  }
+  return nullptr;
+}
+
 void publisher::advance() {
   if (disconnected_ || handed_over_ || !pending_) return;
   if (pending_->ring_changes > 0) {
@@ -164,9 +174,9 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
   auto& me = *self;
   base::unique_lock lock(me.mutex_);
   if (me.disconnected_) return;
-  LIFERING_CHECK(me.pending_ && !me.builder_running_);
+  LIFERING_CHECK(me.pending_ && !me.building_);
   batch work = *std::exchange(me.pending_, std::nullopt);
-  me.builder_running_ = true;
+  me.building_ = work.members;
   ++me.counts_.long_builds;
   lock.unlock();
   me.publish(work);
@@ -177,7 +187,7 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
     self->advance();
     self->environment_->on_built();
   });
-  me.builder_running_ = false;
+  me.building_ = nullptr;
   me.build_ended_.notify_all();
 }
 
@@ -244,7 +254,7 @@ void publisher::close() {
 void publisher::disconnect() {
   base::unique_lock lock(mutex_);
   disconnected_ = true;
-  build_ended_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !builder_running_; });
+  build_ended_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !building_; });
 }
 
 }  // namespace lifering::cluster_detail

@@ -96,6 +96,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Publishes the batch on this thread, however long the build takes.
   void publish_now(batch next);
 
+  /// See swim::config::record_in_rings.
+  swim::record_ptr record_in_rings(std::string_view name) const;
+
   /// Publishes the gathered batch if it is due.
   void advance();
 
@@ -138,7 +141,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// The gathered batch. The mutex guards it only while `handed_over_` is set, since at other
   /// times the builder does not read it.
   std::optional<batch> pending_;
-  bool builder_running_ LIFERING_GUARDED_BY(mutex_) = false;
+  /// The members of the batch that the builder's thread is publishing, and otherwise null.
+  present_members::list building_ LIFERING_GUARDED_BY(mutex_);
   std::atomic<bool> disconnected_{false};
   counts counts_ LIFERING_GUARDED_BY(mutex_);
 

@@ -145,7 +145,7 @@ void anti_entropy::advance() {
 
 void anti_entropy::compare_with_random_peer() {
   const row_id peer = shared_.random_peer();
-  if (peer != no_row) send_compare(peer);  // A peer that agrees does not answer.
+  if (peer != no_row) send_compare(peer);
 }
 
 void anti_entropy::after_stall(bool may_be_failed) {
@@ -230,29 +230,50 @@ std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool
   return found;
 }
 
+/// Which buckets we list in answer to a view_compare. In a large cluster each of the peer's buckets
+/// is divided into several, so that the members of one fill half a datagram on average.
+std::vector<bool> anti_entropy::differing_buckets(const view_compare& theirs) const {
+  const std::size_t given = theirs.buckets.size();
+  const std::size_t needed = shared_.table.present() * 4 * bytes_per_hash / body_budget();
+  std::vector<bool> differs(std::clamp(std::bit_ceil(needed), given, summary_buckets_max));
+  for (std::size_t bucket = 0; bucket < given; ++bucket) {
+    if (shared_.table.bucket_digest(bucket, given) == theirs.buckets[bucket]) continue;
+    for (std::size_t part = bucket; part < differs.size(); part += given)
+      differs[part] = true;
+  }
+  return differs;
+}
+
 void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
                               const view_compare& theirs) {
-  const std::size_t count = theirs.buckets.size();
-  if (!std::has_single_bit(count) || count > view_buckets_max || !may_answer()) return;
-  std::vector<bool> differs(count);
-  for (std::size_t bucket = 0; bucket < count; ++bucket)
-    differs[bucket] = shared_.table.bucket_digest(bucket, count) != theirs.buckets[bucket];
-  if (std::find(differs.begin(), differs.end(), true) == differs.end()) return;
+  const std::size_t given = theirs.buckets.size();
+  if (!std::has_single_bit(given) || given > view_buckets_max || shared_.view_outdated) return;
+  const std::vector<bool> differs = differing_buckets(theirs);
+  const std::size_t count = differs.size();
+  // The peer would take silence for loss, and then exchange whole views with us.
+  if (std::find(differs.begin(), differs.end(), true) == differs.end() || !may_answer()) {
+    shared_.datagram(peer).body = view_summary{1, {}, {}, {}};
+    return;
+  }
   const auto members = members_of(differs);
   std::vector<view_summary> parts(1);
   // A peer that knows only itself would ignore a summary from us, so we attach our record.
   const bool introduce = their_members <= 1;
   std::size_t used = introduce ? size_bound(shared_.update_of(shared_.self_row)) : 0;
-  for (std::size_t bucket = 0; bucket < count; ++bucket) {
+  const auto first = static_cast<std::size_t>(shared_.random.below(count));
+  for (std::size_t i = 0; i < count; ++i) {
+    const std::size_t bucket = (first + i) % count;
     if (!differs[bucket]) continue;
-    const std::size_t bytes = 2 + 2 * bytes_per_hash * members[bucket].size();
+    const std::size_t bytes = 3 + 2 * bytes_per_hash * members[bucket].size();
     if (used + bytes > body_budget() && used > 0) {
+      if (parts.size() == datagrams_max) {
+        if (2 * their_members <= shared_.table.present()) return exchange_whole_views(peer);
+        break;  // Most differences are updates on their way. A later comparison finds the others.
+      }
       parts.emplace_back();
       used = 0;
     }
-    if (bytes > body_budget() || parts.size() > datagrams_max) {
-      return exchange_whole_views(peer);  // The difference is too large for datagrams.
-    }
+    if (bytes > body_budget()) return exchange_whole_views(peer);
     used += bytes;
     view_summary& part = parts.back();
     part.bucket_count = static_cast<std::uint32_t>(count);
@@ -275,7 +296,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
 void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
   if (peer == awaited_) awaited_ = no_row;
   const std::size_t count = theirs.bucket_count;
-  if (!std::has_single_bit(count) || count > view_buckets_max ||
+  if (!std::has_single_bit(count) || count > summary_buckets_max || theirs.buckets.empty() ||
       theirs.names.size() != theirs.digests.size() || !may_answer()) {
     return;
   }

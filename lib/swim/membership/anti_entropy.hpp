@@ -8,7 +8,8 @@
 //     we   -> peer   view_delta     the rows that the peer lacks, and the names whose rows we want
 //     peer -> we     view_delta     the rows that we wanted, and newer versions of ours
 //
-// If the difference needs more than a few datagrams, whole views are exchanged over TCP instead.
+// A summary is sent even if nothing differs, and takes a few datagrams at most. Whole views are
+// exchanged over TCP only if many rows differ, or if the datagrams get no answer.
 #pragma once
 
 #include <cstdint>
@@ -72,6 +73,7 @@ class anti_entropy {
   void compare_with(row_id peer);
   void compare_with_random_peer();
   view_compare compare_of(std::size_t bytes) const;
+  std::vector<bool> differing_buckets(const view_compare& theirs) const;
   std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted) const;
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);

@@ -361,6 +361,7 @@ void prober::on_ping(const endpoint& from, const judged_sender& by, const ping& 
   if (!shared_.running() && by.state == sender_state::namesake) return;
   packet& answer = shared_.datagram(from);
   answer.body = ack{request.sequence, by.state != sender_state::member};
+  answer.from.ring_incarnation = shared_.ring_incarnation_of(by.row);
   if (!by.rights.served) return;
   // We tell a suspect of the suspicion only at the address in its record. A member that can send
   // but cannot be reached at that address must not be able to refute, or it would stay for ever.

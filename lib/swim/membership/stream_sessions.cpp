@@ -202,6 +202,7 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   }
   packet& answer = shared_.frame(at.stream);
   answer.body = ack{request.sequence, by.state != sender_state::member};
+  answer.from.ring_incarnation = shared_.ring_incarnation_of(by.row);
   // The sender pings over TCP, so our datagrams may not reach it. We therefore tell it here if we
   // hold it as failed or replaced. If its ping carried an accusation, we add our own row as the
   // refutation.

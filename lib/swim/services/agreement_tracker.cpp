@@ -3,16 +3,22 @@
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <utility>
+#include <variant>
 
 namespace lifering::swim {
 
 void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
   if (std::exchange(shared_.ring_fingerprint, fingerprint) == fingerprint) return;
   ring_changed_ = shared_.now;
-  recheck();
+  restart_idle_rounds();
 }
 
-void agreement_tracker::recheck() noexcept {
+void agreement_tracker::on_new_instance(row_id id) noexcept {
+  if (id < has_record_.size()) has_record_[id] = false;
+  restart_idle_rounds();
+}
+
+void agreement_tracker::restart_idle_rounds() noexcept {
   pings_left_ = shared_.others() <= idle_peers_max ? 3 * shared_.others() : 0;
 }
 
@@ -40,13 +46,34 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 
 // Commands.
 
+void agreement_tracker::await_current_record() {
+  if (std::exchange(awaited_, shared_.self) != shared_.self) has_record_.clear();
+}
+
+void agreement_tracker::on_packet(row_id by, const packet& content) {
+  if (waiters_.empty() || by == no_row || content.from.ring_incarnation < awaited_->incarnation)
+    return;
+  const auto* request = std::get_if<ping>(&content.body);
+  if (request != nullptr && request->target_epoch != awaited_->epoch) return;
+  has_record_.resize(shared_.table.id_limit());
+  has_record_[by] = true;
+}
+
+bool agreement_tracker::has_confirmed(row_id id, confirmation wanted) const noexcept {
+  const bool agrees = agreement_of(id) == peer_agreement::agrees;
+  // No peer has a record of a member that is held down or refused.
+  if (waiters_.empty() || shared_.out_of_ring()) return agrees;
+  return id < has_record_.size() && has_record_[id] &&
+         (agrees || wanted == confirmation::own_record);
+}
+
 template <class Predicate>
 void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
   for (const waiter& each : waiters_) {
     if (!is_meant(each)) continue;
     completed result{each.id, error};
     for (const row_id id : shared_.table.others()) {
-      if (agreement_of(id) == peer_agreement::agrees) {
+      if (has_confirmed(id, each.wanted)) {
         ++result.count;
       } else {
         result.names.emplace_back(shared_.table.at(id).subject->name());
@@ -59,7 +86,8 @@ void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
 }
 
 void agreement_tracker::wait(const agree_command& command) {
-  waiters_.push_back({command.id, shared_.now + command.deadline});
+  waiters_.push_back({command.id, shared_.now + command.deadline, command.wanted});
+  await_current_record();
   if (!shared_.active()) return stop();
   if (waiters_.size() > 1) return;
   waiting_since_ = shared_.now;
@@ -76,9 +104,11 @@ void agreement_tracker::stop() {
 
 void agreement_tracker::check() {
   if (waiters_.empty()) return;
-  for (const row_id id : shared_.table.others())
-    if (agreement_of(id) != peer_agreement::agrees) return;
-  complete_if({}, [](const waiter&) { return true; });
+  if (awaited_->epoch != shared_.self->epoch) await_current_record();  // Incarnations begin anew.
+  complete_if({}, [this](const waiter& each) {
+    return std::ranges::all_of(shared_.table.others(),
+                               [&](row_id id) { return has_confirmed(id, each.wanted); });
+  });
 }
 
 // Extra pings.
@@ -91,12 +121,14 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
   const auto first = static_cast<std::size_t>(shared_.random.below(rows));
   const bool is_overdue =
       !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
+  confirmation wanted = confirmation::own_record;
+  for (const waiter& each : waiters_)
+    wanted = std::max(wanted, each.wanted);
   std::size_t sent = 0;
   for (std::size_t i = 0; i < rows && sent < most; ++i) {
     const auto id = static_cast<row_id>((first + i) % rows);
     const row& peer = shared_.table.at(id);
-    if (id == shared_.self_row || !peer.present() || agreement_of(id) == peer_agreement::agrees)
-      continue;
+    if (id == shared_.self_row || !peer.present() || has_confirmed(id, wanted)) continue;
     ++sent;
     packet& made = shared_.send_ping(*peer.subject, sequence_);
     // A command usually waits for peers to learn of a change of our own record. Attaching the

@@ -1,6 +1,13 @@
-// Tracks which peers have the same hash ring as we do, so that the application can wait until all
-// agree on who owns which key. Every packet carries a fingerprint (a hash) of its sender's ring. A
-// peer agrees if its last packet had our fingerprint and arrived after our own ring last changed.
+// Tracks what the rings of our peers look like, so that the application can wait for them. A peer
+// can confirm two things:
+//
+//  - Its rings have our current record. Each of its pings and acks says which incarnation of our
+//    record they have reached. That stays true whatever other members do, so this wait ends also in
+//    a cluster that never rests. A leave needs no more.
+//  - Its rings are equal to ours. Every packet carries a fingerprint (a hash) of its sender's
+//    rings, and a peer agrees if its last packet had ours and arrived after our rings last changed.
+//    A command asks for this only together with the first. After a change and its reversal, a peer
+//    that has built neither has our fingerprint too, and is about to build the first.
 //
 // Regular probes would take minutes to reach every peer of a large cluster. So peers that have not
 // yet confirmed get extra pings, in rounds. An idle round has a few pings, once per probe interval
@@ -22,9 +29,12 @@ class agreement_tracker {
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
   std::vector<peer_observation> peers() const;
 
-  /// Lets idle rounds run again. Needed when a member is new or has restarted: the ring may be the
-  /// same as before, but we have not heard from that instance yet.
-  void recheck() noexcept;
+  /// We have not heard from this instance yet, so what an earlier one in its row has confirmed is
+  /// void. Idle rounds run again, although the ring may be the same as before.
+  void on_new_instance(row_id id) noexcept;
+
+  /// Notes which of our records the sender's rings have.
+  void on_packet(row_id by, const packet& content);
 
   void wait(const agree_command& command);
   void cancel(command_id target);
@@ -43,15 +53,21 @@ class agreement_tracker {
   struct waiter {
     command_id id;
     base::time_point deadline;
+    confirmation wanted;
   };
 
   peer_agreement agreement_of(row_id id) const noexcept;
+  bool has_confirmed(row_id id, confirmation wanted) const noexcept;
+  void await_current_record();
+  void restart_idle_rounds() noexcept;
   std::size_t ping_unconfirmed(std::size_t most);
   template <class Predicate>
   void complete_if(std::error_code error, Predicate is_meant);
 
   shared_state& shared_;
   std::vector<waiter> waiters_;
+  record_ptr awaited_;            ///< Our record when the latest command began to wait.
+  std::vector<bool> has_record_;  ///< By row: whether the peer's rings have reached `awaited_`.
   base::time_point ring_changed_ = shared_.now;
   base::time_point waiting_since_{};
   base::time_point last_round_{};

@@ -90,7 +90,6 @@ base::duration shared_state::jitter(base::duration limit) noexcept {
 void shared_state::fill_sender(packet& onto) const {
   onto.from.name = self->name();
   onto.from.epoch = self->epoch;
-  onto.from.incarnation = self->incarnation;
   onto.from.placement = settings.placement;
   onto.from.view_digest = table.digest();
   onto.from.ring_fingerprint = ring_fingerprint;
@@ -118,7 +117,18 @@ packet& shared_state::frame(stream_id stream) {
 packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
   packet& made = datagram(target);
   made.set_ping(sequence, target.name(), target.epoch);
+  made.from.ring_incarnation = ring_incarnation_of(find_instance(target.name(), target.epoch));
   return made;
+}
+
+// A suspicion raises the incarnation without bringing the record, so only an alive one counts.
+std::uint64_t shared_state::ring_incarnation_of(row_id id) const {
+  if (id == no_row || !table.at(id).alive()) return 0;
+  const record& known = *table.at(id).subject;
+  if (!settings.record_in_rings) return known.incarnation;
+  const record_ptr used = settings.record_in_rings(known.name());
+  const bool counts = used && used->epoch == known.epoch && used->state == member_state::alive;
+  return counts ? used->incarnation : 0;
 }
 
 bool shared_state::attach(packet& onto, update item) const {

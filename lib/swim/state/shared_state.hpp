@@ -138,6 +138,8 @@ struct shared_state {
 
   /// Writes our name, epoch and view digest into a packet.
   void fill_sender(packet& onto) const;
+  /// The value of sender::ring_incarnation in a ping or an ack for this member, or for no_row.
+  std::uint64_t ring_incarnation_of(row_id id) const;
   /// The bytes that our sender part takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
 

@@ -57,6 +57,11 @@ struct config {
   /// and anybody could forge it. If the function is empty, all may.
   std::function<bool(const query_request&)> needs_stream;
 
+  /// Rings are built some time after the view has changed. This returns the oldest record of that
+  /// member which a ring of the application has, or which waits to be built into one, and null if
+  /// there is none. If the function is empty, rings follow the view at once.
+  std::function<record_ptr(std::string_view name)> record_in_rings;
+
   /// Lets the machines of a simulation share equal records. Empty: each keeps its own copies.
   std::function<record_ptr(record_ptr)> intern;
 };

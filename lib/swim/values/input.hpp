@@ -113,11 +113,18 @@ struct leave_command {
   base::duration deadline;
 };
 
-/// Complete when every other present member has been heard with our current ring fingerprint, or
-/// at the deadline with errc::timed_out and the names of the members that have not.
+/// What peers must confirm; see services/agreement_tracker.hpp.
+enum class confirmation : std::uint8_t {
+  own_record,  ///< Their rings are built from our record as it is now, or from a later one.
+  same_rings,  ///< That, and their rings are equal to ours.
+};
+
+/// Complete when every other present member has given that confirmation, or at the deadline with
+/// errc::timed_out and the names of the members that have not.
 struct agree_command {
   command_id id;
   base::duration deadline;
+  confirmation wanted = confirmation::same_rings;
 };
 
 /// Probe this member now, out of turn. Ignored unless the member is present.

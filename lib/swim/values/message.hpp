@@ -28,7 +28,9 @@ inline constexpr std::size_t query_payload_max = 65507;
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
-  std::uint64_t incarnation = 0;
+  /// In a ping or an ack: the incarnation of the receiver's record that the sender's rings have
+  /// reached, and behind which they will never fall again. 0 if there is none.
+  std::uint64_t ring_incarnation = 0;
   std::uint64_t placement = 0;         ///< A hash of the rule that maps keys to members.
   std::uint64_t view_digest = 0;       ///< A hash of the present members in its view.
   std::uint64_t ring_fingerprint = 0;  ///< A hash of its ring; 0 if it has none yet.
@@ -127,6 +129,8 @@ struct sync_reply {
 // power of two if the digests of so many don't fit into a datagram.
 
 inline constexpr std::size_t view_buckets_max = 128;
+/// A view_summary divides them further if the members of one would not fit into a datagram.
+inline constexpr std::size_t summary_buckets_max = 32768;
 
 /// The sender's digest of each bucket: the sum of digest_of() over its present members.
 struct view_compare {
@@ -134,7 +138,8 @@ struct view_compare {
   friend bool operator==(const view_compare&, const view_compare&) = default;
 };
 
-/// The answer to a view_compare: a list of the present members in the buckets that differ.
+/// The answer to a view_compare: a list of the present members in the buckets that differ. It lists
+/// no bucket if none differs, or if the sender is too busy to look.
 struct view_summary {
   std::uint32_t bucket_count = 0;
   std::vector<std::uint32_t> buckets;  ///< The buckets whose members are all listed here.

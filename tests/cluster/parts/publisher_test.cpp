@@ -191,6 +191,31 @@ TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publi
   on.close();
 }
 
+TEST_CASE("the rings have a member's old record until the batch with its new one is published",
+          "[publisher]") {
+  auto placement = placement_options::slots();
+  placement.segments = 20;
+  publishing on(placement);
+  const auto metadata_in_rings = [&on] {
+    const auto found = on.published->record_in_rings("a");
+    return found ? std::string(found->metadata()) : "none";
+  };
+  CHECK(metadata_in_rings() == "none");
+  on.published->submit(on.joining({"a", "b"}));
+  CHECK(metadata_in_rings().empty());  // It waits for the builder, or is being built.
+  while (on.published->count().long_builds == 0)
+    std::this_thread::yield();
+  on.present.apply(record_of("a", member_state::alive, "new"));
+  auto next = on.joining({"c"});
+  bool is_published = false;
+  next.when_published.push_back([&] { is_published = true; });
+  on.published->submit(std::move(next));
+  CHECK(metadata_in_rings().empty());
+  on.run_until([&] { return is_published; });
+  CHECK(metadata_in_rings() == "new");
+  on.close();
+}
+
 TEST_CASE("members on one loop build in turns, and what comes before a turn goes into its ring",
           "[publisher]") {
   auto placement = placement_options::slots();

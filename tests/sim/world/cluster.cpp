@@ -94,10 +94,11 @@ void cluster::boot(node_id which, bool moved, std::uint64_t epoch) {
   if (trace.prints()) trace.line(which, "starts at " + hosts.address(which).to_string());
 }
 
-swim::config cluster::settings_of(node_id) {
+swim::config cluster::settings_of(node_id which) {
   swim::config settings = options_.profile.machine;
   settings.datagram_budget = settings.limits.datagram - codec_.overhead();
   settings.intern = [this](swim::record_ptr given) { return pool.intern(given).value; };
+  if (options_.adjust) options_.adjust(which, settings);
   return settings;
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
@@ -30,6 +31,7 @@ struct cluster_options {
   std::uint64_t seed = 1;
   sim::profile profile{};
   node_set seeds{1};  ///< The members that every member joins through.
+  std::function<void(node_id, swim::config&)> adjust{};  ///< Changes one member's settings.
 };
 
 class cluster final : private stream_user {

@@ -18,6 +18,13 @@ std::ptrdiff_t count_peers(const protocol& of, peer_agreement wanted) {
                        [wanted](const peer_observation& each) { return each.agreement == wanted; });
 }
 
+update_command drain() {
+  update_command made{};
+  made.id = command_id{40};
+  made.phase = member_phase::draining;
+  return made;
+}
+
 }  // namespace
 
 TEST_CASE("agreement counts only packets that came after our own ring changed", "[swim]") {
@@ -94,6 +101,65 @@ TEST_CASE("a wait for agreement does not outlast a dead peer, or its cancellatio
   REQUIRE(v.at(0).done.size() == 2);
   CHECK(v.at(0).done.front().error == errc::canceled);
   CHECK_FALSE(v.at(0).done.back().error);
+}
+
+TEST_CASE("peers confirm our record although no two rings are ever equal", "[swim]") {
+  const bool udp_blocked = GENERATE(false, true);
+  test_cluster v(5);
+  v.form();
+  v.filter = [&](std::size_t from, std::size_t to, const packet&) {
+    return !udp_blocked || (from != 4 && to != 4);
+  };
+  v.command(0, drain());
+  v.command(0, agree_command{command_id{50}, 5s, confirmation::own_record});
+  v.command(0, agree_command{command_id{51}, 5s, confirmation::same_rings});
+  for (std::uint64_t step = 0; step < 50; ++step) {
+    for (std::size_t each = 0; each < v.size(); ++each)
+      v.machine(each).set_ring_fingerprint(1 + 10 * step + each);
+    v.run_for(100ms);
+  }
+  const auto& done = v.at(0).done;
+  REQUIRE(done.size() == 3);
+  CHECK((done[1].command == command_id{50} && !done[1].error));
+  CHECK((done[2].command == command_id{51} && done[2].error == errc::timed_out));
+}
+
+TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[swim]") {
+  const auto wanted = GENERATE(confirmation::own_record, confirmation::same_rings);
+  // The rings of all peers have this record of m1. Their fingerprints are equal to ours throughout.
+  record_ptr in_rings;
+  config settings;
+  settings.record_in_rings = [&](std::string_view name) {
+    return name == "m1" ? in_rings : nullptr;
+  };
+  test_cluster v(4, settings);
+  v.form();
+  const record_ptr serving = v.machine(0).self();
+  v.command(0, drain());
+  const record_ptr draining = v.machine(0).self();
+  auto earlier_instance = fields_of(*draining);
+  --earlier_instance.epoch;
+  v.at(0).done.clear();
+  v.command(0, agree_command{command_id{50}, 10s, wanted});
+  for (const record_ptr& older :
+       {serving, record_ptr(), make_record(earlier_instance),
+        believed(serving, draining->incarnation, member_state::suspect)}) {
+    in_rings = older;
+    v.run_for(1s);
+    CHECK(v.at(0).done.empty());
+  }
+  in_rings = draining;
+  v.run_for(60ms);
+  REQUIRE(v.at(0).done.size() == 1);
+  CHECK_FALSE(v.at(0).done.front().error);
+
+  // What was confirmed of one change says nothing about the next.
+  v.command(0, drain());
+  v.at(0).done.clear();
+  v.command(0, agree_command{command_id{51}, 1s, wanted});
+  v.run_for(1s);
+  REQUIRE(v.at(0).done.size() == 1);
+  CHECK(v.at(0).done.front().names == std::vector<std::string>{"m2", "m3", "m4"});
 }
 
 TEST_CASE("a member learns of its failure once, before any peer takes it back", "[swim]") {

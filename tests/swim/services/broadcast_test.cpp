@@ -110,7 +110,7 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
     return true;
   };
   packet made;
-  made.from = {.name = name, .epoch = peer->epoch, .incarnation = peer->incarnation};
+  made.from = {.name = name, .epoch = peer->epoch};
   record_fields announced = fields_of(*peer);
   announced.broadcasts = 2;
   ++announced.incarnation;

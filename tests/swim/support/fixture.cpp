@@ -95,7 +95,6 @@ packet fixture::from(std::size_t actor) const {
   packet made;
   made.from.name = name(actor);
   made.from.epoch = make_epoch(1, actor);
-  made.from.incarnation = 1;
   made.from.view_digest = machine.view_digest();
   made.from.known_members = static_cast<std::uint32_t>(machine.present_members());
   return made;

@@ -1,0 +1,35 @@
+// How costs grow with the number of members: small versions of tests/bench/bench_crowd.cpp.
+#include <algorithm>
+
+#include "sim/crowd.hpp"
+#include "support/catch.hpp"
+
+using namespace lifering;
+using namespace lifering::sim;
+using namespace std::chrono_literals;
+
+TEST_CASE("a leave ends soon, and never too early, in a rollout that doesn't pause", "[scale]") {
+  const duration ring_gather = GENERATE(300ms, 2000ms);
+  const unsigned crash_every = GENERATE(0u, 4u);
+  crowd in(60, 1, ring_gather);
+  in.roll(8, 5s, crash_every);
+  REQUIRE(in.counted.leaves.size() > 20);
+  CHECK(in.counted.leaves_too_early == 0);
+  CHECK(std::ranges::max(in.counted.leaves) < ring_gather + (crash_every == 0 ? 500ms : 1500ms));
+  CHECK(in.counted.false_failures == 0);
+  in.run(2s);
+  CHECK(in.run_until([&] { return in.rings_agree(); }) < ring_gather + 2s);
+}
+
+TEST_CASE("one change costs a member about the same in a cluster of eight times the size",
+          "[scale]") {
+  const auto bytes_for_each_member = [](node_id size) {
+    crowd in(size, 1);
+    in.leave(size, true);
+    in.run(4s);
+    CHECK(in.rings_agree());
+    CHECK(in.counted.whole_views == 0);
+    return in.counted.bytes / size;
+  };
+  CHECK(bytes_for_each_member(400) < 2 * bytes_for_each_member(50));
+}

@@ -1,0 +1,79 @@
+// Anti-entropy in large clusters: a small difference never costs an exchange of whole views.
+#include <variant>
+
+#include "support/catch.hpp"
+#include "swim/support/fixture.hpp"
+#include "swim/support/test_cluster.hpp"
+
+using namespace lifering;
+using namespace lifering::swim;
+using namespace lifering::swim::test;
+
+namespace {
+
+std::vector<record_ptr> bystanders(std::uint32_t count) {
+  std::vector<record_ptr> all;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    record_fields made;
+    made.name = "shop-7d9f8b6c54-" + std::to_string(i);
+    made.epoch = make_epoch(1, i + 1);
+    made.incarnation = 1;
+    made.address = endpoint::v4({10, 9, std::uint8_t(i >> 8), std::uint8_t(i)}, 7946);
+    all.push_back(make_record(made));
+  }
+  return all;
+}
+
+}  // namespace
+
+TEST_CASE("datagrams repair a single difference between two views of any size", "[swim]") {
+  const auto [size, budget, differences] = GENERATE(table<std::uint32_t, std::size_t, unsigned>(
+      {{1000, 1255, 5}, {8000, 800, 5}, {16000, 1255, 40}}));  // 1255 is left with encryption.
+  const std::vector<record_ptr> older = bystanders(size);
+  for (unsigned odd = 0; odd < differences; ++odd) {
+    config settings;
+    settings.datagram_budget = budget;
+    test_cluster v(2, settings, odd);
+    v.form();
+    v.run_for(2s);
+    auto newer = older;
+    newer[odd] = believed(older[odd], 2, member_state::alive);
+    v.machine(0).adopt_view(v.now(), older);
+    v.machine(1).adopt_view(v.now(), newer);
+    std::size_t streams = 0;
+    v.refuses_stream = [&streams](std::size_t, std::size_t) { return ++streams > 0; };
+    v.command(odd % 2, probe_command{v.name(1 - odd % 2)});
+    v.run_for(20ms);
+    CAPTURE(size, budget, odd);
+    CHECK(v.same_view());
+    CHECK(streams == 0);
+  }
+}
+
+TEST_CASE("a comparison is answered even if nothing differs, or we are too busy to look",
+          "[swim]") {
+  fixture s(5);
+  s.hear(1, s.saying(1, view_compare{{s.machine.view_digest()}}));
+  REQUIRE(s.with<view_summary>().size() == 1);
+  CHECK(std::get<view_summary>(s.with<view_summary>().back().content.body).buckets.empty());
+  for (int i = 0; i < 500; ++i)
+    s.hear(1, s.saying(1, view_compare{{1}}));
+  REQUIRE(s.with<view_summary>().size() == 501);
+  CHECK(std::get<view_summary>(s.with<view_summary>()[1].content.body).names.size() == 6);
+  CHECK(std::get<view_summary>(s.with<view_summary>().back().content.body).buckets.empty());
+}
+
+TEST_CASE("an empty summary ends a comparison, while silence leads to whole views", "[swim]") {
+  const bool is_answered = GENERATE(true, false);
+  fixture s(5);
+  s.run_for(1s);
+  packet differing = s.from(1);
+  differing.from.view_digest += 1;
+  differing.set_ping(1, "m0", s.machine.self()->epoch);
+  s.hear(1, differing);
+  REQUIRE(s.with<view_compare>().size() == 1);
+  s.silence();  // An ack with our digest would end the comparison too.
+  if (is_answered) s.hear(1, s.saying(1, view_summary{1, {}, {}, {}}));
+  s.run_for(2s);
+  CHECK((s.with<view_compare>().size() == 1) == is_answered);
+}
