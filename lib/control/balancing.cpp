@@ -1,8 +1,6 @@
-// POST /balancer/pause and /balancer/resume, and the balancers' part of GET /status. A member's
-// lifering::balancer answers these queries itself, so that member needs no control address.
-#include <map>
+// POST /balancer/pause and /balancer/resume. A member's lifering::balancer answers these queries
+// itself, so that member needs no control address.
 #include <string>
-#include <vector>
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
@@ -23,19 +21,6 @@ response post_balancer_order(context& on, const request& asked) {
                     base::name_list(replies.silent) +
                     " did not answer; a balancer also learns the order from its peers";
   return reply(answer, 503);
-}
-
-std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members) {
-  if (members.empty()) return {};
-  const auto replies =
-      messenger(asker).query({topic::balancer, "status", std::move(members)}, query_timeout(asker));
-  std::map<std::string, std::vector<std::string>> names_by_phrase;
-  for (const auto& [name, phrase] : replies.value.answers)
-    if (!phrase.empty()) names_by_phrase[phrase].push_back(name);
-  std::vector<std::string> sentences;
-  for (const auto& [phrase, names] : names_by_phrase)
-    sentences.push_back("The balancer of " + base::name_list(names) + ' ' + phrase + '.');
-  return sentences;
 }
 
 }  // namespace lifering::control

@@ -11,9 +11,9 @@
 namespace lifering::control {
 namespace {
 
-/// The members that have not confirmed our ring within the timeout. Throws any other error.
+/// The members that have not confirmed our change within the timeout. Throws any other error.
 member_names lagging_members(cluster& of, std::chrono::milliseconds timeout) {
-  const auto agreed = of.agreed(timeout);
+  const auto agreed = extension(of).confirmed(timeout);
   return agreed.error == errc::timed_out ? agreed.value : agreed.or_throw();
 }
 

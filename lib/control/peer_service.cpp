@@ -14,7 +14,7 @@ peer_service::peer_service(cluster& member) : cluster_(member) {
     listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
   };
   serve(topic::view, &peer_service::answer_view);
-  serve(topic::services, &peer_service::answer_services);
+  serve(topic::confirmed, &peer_service::answer_confirmed);
   serve(topic::phase, &peer_service::answer_phase);
   serve(topic::keys, &peer_service::answer_keys);
   serve(topic::reach, &peer_service::answer_reach);
@@ -38,12 +38,19 @@ void peer_service::log_change(const incoming_query& query, const std::string& wh
                                                   query.source.to_string() + ": " + what);
 }
 
+std::chrono::milliseconds sweep_time(const cluster& asker, std::size_t members) {
+  constexpr int members_per_probe_timeout = 512;  // See swim::querier.
+  return monitor(asker).settings().protocol.probe_timeout * static_cast<int>(members) /
+         members_per_probe_timeout;
+}
+
+std::chrono::milliseconds query_timeout(const cluster& asker, std::size_t members) {
+  const auto resending = 10 * monitor(asker).settings().protocol.probe_timeout;
+  return std::max(resending, std::chrono::milliseconds(2000)) + sweep_time(asker, members);
+}
+
 std::chrono::milliseconds query_timeout(const cluster& asker) {
-  // A query is sent to at most 512 members in each probe timeout, so a large cluster needs more
-  // time.
-  const auto probe_timeouts = 10 + static_cast<int>(asker.members().size() / 256);
-  return std::max(probe_timeouts * monitor(asker).settings().protocol.probe_timeout,
-                  std::chrono::milliseconds(2000));
+  return query_timeout(asker, asker.members().size());
 }
 
 const member& member_after(const member_list& members, const std::string& name) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <chrono>
+#include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
@@ -14,7 +15,7 @@ namespace lifering::control {
 
 namespace topic {
 inline constexpr char view[] = "lifering.view";
-inline constexpr char services[] = "lifering.services";
+inline constexpr char confirmed[] = "lifering.confirmed";
 inline constexpr char phase[] = "lifering.phase";
 inline constexpr char keys[] = "lifering.keys";
 inline constexpr char reach[] = "lifering.reach";
@@ -34,11 +35,13 @@ class peer_service : part {
  private:
   bool changes_member(std::string_view asked, std::string_view payload) const override;
   void answer_view(const incoming_query& query);
-  void answer_services(const incoming_query& query);
+  void answer_confirmed(const incoming_query& query);
   void answer_phase(const incoming_query& query);
   void answer_keys(const incoming_query& query);
   void answer_reach(const incoming_query& query);
   void answer_rejections(const incoming_query& query);
+  /// Calls `done` with a text such as "udp -", unless that member is unknown or can't be tried now.
+  void try_to_reach(const std::string& name, std::function<void(std::string)> done);
   void log_change(const incoming_query& query, const std::string& what) const;
 
   cluster& cluster_;
@@ -47,8 +50,12 @@ class peer_service : part {
   std::vector<lifering::listener> listeners_;
 };
 
-/// How long to wait for the answers to a query: long enough to resend it about twenty times to a
-/// member that does not answer. That is 2 s with the default options.
+/// How long it takes to send a query once to that many members.
+std::chrono::milliseconds sweep_time(const cluster& asker, std::size_t members);
+
+/// How long to wait for the answers to a query to that many members, or to all: long enough to
+/// resend it about twenty times to one that does not answer. That is 2 s with the default options.
+std::chrono::milliseconds query_timeout(const cluster& asker, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& asker);
 
 /// The member that follows this name in a list that is not empty. The first follows the last.

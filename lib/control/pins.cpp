@@ -12,16 +12,6 @@
 namespace lifering::control {
 namespace {
 
-std::set<std::string> offered_services(const cluster& of) {
-  std::set<std::string> names;
-  for (const member& each : of.members()) {
-    for (const auto& [service, address] : each.services) {
-      if (!service.starts_with("lifering.")) names.insert(service);
-    }
-  }
-  return names;
-}
-
 /// Answers a request that has changed a pin, once all members have the new ring. If the answer is
 /// about a key, its owner at that time is added.
 response reply_when_agreed(cluster& of, const request& asked, json answer) {
@@ -45,6 +35,16 @@ std::string readable_key(const std::string& key) {
 }
 
 }  // namespace
+
+std::set<std::string> offered_services(const cluster& of) {
+  std::set<std::string> names;
+  for (const member& each : of.members()) {
+    for (const auto& [service, address] : each.services) {
+      if (!service.starts_with("lifering.")) names.insert(service);
+    }
+  }
+  return names;
+}
 
 std::string default_ring_of(const cluster& member) {
   const std::string& configured = monitor(member).settings().control_ring;

@@ -9,6 +9,7 @@
 #include <lifering/control.hpp>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <stdexcept>
 #include <string>
 #include <vector>
@@ -33,14 +34,12 @@ struct context {
   peer_service peers{cluster};
   table_feed tables{cluster};
 
-  /// Answering /ring may require building a ring, so the latest answer is cached, together with the
-  /// inputs that it was computed from.
+  /// The ring that would result if all members were serving. It is kept, since changing a ring is
+  /// much quicker than building one.
   struct {
     base::mutex mutex;
-    std::uint64_t fingerprint LIFERING_GUARDED_BY(mutex) = 0;
-    std::vector<ring_node> nodes LIFERING_GUARDED_BY(mutex);
-    response answer LIFERING_GUARDED_BY(mutex);
-  } ring_cache;
+    std::optional<hash_ring> ring LIFERING_GUARDED_BY(mutex);
+  } full_ring;
 
   // For the callback form of `handler`.
   std::once_flag has_workers;
@@ -69,6 +68,9 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
+/// The names of the named rings.
+std::set<std::string> offered_services(const cluster& of);
+
 /// The ring that a request means if it names none: `options::control_ring`, or else the cluster's
 /// default ring.
 std::string default_ring_of(const cluster& member);
@@ -88,6 +90,7 @@ response get_table(context& on, const request& asked);
 response get_page(context& on, const request& asked);
 response get_members(context& on, const request& asked);
 response get_ring(context& on, const request& asked);
+response get_overview(context& on, const request& asked);
 response get_owner(context& on, const request& asked);
 response get_events(context& on, const request& asked);
 response get_metrics(context& on, const request& asked);
@@ -111,11 +114,10 @@ response post_dedicate(context& on, const request& asked);
 
 // balancing.cpp
 response post_balancer_order(context& on, const request& asked);
-/// A sentence for each thing that the balancers of these members have to tell the operator.
-std::vector<std::string> describe_balancers(cluster& asker, std::vector<std::string> members);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
 response get_status(context& on, const request& asked);
+response get_confirmed(context& on, const request& asked);
 response post_phase(context& on, const request& asked);
 response get_keys(context& on, const request& asked);
 response post_rotate(context& on, const request& asked);

@@ -23,6 +23,7 @@ struct cluster_status {
   bool has_owners = false;
   std::vector<std::string> silent;     ///< Members with a weight that did not answer.
   std::vector<std::string> differing;  ///< Members whose ring or member list differs from ours.
+  bool is_changing = false;  ///< Our own ring or member list has changed during the survey.
   /// The members that any member misses (see `absence`), by their state.
   std::vector<std::string> failed;
   std::vector<std::string> left;
@@ -51,8 +52,8 @@ std::string describe_hold_down(std::chrono::milliseconds remaining);
 /// moving its data after the latest drain or return to serving.
 bool services_are_settled(const cluster& member);
 
-/// Asks all members for their view. Views differ for a moment after every change, so the question
-/// is repeated until they agree or a change has had enough time to spread.
+/// Asks all members for their view. Views differ for a moment after every change, so those that
+/// differ are asked again until they agree or a change has had enough time to spread.
 cluster_status survey(cluster& asker, absence counted = absence::recent);
 
 }  // namespace lifering::control

@@ -2,6 +2,8 @@
 #include <algorithm>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
+#include <map>
+#include <tuple>
 
 #include "control/routes.hpp"
 
@@ -27,35 +29,106 @@ std::vector<member> listed_members(const context& on, bool all) {
   return listed;
 }
 
-void add_contact(json& row, const peer_status& peer) {
-  if (peer.heard_ago) row["heard"] = std::chrono::duration<double>(*peer.heard_ago).count();
-  if (peer.round_trip) row["rtt"] = peer.round_trip->count();
-  if (peer.agrees) row["ring"] = *peer.agrees ? "same" : "other";
-}
+/// Writes the rows of /members.
+class member_rows {
+ public:
+  explicit member_rows(const context& on)
+      : on_(on),
+        peers_(monitor(on.cluster).agreement().peers),
+        missing_(monitor(on.cluster).missing()) {}
 
-std::map<std::string, double> shares_by_name(const ring_table& ring) {
-  std::map<std::string, double> result;
+  bool is_self(const member& of) const { return of.name == monitor(on_.cluster).settings().name; }
+  bool is_missing(const member& of) const {
+    return std::ranges::binary_search(missing_, of.name, {}, &member::name);
+  }
+  const peer_status& contact(const member& of) const {
+    static const peer_status none{};
+    const auto peer = std::ranges::lower_bound(peers_, of.name, {}, &peer_status::name);
+    return peer != peers_.end() && peer->name == of.name ? *peer : none;
+  }
+  json ring(const member& of) const {
+    const auto agrees = contact(of).agrees;
+    return !agrees ? json() : json(*agrees ? "same" : "other");
+  }
+
+  json row(const member& of) const {
+    json made = of;
+    made["missing"] = is_missing(of);
+    const auto since = is_self(of) ? on_.events.started() : on_.events.since(of.name);
+    const peer_status& peer = contact(of);
+    made["since"] = since ? json(unix_seconds(*since)) : json();
+    made["heard"] =
+        peer.heard_ago ? json(std::chrono::duration<double>(*peer.heard_ago).count()) : json();
+    made["rtt"] = peer.round_trip ? json(peer.round_trip->count()) : json();
+    made["ring"] = ring(of);
+    return made;
+  }
+
+  json listing(json rows) const {
+    const monitor state(on_.cluster);
+    return {{"cluster", state.settings().cluster},
+            {"self", state.settings().name},
+            {"connectivity", to_string(state.connectivity())},
+            {"running", state.running()},
+            {"now", unix_seconds(std::chrono::system_clock::now())},
+            {"members", std::move(rows)}};
+  }
+
+ private:
+  const context& on_;
+  const std::vector<peer_status> peers_;
+  const std::vector<member> missing_;
+};
+
+/// The share of each of `nodes`, which are sorted by name, in that ring.
+std::vector<double> shares_in(const ring_table& ring, const std::vector<ring_node>& nodes) {
+  std::vector<double> result(nodes.size());
   const auto shares = ring.shares();
-  for (std::size_t i = 0; i < shares.size(); ++i)
-    result[ring.nodes()[i]->name] = static_cast<double>(shares[i]) / 0x1p32;
+  for (std::size_t i = 0; i < shares.size(); ++i) {
+    const std::string& name = ring.nodes()[i]->name;
+    const auto found = std::ranges::lower_bound(nodes, name, {}, &ring_node::name);
+    if (found != nodes.end() && found->name == name)
+      result[static_cast<std::size_t>(found - nodes.begin())] =
+          static_cast<double>(shares[i]) / 0x1p32;
+  }
   return result;
 }
 
-/// The ring that would result if all `nodes` were serving, including those that are drained or
-/// gone. Returns `current` if that ring cannot be built, for example because it has too many nodes.
-ring_snapshot full_ring(const ring_snapshot& current, const std::vector<ring_node>& nodes) {
-  const auto serves = [&](const ring_node& node) {
-    const auto* found = current.find(node.name);
+bool is_on_ring(const member& subject, const std::string& ring) {
+  return ring.empty() || subject.services.contains(ring);
+}
+
+/// All members, including those that are drained or gone, and their shares of one ring's keys.
+struct ring_shares {
+  ring_snapshot ring;
+  std::vector<member> members;
+  std::vector<double> now{};
+  std::vector<double> if_all_served{};  ///< Like `now` if that ring cannot be built.
+};
+
+ring_shares shares_of(context& on, const std::string& name) {
+  ring_shares made{routing(on.cluster, name).snapshot(), listed_members(on, false)};
+  std::vector<ring_node> nodes;
+  for (const member& each : made.members) {
+    nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
+    if (!is_on_ring(each, name)) nodes.back() = {each.name, 0};
+  }
+  made.now = made.if_all_served = shares_in(made.ring, nodes);
+  const auto serves = [&made](const ring_node& node) {
+    const auto* found = made.ring.find(node.name);
     return node.weight.owns_nothing() || (found != nullptr && found->weight == node.weight);
   };
-  if (std::ranges::all_of(nodes, serves)) return current;
-  hash_ring full(current.placement());
+  const base::unique_lock lock(on.full_ring.mutex);
+  auto& full = on.full_ring.ring;
+  if (std::ranges::all_of(nodes, serves)) return made;
+  if (!full || full->snapshot().placement() != made.ring.placement())
+    full.emplace(made.ring.placement());
   try {
-    full.assign(nodes);
-  } catch (const std::system_error&) {
-    return current;
+    full->assign(nodes);
+    made.if_all_served = shares_in(full->snapshot(), nodes);
+  } catch (const std::system_error&) {  // For example, it has too many nodes.
   }
-  return full.snapshot();
+  return made;
 }
 
 }  // namespace
@@ -65,53 +138,84 @@ response get_page(context&, const request&) {
 }
 
 response get_members(context& on, const request& asked) {
-  const auto& settings = monitor(on.cluster).settings();
-  const auto peers = monitor(on.cluster).agreement().peers;
-  const auto missing = monitor(on.cluster).missing();
+  const member_rows format(on);
   auto rows = json::array();
-  for (const auto& each : listed_members(on, flag_of(asked, "all"))) {
-    json row = each;
-    row["missing"] = std::ranges::binary_search(missing, each.name, {}, &member::name);
-    for (const char* unknown : {"since", "heard", "rtt", "ring"})
-      row[unknown] = nullptr;
-    const auto since =
-        each.name == settings.name ? on.events.started() : on.events.since(each.name);
-    if (since) row["since"] = unix_seconds(*since);
-    const auto peer = std::ranges::lower_bound(peers, each.name, {}, &peer_status::name);
-    if (peer != peers.end() && peer->name == each.name) add_contact(row, *peer);
-    rows.push_back(std::move(row));
-  }
-  return reply({{"cluster", settings.cluster},
-                {"self", settings.name},
-                {"connectivity", to_string(monitor(on.cluster).connectivity())},
-                {"running", monitor(on.cluster).running()},
-                {"now", unix_seconds(std::chrono::system_clock::now())},
-                {"members", std::move(rows)}});
+  for (const auto& each : listed_members(on, flag_of(asked, "all")))
+    rows.push_back(format.row(each));
+  return reply(format.listing(std::move(rows)));
 }
 
 response get_ring(context& on, const request& asked) {
-  const auto name = ring_name_of(on, asked);
-  auto& cache = on.ring_cache;
-  const base::unique_lock lock(cache.mutex);
-  const auto ring = routing(on.cluster, name).snapshot();
-  std::vector<ring_node> nodes;
-  for (const auto& each : listed_members(on, false)) {
-    if (name.empty() || each.services.contains(name))
-      nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
-  }
-  if (cache.fingerprint == ring.fingerprint() && cache.nodes == nodes) return cache.answer;
-
-  auto current = shares_by_name(ring);
-  auto full = shares_by_name(full_ring(ring, nodes));
+  const std::string name = ring_name_of(on, asked);
+  const ring_shares found = shares_of(on, name);
   json::object_t shares;
-  for (const auto& node : nodes)
-    shares.emplace_back(node.name, json::array({current[node.name], full[node.name]}));
-  cache.answer = reply({{"fingerprint", fingerprint_text(ring.fingerprint())},
-                        {"placement", ring.placement().text()},
-                        {"shares", std::move(shares)}});
-  cache.fingerprint = ring.fingerprint();
-  cache.nodes = std::move(nodes);
-  return cache.answer;
+  for (std::size_t i = 0; i < found.members.size(); ++i) {
+    if (!is_on_ring(found.members[i], name)) continue;
+    shares.emplace_back(found.members[i].name, json::array({found.now[i], found.if_all_served[i]}));
+  }
+  return reply({{"fingerprint", fingerprint_text(found.ring.fingerprint())},
+                {"placement", found.ring.placement().text()},
+                {"shares", std::move(shares)}});
+}
+
+response get_overview(context& on, const request& asked) {
+  constexpr std::size_t rows_max = 200;
+  const ring_shares found = shares_of(on, ring_name_of(on, asked));
+  const member_rows format(on);
+  const std::string sought = asked.query.contains("find") ? parameter(asked, "find") : "";
+  std::size_t matches = 0;
+  std::vector<std::pair<int, std::size_t>> by_urgency;
+  for (std::size_t i = 0; i < found.members.size(); ++i) {
+    const member& each = found.members[i];
+    if (asked.query.contains("ring") && !is_on_ring(each, parameter(asked, "ring"))) continue;
+    const bool is_match = !sought.empty() && (each.name.find(sought) != std::string::npos ||
+                                              each.address.to_string().starts_with(sought));
+    const bool is_sought = is_match && ++matches <= rows_max / 2;
+    const bool is_troubled = each.state == member_state::suspect || format.is_missing(each) ||
+                             format.contact(each).agrees == false;
+    const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
+    const int urgency = format.is_self(each) || is_sought ? 0 : is_troubled ? 1 : serves ? 3 : 2;
+    by_urgency.emplace_back(urgency, i);
+  }
+  std::ranges::sort(by_urgency);
+
+  // The members beyond the first rows are counted in groups whose members look alike.
+  struct group {
+    std::size_t count = 0;
+    double share = 0;
+    double full_share = 0;
+  };
+  std::map<std::tuple<member_state, member_phase, std::string, bool, json>, group> groups;
+  auto rows = json::array();
+  for (const auto& [urgency, i] : by_urgency) {
+    const member& each = found.members[i];
+    if (rows.size() < rows_max) {
+      rows.push_back(format.row(each));
+      rows.back().update({{"share", found.now[i]}, {"full_share", found.if_all_served[i]}});
+      continue;
+    }
+    group& alike =
+        groups[{each.state, each.phase, each.zone, format.is_missing(each), format.ring(each)}];
+    alike = {alike.count + 1, alike.share + found.now[i],
+             alike.full_share + found.if_all_served[i]};
+  }
+  json answer = format.listing(std::move(rows));
+  answer.update({{"fingerprint", fingerprint_text(found.ring.fingerprint())},
+                 {"rings", offered_services(on.cluster)},
+                 {"matches", matches},
+                 {"others", json::array()}});
+  for (const auto& [traits, alike] : groups) {
+    const auto& [state, phase, zone, is_missing, ring] = traits;
+    answer["others"].push_back({{"count", alike.count},
+                                {"state", to_string(state)},
+                                {"phase", to_string(phase)},
+                                {"zone", zone},
+                                {"missing", is_missing},
+                                {"ring", ring},
+                                {"share", alike.share},
+                                {"full_share", alike.full_share}});
+  }
+  return reply(answer);
 }
 
 response get_owner(context& on, const request& asked) {

@@ -326,18 +326,18 @@ std::vector<finding> investigation::run() {
 /// member after this one. The query carries a name and not an
 /// address, because a forged query could otherwise make us send packets to any host.
 void peer_service::answer_reach(const incoming_query& query) {
-  const auto& self = monitor(cluster_).settings().name;
-  auto name = query.payload == self ? query.from : query.payload;
-  if (const auto members = cluster_.members(); name.empty() && !members.empty())
-    name = member_after(members, self).name;
+  const bool names_us = query.payload == monitor(cluster_).settings().name;
+  try_to_reach(names_us ? query.from : query.payload, query.respond);
+}
+
+void peer_service::try_to_reach(const std::string& name, std::function<void(std::string)> done) {
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return;
-  monitor(cluster_).inspect(
-      known->address, [name, respond = query.respond](const result<inspection>& found) {
-        if (!found || found.value.udp == errc::busy) return;
-        const auto reached = found.value.name == name ? reach_of(found.value) : reach{};
-        respond(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
-      });
+  monitor(cluster_).inspect(known->address, [name, done](const result<inspection>& found) {
+    if (!found || found.value.udp == errc::busy) return;
+    const auto reached = found.value.name == name ? reach_of(found.value) : reach{};
+    done(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
+  });
 }
 
 /// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].

@@ -289,3 +289,33 @@ TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes par
   CHECK_THAT(ask_at(at, {"rolling", "--json", "a-front-end", "--", "false"}).out,
              ContainsSubstring("stopped at a-front-end: false exited with 1"));
 }
+
+TEST_CASE("a drain and a rolling restart go on while other rings keep changing", "[long]") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agents all;
+  all.push_back(std::make_unique<agent>("a", agent::words{}, agent::words{"--control", at}));
+  for (const std::string name : {"b", "restless"}) {
+    all.push_back(std::make_unique<agent>(name, agent::words{all[0]->address()},
+                                          agent::words{"--control", folder / name + ".sock"}));
+  }
+  await_agreement(all, 3);
+  int weight = 0;
+  const auto among_changes = [&](agent::words words) {
+    words.insert(words.begin(), {LIFERING_CLI, "--at", at});
+    process command(words);
+    while (!command.wait(std::chrono::milliseconds(10))) {
+      all[2]->ask("set-weight 1." + std::to_string(100 + ++weight % 900));
+      for (const auto& each : all)
+        each->own().lines();  // An agent whose output isn't read stops answering.
+    }
+    return command.lines().empty() ? command.errors() : command.lines().back();
+  };
+  CHECK_THAT(among_changes({"drain", "b", "--wait"}),
+             ContainsSubstring("every member has the new"));
+  CHECK_THAT(among_changes({"ready", "b", "--wait"}),
+             ContainsSubstring("every member has the new"));
+  CHECK_THAT(among_changes({"ready", "--wait"}), ContainsSubstring("every member has the new"));
+  CHECK_THAT(among_changes({"rolling", "--json", "b", "--", "false"}),
+             ContainsSubstring("stopped at b: false exited with 1"));
+}

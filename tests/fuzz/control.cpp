@@ -29,12 +29,12 @@ const in_addr server_host{htonl(0x7f800000U | static_cast<std::uint32_t>(::getpi
 constexpr std::uint16_t server_port = 17949;
 
 /// Left out are the routes that would end the member, or make it contact any host of the input.
-constexpr std::array routes{"GET /",       "GET /members",   "GET /ring",    "GET /owner",
-                            "GET /events", "GET /status",    "GET /keys",    "HEAD /events",
-                            "POST /drain", "POST /ready",    "POST /forget", "POST /log",
-                            "POST /phase", "GET /ring/table"};
-constexpr std::array topics{"lifering.view", "lifering.phase", "lifering.keys", "lifering.reach",
-                            "lifering.rejections"};
+constexpr std::array routes{"GET /",       "GET /members",    "GET /ring",    "GET /owner",
+                            "GET /events", "GET /status",     "GET /keys",    "HEAD /events",
+                            "POST /drain", "POST /ready",     "POST /forget", "POST /log",
+                            "POST /phase", "GET /ring/table", "GET /overview"};
+constexpr std::array topics{"lifering.view",  "lifering.phase",      "lifering.keys",
+                            "lifering.reach", "lifering.rejections", "lifering.confirmed"};
 
 std::string random_token() {
   std::array<char, key_text_size> text{};

@@ -24,22 +24,28 @@ const columns = [
   { title: 'Round trip', value: m => m.rtt && `${(m.rtt / 1000).toFixed(1)} ms`, style: 'number' },
 ];
 
-function showMembers({ members, now, fingerprint }, expanded) {
+function showMembers({ listed, members, matches, now, fingerprint }, sought, expanded) {
   const urgency = m => isTroubled(m) ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
-  const rows = [...members].sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
+  const rows = listed.filter(m => m.name.includes(sought) || m.address.startsWith(sought))
+    .sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
+  const available = sought ? matches : members.length;
   const filled = columns.filter(({ value }) => rows.some(m => value(m, now)));
   const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(rows[0])));
   const shown = filled.filter(column => !equal.includes(column));
-  show('common', equal.length > 0 && words`All have ${series(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
+  show('common', sought && `${count(matches)} of ${count(members.length)} match. `,
+    equal.length > 0 && words`All ${rows.length < members.length && 'that are listed '}have ${
+      series(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
     `The ring is ${fingerprint}.`);
   show('members',
     html('thead', {}, html('tr', {},
       [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
     html('tbody', {}, (expanded ? rows : rows.slice(0, rowsFolded)).map(m => html('tr', {},
       html('th', { scope: 'row' }, m.name), shown.map(({ value, style = '' }) => html('td', { class: style }, value(m, now)))))));
+  byId('find').hidden = members.length <= rowsFolded && !sought;
   byId('expand').hidden = rows.length <= rowsFolded;
   byId('expand').setAttribute('aria-expanded', expanded);
-  show('expand', expanded ? 'Show fewer' : `Show all ${rows.length} members`);
+  show('expand', expanded ? 'Show fewer'
+    : rows.length < available ? `Show ${rows.length} of ${count(available)} members` : `Show all ${rows.length} members`);
 }
 
 // The first word of a metric's name, such as "cache", names its section. Within a section, the metrics that have the same

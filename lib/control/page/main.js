@@ -16,28 +16,21 @@ async function get(path) {
   return response.json();
 }
 
-// Joins the answers of /members and /ring.
-function makeView(listing, ring, before) {
-  const shares = new Map(Object.entries(ring.shares));
-  const earlier = new Map(before?.members.map(m => [m.name, m.differsSince]));
-  const members = listing.members.map(member => {
-    const [share, fullShare] = shares.get(member.name) ?? [0, 0];
-    const differsSince = member.ring === 'other' ? earlier.get(member.name) ?? listing.now : null;
-    return { ...member, share, fullShare, differsSince, differs: differsSince !== null && listing.now - differsSince > settleSeconds };
+// Takes an answer of /overview. It names only some members of a large cluster, and counts the others in groups. `listed`
+// are the former and `groups` the latter, while `members` has an element for every member, with or without a name.
+function makeView(overview, before, service) {
+  const earlier = new Map(before?.listed.map(m => [m.name, m.differsSince]));
+  const listed = overview.members.map(member => {
+    const differsSince = member.ring === 'other' ? earlier.get(member.name) ?? overview.now : null;
+    return { ...member, fullShare: member.full_share, service: service ? member.services[service] : member.service,
+      differsSince, differs: differsSince !== null && overview.now - differsSince > settleSeconds };
   });
-  return { ...listing, members, fingerprint: ring.fingerprint, self: members.find(m => m.name === listing.self),
+  const groups = overview.others.map(group => ({ ...group, fullShare: group.full_share, name: `${count(group.count)} others` }));
+  const members = listed.concat(...groups.map(group => Array(group.count).fill(
+    { ...group, name: null, share: group.share / group.count, fullShare: group.fullShare / group.count })));
+  return { ...overview, service, listed, groups, members, self: listed.find(m => m.name === overview.self),
     present: members.filter(isPresent), failed: members.filter(isMissed),
     suspects: members.filter(m => m.state === 'suspect') };
-}
-
-// The view of a named ring has only the members that offer its service, with their shares of that ring.
-function makeNamedView(view, service, ring) {
-  const shares = new Map(Object.entries(ring.shares));
-  const members = view.members.filter(m => shares.has(m.name)).map(member => {
-    const [share, fullShare] = shares.get(member.name);
-    return { ...member, share, fullShare, service: member.services?.[service] };
-  });
-  return { ...view, service, members, fingerprint: ring.fingerprint, suspects: members.filter(m => m.state === 'suspect') };
 }
 
 function answerOf(lookup) {
@@ -50,9 +43,9 @@ function answerOf(lookup) {
 
 // Offers the named rings for the picture, the table of members and the lookup. The list is replaced only when it
 // changes, so that an open menu stays open.
-function showRingNames(members) {
+function showRingNames(rings) {
   const menu = byId('service'), chosen = menu.value;
-  const names = ['', ...new Set(members.flatMap(m => Object.keys(m.services ?? {})))].sort();
+  const names = ['', ...rings];
   menu.hidden = names.length === 1;
   if (JSON.stringify(names) === JSON.stringify([...menu.options].map(option => option.value))) return;
   menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'main ring', name, false, name === chosen)));
@@ -75,11 +68,11 @@ function render() {
   const chosen = state.namedView ?? view;
   show('caption', captionOf(chosen));
   show('members-title', chosen.service ? words`Members that offer ${named(chosen.service)}` : 'Members');
-  showRingNames(view.present);
+  showRingNames(view.rings);
   show('answer', answerOf(lookup));
-  showRing(chosen.members, lookup?.owners ?? []);
+  showRing([...chosen.listed, ...chosen.groups], lookup?.owners ?? []);
   showEvents(state.events, view);
-  showMembers(chosen, state.expanded);
+  showMembers(chosen, byId('find').value, state.expanded);
   showServices(state.metrics);
 }
 
@@ -89,28 +82,32 @@ async function load() {
   // A named ring disappears with its last member. That must not look as if this member didn't answer.
   const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
-  const [listing, ring, { metrics }, lookup, namedRing] = await Promise.all(
-    [get('members'), get('ring'), get('services'), key ? lookUp() : null,
-      service ? get(`ring?${new URLSearchParams({ ring: service })}`).catch(() => null) : null]);
+  const find = byId('find').value;
+  const [overview, { metrics }, lookup, namedRing] = await Promise.all(
+    [get(`overview?${new URLSearchParams({ find })}`), get('services'), key ? lookUp() : null,
+      service ? get(`overview?${new URLSearchParams({ find, ring: service })}`).catch(() => null) : null]);
   if (lookup && lookup.key === state.lookup?.key && lookup.ring === state.lookup.ring) {
     const { owner, previous } = state.lookup;
-    lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: listing.now };
+    lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: overview.now };
   }
-  const view = makeView(listing, ring, state.view), namedView = namedRing && makeNamedView(view, service, namedRing);
+  const view = makeView(overview, state.view), namedView = namedRing && makeView(namedRing, state.view, service);
   Object.assign(state, { view, namedView, lookup, metrics, answeredAt: Date.now() });
 }
 
 let loading = false, outdated = false;
 
-// Only one load runs at a time. If this is called during a load, however often, one more load follows it.
+// Only one load runs at a time. If this is called during a load, however often, one more load follows it. A
+// pause between them keeps a stream of events, as in a large rollout, from costing the member much of its time.
 async function refresh() {
   outdated = true;
   if (loading) return;
   loading = true;
   outdated = false;
+  const began = performance.now();
   state.stale = await load().then(() => false, () => true);
-  loading = false;
   render();
+  await new Promise(resume => setTimeout(resume, Math.min(pollMs, 100 + 10 * (performance.now() - began))));
+  loading = false;
   if (outdated) refresh();
 }
 
@@ -133,7 +130,7 @@ function keepCurrent() {
 }
 
 byId('key').value = new URLSearchParams(location.search).get('key') ?? '';
-byId('key').oninput = byId('service').onchange = refresh;
+byId('key').oninput = byId('find').oninput = byId('service').onchange = refresh;
 byId('expand').onclick = () => { state.expanded = !state.expanded; render(); };
 window.onresize = render;
 document.onvisibilitychange = keepCurrent;

@@ -33,12 +33,20 @@ const named = name => html('bdi', {}, name);
 const plural = (items, one, many) => items.length === 1 ? one : many;
 const compareNames = new Intl.Collator('en', { numeric: true }).compare;
 const total = (items, value) => items.reduce((sum, item) => sum + value(item), 0);
+const count = number => number.toLocaleString('en');
 
-function series(parts) {
-  const shown = parts.length > 4 ? [...parts.slice(0, 3), `${parts.length - 3} others`] : parts;
+// `unnamed` is the number of further items, which have no part.
+function series(parts, unnamed = 0) {
+  const shown = parts.length > 4 || unnamed ? parts.slice(0, 3) : [...parts];
+  const rest = parts.length + unnamed - shown.length;
+  if (rest) shown.push(`${count(rest)} ${shown.length ? 'other' : 'member'}${rest > 1 ? 's' : ''}`);
   return shown.map((part, i) => [i > 0 && (i === shown.length - 1 ? ' and ' : ', '), part]);
 }
-const namesOf = members => series(members.map(m => m.name).sort(compareNames).map(named));
+
+function namesOf(members) {
+  const names = members.map(m => m.name).filter(name => name !== null).sort(compareNames);
+  return series(names.map(named), members.length - names.length);
+}
 
 const percent = share => `${share >= 0.1 ? Math.round(share * 100) : +(share * 100).toPrecision(2)}\u00a0%`;
 

@@ -43,8 +43,8 @@ function aboutFailures({ present, failed, suspects, now }) {
   if (!failed.length) return silent && { alarm: silent, detail: 'No key has moved yet.' };
   const { zone } = failed[0];
   const wholeZone = zone && failed.length > 1 && failed.every(m => m.zone === zone) && present.every(m => m.zone !== zone);
-  const who = wholeZone ? words`All ${failed.length} members of zone ${named(zone)}`
-    : failed.length > 3 ? `${failed.length} members` : namesOf(failed);
+  const who = wholeZone ? words`All ${count(failed.length)} members of zone ${named(zone)}`
+    : failed.length > 3 ? `${count(failed.length)} members` : namesOf(failed);
   const moved = total(failed, m => m.fullShare);
   return {
     alarm: words`${who} failed${lastChange(failed, now)};`,
@@ -65,9 +65,9 @@ function allIsWell({ members, present, self, now }) {
   const agreeing = present.filter(m => m === self || m.ring === 'same').length;
   const agreed = agreeing === present.length;
   return {
-    calm: `${present.length === 2 ? 'Both' : `All ${present.length}`} members ${agreed ? 'agree' : 'are alive'}.`,
+    calm: `${present.length === 2 ? 'Both' : `All ${count(present.length)}`} members ${agreed ? 'agree' : 'are alive'}.`,
     detail: notes.length ? notes
-      : agreed ? 'Each knows the same owner for every key.' : `So far, ${agreeing} of them confirmed the current ring.` };
+      : agreed ? 'Each knows the same owner for every key.' : `So far, ${count(agreeing)} of them confirmed the current ring.` };
 }
 
 const verdictOn = view => aboutSelf(view) || aboutRing(view) || aboutFailures(view) || allIsWell(view);

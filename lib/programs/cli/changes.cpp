@@ -21,16 +21,18 @@ int change_phase(const invocation& call, const std::string& path) {
                    (wait ? ", and every member has the new ring." : "."));
 }
 
-/// What the member's change of phase is still waiting for, by an answer of /status. Empty if it is
-/// complete. Other faults of the cluster don't count, since members are often drained during one.
-std::string unfinished_part(const json& status, const std::string& name, const std::string& phase) {
+/// What the member's change of phase is still waiting for. Empty if it is complete. Other faults of
+/// the cluster don't count, since members are often drained during one.
+std::string unfinished_part(const invocation& call, const std::string& name,
+                            const std::string& phase) {
+  const json status = call.member.get("/status");
   std::string now = "gone";
   for (const auto& each : status.at("members"))
     if (each.at("name") == name) now = each.value("phase", "");
   if (now != phase) return name + " is " + now;
-  for (const char* list : {"silent", "differing", "unsettled"})
+  for (const char* list : {"silent", "unsettled"})
     if (!status.at(list).empty()) return problems_and_reports_of(status);
-  return "";
+  return unconfirmed_change(call, name);
 }
 
 /// Changes the phase of the named member, through the member that we ask.
@@ -41,7 +43,7 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   if (!call.switches.contains("--wait"))
     return print(call, answer, name + " has been told to be " + phase + '.');
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
-    const auto reason = unfinished_part(call.member.get("/status"), name, phase);
+    const auto reason = unfinished_part(call, name, phase);
     if (reason.empty())
       return print(call, answer, name + " is " + phase + ", and every member has the new ring.");
     if (std::chrono::steady_clock::now() >= deadline)

@@ -21,9 +21,18 @@ using words = std::vector<std::string>;
 
 /// The member of that name in an answer of /status, or null if it is not present.
 json member_in(const json& status, const std::string& name) {
-  for (const auto& each : status.at("members"))
-    if (each.at("name") == name) return each;
-  return nullptr;
+  const auto& sorted = status.at("members").get_ref<const json::array_t&>();
+  const auto found = std::partition_point(sorted.begin(), sorted.end(), [&name](const json& each) {
+    return each.value("name", "") < name;
+  });
+  return found != sorted.end() && found->at("name") == name ? *found : nullptr;
+}
+
+/// Views differ for as long as a cluster keeps changing, as it does under a balancer or while
+/// members warm up. That must not hold a restart up, so each step waits for its own change only.
+bool is_healthy(const json& status) {
+  const bool is_excused = status.value("changing", false) && !status.at("differing").empty();
+  return status.at("problems").size() == (is_excused ? 1 : 0);
 }
 
 /// Such a member, a front-end for example, owns no keys. It is restarted only if it is named, and
@@ -130,7 +139,7 @@ class rolling_restart {
 
 /// The members to restart, in order. Throws if the restart must not begin.
 words rolling_restart::plan() const {
-  if (!initial_.value("well", false))
+  if (!is_healthy(initial_))
     throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_));
   words names = call_.words;
   if (names.empty()) {
@@ -161,7 +170,7 @@ words rolling_restart::plan() const {
 
 /// The reason why the next step can't begin yet. Empty if it can.
 std::string rolling_restart::obstacle(const json& old, bool is_restarted) const {
-  if (!latest_.value("well", false)) return problems_and_reports_of(latest_);
+  if (!is_healthy(latest_)) return problems_and_reports_of(latest_);
   for (const auto& before : initial_.at("members")) {
     const auto name = before.value("name", "");
     const auto now = member_in(latest_, name);
@@ -174,7 +183,8 @@ std::string rolling_restart::obstacle(const json& old, bool is_restarted) const 
     if ((is_its_turn || before.at("phase") == "serving") && now.at("phase") != wanted)
       return name + " is " + now.value("phase", "");
   }
-  return "";
+  if (is_restarted && latest_.value("well", false)) return "";
+  return unconfirmed_change(call_, old.value("name", ""));
 }
 
 void rolling_restart::await(const json& old, bool is_restarted) {
@@ -243,7 +253,8 @@ void rolling_restart::run() {
   }
   print(call_, {{"restarted", names}},
         "Restarted " + std::to_string(names.size()) + " of " +
-            std::to_string(latest_.at("members").size()) + " members; all agree.");
+            std::to_string(latest_.at("members").size()) + " members" +
+            (latest_.value("well", false) ? "; all agree." : "."));
 }
 
 }  // namespace

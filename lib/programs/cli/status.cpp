@@ -57,6 +57,14 @@ std::string problems_and_reports_of(const json& status) {
   return text;
 }
 
+std::string unconfirmed_change(const invocation& call, const std::string& name) try {
+  const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));
+  call.member.get("/confirmed", {{"name", name}, {"timeout_ms", std::to_string(timeout.count())}});
+  return "";
+} catch (const failure& error) {
+  return error.what();
+}
+
 int run_status(const invocation& call) {
   const auto status = call.member.get("/status");
   const bool well = status.value("well", false);
@@ -72,8 +80,10 @@ int run_status(const invocation& call) {
   std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
   for (const char* list : {"blocked", "differing", "silent", "failed", "held_down"})
     if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
-  for (const auto& sentence : status.value("balancer", json::array()))
-    explanation += ' ' + sentence.get<std::string>();
+  for (const char* list : {"balancer", "advice"}) {
+    for (const auto& sentence : status.value(list, json::array()))
+      explanation += ' ' + sentence.get<std::string>();
+  }
   // `why` has nothing to add to these. For services, the table below gives the reason.
   bool is_explained = false;
   for (const char* list : {"unsettled", "degraded", "exhausted"})
