@@ -22,6 +22,7 @@ endfunction()
 lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring ring base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim ring base)
+lifering_benchmark(bench_crowd sim wire swim ring base)
 
 if(TARGET lifering::ownership)
   lifering_benchmark(bench_holders ownership_machine ring base)
@@ -40,4 +41,11 @@ if(TARGET lifering::cache)
 endif()
 if(TARGET lifering::control)
   lifering_program(bench_clients SOURCES bench_clients.cpp LINKS lifering::control)
+  lifering_benchmark(bench_member control cluster net wire swim ring base)
+endif()
+if(TARGET bench_member AND TARGET control_test AND NOT LIFERING_SANITIZE)
+  lifering_add_test(control.large_cluster
+    COMMAND python3 -B ${PROJECT_SOURCE_DIR}/tests/control/large_cluster_test.py $<TARGET_FILE:bench_member>
+    LABELS process long
+    PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 endif()

@@ -1,0 +1,90 @@
+"""Replaces all agents of a cluster, several at a time and without a pause, and times their leaves.
+
+    python3 tests/bench/rollout.py AGENT [--members N] [--at-once K] [FLAGS FOR EVERY AGENT...]
+
+Needs root. When an agent has ended, every other is asked for the owner of a key that it had.
+"""
+import argparse
+import concurrent.futures
+import json
+import pathlib
+import queue
+import statistics
+import subprocess
+import sys
+import threading
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
+from servers import wait_until
+
+
+class Agent:
+    def __init__(self, number, given, flags):
+        self.name, self.failures = f"agent-{number}", 0
+        self.answers, self.asking = queue.Queue(), threading.Lock()
+        self.process = subprocess.Popen(
+            [given.agent, "--name", self.name, "--cluster", "bench", "--bind", f"127.0.0.1:{20000 + number}",
+             "--join", "127.0.0.1:20000", "--log", "warning" if number else "error", *flags],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        threading.Thread(target=self.read, daemon=True).start()
+
+    def read(self):
+        for line in map(json.loads, self.process.stdout):
+            self.failures += line.get("event") == "failed"
+            if "event" not in line:
+                self.answers.put(line)
+        self.answers.put({})
+
+    def ask(self, command):
+        """The answer, which is empty if the agent has ended."""
+        with self.asking:
+            try:
+                print(command, file=self.process.stdin, flush=True)
+                return self.answers.get(timeout=30)
+            except (BrokenPipeError, queue.Empty):
+                return {}
+
+
+def roll(given, flags, agents):
+    namespaces.isolate()
+    for number in range(given.members + 1):  # The first is the seed, and stays.
+        agents.append(Agent(number, given, flags))
+        time.sleep(0.05)
+    wait_until(lambda: all(len(each.ask("members")["members"]) == len(agents) for each in agents), "all see all")
+    staying = set(agents)
+
+    def replace(number):
+        old = agents[number]
+        key = next(key for key in range(10**6) if old.ask(f"owner {key}")["owner"] == old.name)
+        staying.remove(old)
+        began = time.monotonic()
+        old.process.terminate()
+        code, took = old.process.wait(), time.monotonic() - began
+        still_routing = sum(each.ask(f"owner {key}").get("owner") == old.name for each in list(staying))
+        agents.append(new := Agent(given.members + number, given, flags))
+        wait_until(lambda: len(new.ask("members")["members"]) > given.members // 2, "the new agent has joined")
+        staying.add(new)
+        return took, code, still_routing
+
+    began = time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor(given.at_once) as pool:
+        times, codes, still_routing = zip(*pool.map(replace, range(1, given.members + 1)))
+    print(f"{given.members} agents replaced in {time.monotonic() - began:.0f} s, {given.at_once} at a time: a leave took "
+          f"{statistics.median(times):.2f} s, at most {max(times):.2f} s; {sum(map(bool, codes))} failed; "
+          f"{sum(still_routing)} rings had a member that had left; {sum(each.failures for each in agents)} failures reported")
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("agent")
+    parser.add_argument("--members", type=int, default=100)
+    parser.add_argument("--at-once", type=int, default=10)
+    started = []
+    try:
+        roll(*parser.parse_known_args(), started)
+    finally:
+        for each in started:
+            each.process.kill()
