@@ -1,45 +1,12 @@
 // Counts the heap allocations on a datagram's way: in, through the machine, and its answer out.
 #include <array>
 #include <asio/ip/udp.hpp>
-#include <atomic>
-#include <cstdlib>
-#include <new>
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
 #include "wire/codec.hpp"
-
-namespace {
-
-std::atomic<std::size_t> allocations{0};
-
-void* counted(std::size_t size) {
-  ++allocations;
-  if (void* const made = std::malloc(size == 0 ? 1 : size)) return made;
-  throw std::bad_alloc();
-}
-
-}  // namespace
-
-void* operator new(std::size_t size) {
-  return counted(size);
-}
-void* operator new[](std::size_t size) {
-  return counted(size);
-}
-void operator delete(void* pointer) noexcept {
-  std::free(pointer);
-}
-void operator delete[](void* pointer) noexcept {
-  std::free(pointer);
-}
-void operator delete(void* pointer, std::size_t) noexcept {
-  std::free(pointer);
-}
-void operator delete[](void* pointer, std::size_t) noexcept {
-  std::free(pointer);
-}
 
 namespace lifering::net {
 namespace {
@@ -72,9 +39,9 @@ class pinger {
     const auto to = to_asio<asio::ip::udp>(to_.driver().local_address(), false);
     for (std::size_t i = 0; i < pings; ++i)
       socket_.send_to(asio::buffer(bytes_), to);
-    const auto before = allocations.load();
+    const auto before = lifering_test::allocations;
     test::run_until(context_, [&] { return count.datagrams_received >= received + pings; });
-    const auto cost = allocations.load() - before;
+    const auto cost = lifering_test::allocations - before;
     CHECK(count.datagrams_sent >= sent + pings);
     // Discard the replies, so that they don't fill the socket.
     std::array<std::uint8_t, 1500> answer;

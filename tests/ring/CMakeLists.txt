@@ -25,9 +25,6 @@ lifering_test(ring_allocation
   SOURCES allocation_test.cpp
   LAYERS base ring
   LABELS unit long)
-if(TARGET ring_allocation_test)
-  target_include_directories(ring_allocation_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
-endif()
 
 if(TARGET lifering-cli)
   lifering_add_test(ring.program

@@ -1,53 +1,15 @@
 // What the ring takes from the heap: nothing for a lookup; and what a change leaves behind when the
 // heap has no more, wherever in the change that happens.
 #include <array>
-#include <cstdlib>
 #include <functional>
-#include <new>
 
 #include "ring/ring_support.hpp"
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
 
-namespace {
-
-std::size_t allocations = 0;
-std::size_t allocations_end = ~std::size_t{0};  // From here on they fail.
-
-void* take(std::size_t size, std::size_t alignment) {
-  if (allocations++ >= allocations_end) {
-    throw std::bad_alloc();
-  }
-  void* const made = std::aligned_alloc(alignment, (size + alignment - 1) / alignment * alignment);
-  return made != nullptr ? made : throw std::bad_alloc();
-}
-
-}  // namespace
-
-void* operator new(std::size_t size) {
-  return take(size == 0 ? 1 : size, alignof(std::max_align_t));
-}
-void* operator new(std::size_t size, std::align_val_t alignment) {
-  return take(size, static_cast<std::size_t>(alignment));
-}
-// AddressSanitizer has one of its own, which would not go with our delete.
-void* operator new(std::size_t size, const std::nothrow_t&) noexcept {
-  ++allocations;
-  return std::malloc(size);
-}
-void operator delete(void* memory) noexcept {
-  std::free(memory);
-}
-void operator delete(void* memory, std::size_t) noexcept {
-  std::free(memory);
-}
-void operator delete(void* memory, std::align_val_t) noexcept {
-  std::free(memory);
-}
-void operator delete(void* memory, std::size_t, std::align_val_t) noexcept {
-  std::free(memory);
-}
-
 using namespace ring_test;
+using lifering_test::allocations;
+using lifering_test::allocations_max;
 
 TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
   for (const placement_options& placement : all_placements()) {
@@ -99,14 +61,14 @@ TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
       bool done = false;
       std::size_t failures = 0;
       while (!done) {
-        allocations_end = allocations + failures;
+        allocations_max = allocations + failures;
         try {
           change(ring);
           done = true;
         } catch (const std::bad_alloc&) {
           ++failures;
         }
-        allocations_end = ~std::size_t{0};
+        allocations_max = SIZE_MAX;
         if (!done) {
           REQUIRE(ring.view().version() == view.version());
           REQUIRE(ring.view().owner("key") == view.owner("key"));

@@ -15,6 +15,6 @@ lifering_test(swim
 
 # Counts every operator new, so it is a program of its own.
 lifering_test(swim_allocation
-  SOURCES support/allocation_counter.cpp allocation_test.cpp
+  SOURCES allocation_test.cpp
   LAYERS base swim
   LABELS unit long)

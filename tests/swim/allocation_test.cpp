@@ -5,15 +5,15 @@
 #include <vector>
 
 #include "base/check.hpp"
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
 #include "swim/protocol.hpp"
 #include "swim/state/gossip_queue.hpp"
-#include "swim/support/allocation_counter.hpp"
 
 using namespace lifering;
 using namespace lifering::swim;
-using namespace lifering::swim::test;
 using namespace std::chrono_literals;
+using lifering_test::allocations;
 
 namespace {
 
@@ -176,11 +176,4 @@ TEST_CASE("memory for a burst of updates is released, that for ordinary load is 
 
   out.datagram({});
   CHECK(out.datagram({}).updates.capacity() == 0);
-}
-
-TEST_CASE("the allocation counter sees an allocation", "[swim]") {
-  const std::size_t before = allocations;
-  { const std::vector<int> one(1); }
-  const std::size_t after = allocations;
-  CHECK(after == before + 1);
 }

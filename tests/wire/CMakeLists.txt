@@ -11,6 +11,6 @@ endif()
 
 # Counts every operator new, so it is a program of its own.
 lifering_test(wire_allocation
-  SOURCES allocation_counter.cpp allocation_test.cpp
+  SOURCES allocation_test.cpp
   LAYERS base swim wire
   LABELS unit long)

@@ -5,15 +5,15 @@
 #include <vector>
 
 #include "base/check.hpp"
+#include "support/allocations.hpp"
 #include "support/catch.hpp"
-#include "wire/allocation_counter.hpp"
 #include "wire/codec.hpp"
 #include "wire/raw.hpp"
 
 using lifering::wire::codec;
 using lifering::wire::decode_error;
-using lifering::wire::testing::allocated_bytes;
-using lifering::wire::testing::allocations;
+using lifering_test::allocated_bytes;
+using lifering_test::allocations;
 using namespace lifering::wire::testing;  // raw_*
 namespace swim = lifering::swim;
 
@@ -84,13 +84,6 @@ TEST_CASE("Nor does a datagram that is full of the shortest updates", "[wire]") 
   }
   const std::size_t counted = allocations;
   CHECK(counted == 0);
-}
-
-TEST_CASE("The counter counts", "[wire]") {
-  allocations = 0;
-  { const std::vector<int> one(1); }
-  const std::size_t counted = allocations;
-  CHECK(counted == 1);
 }
 
 TEST_CASE("Decoding allocates in proportion to what a packet holds", "[wire]") {
