@@ -8,6 +8,7 @@
 #include <string>
 
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace lifering::base {
 namespace {
@@ -16,20 +17,10 @@ namespace fs = std::filesystem;
 
 /// A folder with a file "victim", which no write may change.
 struct shared_folder {
-  shared_folder() {
-    fs::create_directory(path);
-    std::ofstream(victim) << "precious";
-  }
-  ~shared_folder() { fs::remove_all(path); }
+  shared_folder() { std::ofstream(victim) << "precious"; }
 
-  static std::string content_of(const fs::path& file) {
-    std::string word;
-    std::ifstream(file) >> word;
-    return word;
-  }
-
-  const fs::path path =
-      fs::temp_directory_path() / ("lifering-files-" + std::to_string(::getpid()));
+  const lifering_test::scratch_folder scratch;
+  const fs::path path = scratch.path;
   const fs::path victim = path / "victim";
   const fs::path file = path / "file";
 };
@@ -59,9 +50,9 @@ TEST_CASE("Replacing a file follows no link, under its own name or a temporary o
                        folder.path / planted);
   }
   REQUIRE_FALSE(replace_file(folder.file, "ours"));
-  CHECK(folder.content_of(folder.file) == "ours");
+  CHECK(lifering_test::content_of(folder.file) == "ours");
   CHECK_FALSE(fs::is_symlink(folder.file));
-  CHECK(folder.content_of(folder.victim) == "precious");
+  CHECK(lifering_test::content_of(folder.victim) == "precious");
   CHECK_FALSE(fs::exists(folder.path / "absent"));
 }
 
@@ -70,22 +61,22 @@ TEST_CASE("Rewriting a file keeps its mode, and refuses a link or another user's
   fs::create_symlink(folder.victim, folder.file);
   for (const auto how : {replacement::dry_run, replacement::real})
     CHECK(rewrite_file(folder.file, "secret", how) == std::errc::too_many_symbolic_link_levels);
-  CHECK(folder.content_of(folder.victim) == "precious");
+  CHECK(lifering_test::content_of(folder.victim) == "precious");
 
   fs::remove(folder.file);
   std::ofstream(folder.file) << "old";
   fs::permissions(folder.file, fs::perms{0644});
   CHECK_FALSE(rewrite_file(folder.file, "secret", replacement::dry_run));
-  CHECK(folder.content_of(folder.file) == "old");
+  CHECK(lifering_test::content_of(folder.file) == "old");
   CHECK_FALSE(rewrite_file(folder.file, "secret", replacement::real));
-  CHECK(folder.content_of(folder.file) == "secret");
+  CHECK(lifering_test::content_of(folder.file) == "secret");
   CHECK(fs::status(folder.file).permissions() == fs::perms{0640});
   CHECK(std::distance(fs::directory_iterator(folder.path), {}) == 2);
 
   if (::geteuid() == 0 && ::chown(folder.file.c_str(), 65534, 65534) == 0) {
     CHECK(rewrite_file(folder.file, "newer", replacement::real) ==
           std::errc::operation_not_permitted);
-    CHECK(folder.content_of(folder.file) == "secret");
+    CHECK(lifering_test::content_of(folder.file) == "secret");
   }
 }
 

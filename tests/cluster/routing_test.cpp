@@ -1,5 +1,4 @@
 // Pins, dedicated members, named rings and slow start, on a network in memory.
-#include <unistd.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -17,6 +16,7 @@
 
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
+#include "support/scratch.hpp"
 
 namespace routing_test {
 namespace {
@@ -69,12 +69,6 @@ void pin_with_generation(cluster& asker, const std::string& key, const std::stri
 
 /// The generation of a pin that was made by a clock thousands of years ahead.
 constexpr std::uint64_t far_ahead = pin_generation_max / 2;
-
-struct scratch_file {
-  ~scratch_file() { std::filesystem::remove(path); }
-  std::string path =
-      std::filesystem::temp_directory_path() / ("lifering-pins-" + std::to_string(::getpid()));
-};
 
 /// A key other than `other` that is in the same segment.
 std::string neighbour_of(const ring_table& ring, const std::string& other) {
@@ -220,11 +214,12 @@ TEST_CASE("a pin that was moved while its member was cut off doesn't return with
 
 TEST_CASE("with a pins file a restart keeps pins and dedication, but not what was undone",
           "[cluster][routing]") {
-  const scratch_file file;
+  const lifering_test::scratch_folder folder;
+  const std::string file = folder / "pins";
   site all;
   cluster& a = all.add(all.options_of("a"));
   auto given = all.options_of("b");
-  given.pins_file = file.path;
+  given.pins_file = file;
   given.pins = {{"configured"}};
   all.add(given);
   const auto restart_b = [&](auto meanwhile) {
@@ -261,29 +256,30 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
 
 TEST_CASE("a pins file that can't be used gets one warning, and the member runs",
           "[cluster][routing]") {
-  const scratch_file file;
+  const lifering_test::scratch_folder folder;
+  const std::string file = folder / "pins";
   site all;
   auto given = all.options_of("a");
-  given.pins_file = file.path;
+  given.pins_file = file;
   given.level = log_level::warning;
   {
     cluster first(given);
     first.start();
     REQUIRE(routing(first).pin("big", "a", long_enough));
     // The file is complete when the call returns, so a crash now would lose nothing.
-    std::filesystem::copy_file(file.path, file.path + ".copy");
+    std::filesystem::copy_file(file, file + ".copy");
   }
-  std::filesystem::rename(file.path + ".copy", file.path);
-  const auto size = std::filesystem::file_size(file.path);
+  std::filesystem::rename(file + ".copy", file);
+  const auto size = std::filesystem::file_size(file);
   std::string warning = "Starting without the pins in";
   SECTION("intact") {
     warning.clear();
   }
   SECTION("cut off") {
-    std::filesystem::resize_file(file.path, size - 1);
+    std::filesystem::resize_file(file, size - 1);
   }
   SECTION("changed") {
-    std::fstream(file.path).seekp(-9, std::ios::end).put('x');
+    std::fstream(file).seekp(-9, std::ios::end).put('x');
   }
   SECTION("of another cluster") {
     given.cluster = "other";

@@ -1,5 +1,4 @@
 // /status, /keys and /why on members in one process. tests/hosts has the faults of networks.
-#include <unistd.h>
 
 #include <filesystem>
 #include <fstream>
@@ -9,6 +8,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 using namespace lifering_test;
 using Catch::Matchers::ContainsSubstring;
@@ -18,16 +18,11 @@ namespace {
 /// An encrypted member with a key file of its own.
 struct operated_member {
   explicit operated_member(lifering::options options, char key_digit = 'a')
-      : file(std::filesystem::temp_directory_path() /
-             ("lifering-" + std::to_string(::getpid()) + options.name)),
-        member((options.keys = keys, options)) {
-    std::ofstream(file) << std::string(64, key_digit);
-    std::filesystem::permissions(file, std::filesystem::perms{0600});
+      : scratch(std::string(64, key_digit)), member((options.keys = keys, options)) {
     keys->add_file(file).or_throw();
     keys->set_mode(lifering::encryption_mode::require);
     member.start();
   }
-  ~operated_member() { std::filesystem::remove(file); }
 
   std::string status() { return (*routes)({"GET", "/status"}).body; }
   std::string why(const std::string& target) {
@@ -41,7 +36,8 @@ struct operated_member {
     return read.ids();
   }
 
-  const std::filesystem::path file;
+  const scratch_file scratch;
+  const std::string file = scratch.path();
   const std::shared_ptr<lifering::keyring> keys = std::make_shared<lifering::keyring>();
   lifering::cluster member;
   std::optional<lifering::control::handler> routes{member};
@@ -125,9 +121,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[op
 
 TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes no key",
                  "[operations]") {
-  const auto make_read_only = [this] {
-    std::filesystem::permissions(c.file, std::filesystem::perms{0400});
-  };
+  const auto make_read_only = [this] { c.scratch.set_mode(0400); };
   SECTION("a read-only file") {
     make_read_only();
   }
@@ -154,12 +148,11 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
-  after_step("verify",
-             [this] { std::filesystem::permissions(c.file, std::filesystem::perms{0400}); });
+  after_step("verify", [this] { c.scratch.set_mode(0400); });
   CHECK_THAT(a.rotate().body, ContainsSubstring("go back to the old key"));
   CHECK(b.keys->ids().front() == first_key.front());
   c.keys->reload().or_throw();  // As a restart would.
-  std::filesystem::permissions(c.file, std::filesystem::perms{0600});
+  c.scratch.set_mode(0600);
   REQUIRE(a.rotate().status == 200);
   check_keys({a.keys->ids().front()});
 }

@@ -1,25 +1,15 @@
 // Helpers for the tests of the control address.
 #pragma once
 
-#include <cstdlib>
-#include <filesystem>
 #include <string>
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace lifering_test {
 
 using Catch::Matchers::ContainsSubstring;
-
-/// A temporary folder for sockets and files.
-struct scratch_folder {
-  scratch_folder() { REQUIRE(::mkdtemp(path.data())); }
-  ~scratch_folder() { std::filesystem::remove_all(path); }
-  std::string operator/(const std::string& name) const { return path + '/' + name; }
-
-  std::string path = "/tmp/lifering-XXXXXX";  ///< Short, as the path of a socket must be.
-};
 
 struct finished_program {
   int code;

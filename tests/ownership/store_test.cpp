@@ -1,5 +1,4 @@
 // The stores that need no server, and the conformance test itself. servers_test.py has the others.
-#include <unistd.h>
 
 #include <atomic>
 #include <filesystem>
@@ -9,6 +8,7 @@
 #include <thread>
 
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace lifering_test::stores {
 namespace {
@@ -119,14 +119,12 @@ TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]"
 
 TEST_CASE("the store in a file passes the conformance test, and leaves no old files", "[long]") {
   namespace fs = std::filesystem;
-  std::string folder = fs::temp_directory_path() / "lifering-leases-XXXXXX";
-  REQUIRE(::mkdtemp(folder.data()) != nullptr);
-  const std::string path = folder + "/not/there/yet";
+  const scratch_folder folder;
+  const std::string path = folder / "not/there/yet";
   CHECK(check_lease_store([&] { return lifering::file_lease_store(path); }) ==
         std::vector<std::string>{});
   for (const auto& group : fs::directory_iterator(path))
     CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
-  fs::remove_all(folder);
 
   const auto refused =
       lifering::file_lease_store("/dev/null/leases")->list("g", milliseconds(1000));

@@ -29,7 +29,6 @@ struct controlled_agent {
         socket(file.path() + ".sock"),
         member(name, seeds,
                {"--key-file", file.path(), "--control", socket, "--segments=10", more}) {}
-  ~controlled_agent() { std::filesystem::remove(socket); }
 
   /// Sends a request such as "GET /ready", and returns the whole response.
   std::string ask(const std::string& line) const {

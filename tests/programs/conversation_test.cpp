@@ -7,6 +7,7 @@
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 using namespace lifering_test;
 
@@ -234,8 +235,8 @@ TEST_CASE("a key that can't be written is no success", "[conversation]") {
 
 TEST_CASE("on a full disk lines are lost, which is said once, and those after it are whole",
           "[conversation]") {
-  const auto file =
-      std::filesystem::temp_directory_path() / ("lifering-full-disk-" + std::to_string(::getpid()));
+  const scratch_folder folder;
+  const std::string file = folder / "output";
   const auto last_line = [&] {
     std::ifstream in(file);
     std::string last;
@@ -270,7 +271,6 @@ TEST_CASE("on a full disk lines are lost, which is said once, and those after it
   CHECK(made.wait(agent_patience) == 0);
   const auto& said = made.errors();
   CHECK(said.find("can't be written") == said.rfind("can't be written"));
-  std::filesystem::remove(file);
 }
 
 TEST_CASE("a name with a space stands in quotes", "[conversation]") {

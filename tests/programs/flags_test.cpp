@@ -1,9 +1,4 @@
 // Flags from the command line, the environment and a file. All programs share the code for them.
-#include <unistd.h>
-
-#include <filesystem>
-#include <fstream>
-
 #include "support/agent.hpp"
 #include "support/catch.hpp"
 #include "support/key_file.hpp"
@@ -11,16 +6,6 @@
 using namespace lifering_test;
 
 namespace {
-
-class config_file {
- public:
-  explicit config_file(const std::string& text) { std::ofstream(path) << text; }
-  config_file(const config_file&) = delete;
-  ~config_file() { std::filesystem::remove(path); }
-
-  const std::string path =
-      std::filesystem::temp_directory_path() / ("lifering-config-" + std::to_string(::getpid()));
-};
 
 /// The command that runs the agent with these variables and flags.
 agent::words agent_command(agent::words variables, const agent::words& flags) {
@@ -54,7 +39,7 @@ std::string refusal(const agent::words& variables, agent::words flags) {
 }  // namespace
 
 TEST_CASE("the command line wins over the environment, and that wins over the file", "[flags]") {
-  const config_file file(R"(
+  const scratch_file file(R"(
     name = "of-file"
     cluster = test
     bind = "127.0.0.1:0"
@@ -64,10 +49,11 @@ TEST_CASE("the command line wins over the environment, and that wins over the fi
     not-ready = true
     named-service = ["a=of-file", "b=of-file"]
   )");
-  const auto all_three = own_member({"LIFERING_CONFIG=" + file.path, "LIFERING_NAME=of-environment",
-                                     "LIFERING_META=", "LIFERING_ZONE=of-environment",
-                                     "LIFERING_NOT_READY=false", "LIFERING_NAMED_SERVICE=c=1,d=2"},
-                                    {"--name", "of-command-line", "--service=", "--weight", "2"});
+  const auto all_three =
+      own_member({"LIFERING_CONFIG=" + file.path(), "LIFERING_NAME=of-environment",
+                  "LIFERING_META=", "LIFERING_ZONE=of-environment", "LIFERING_NOT_READY=false",
+                  "LIFERING_NAMED_SERVICE=c=1,d=2"},
+                 {"--name", "of-command-line", "--service=", "--weight", "2"});
   CHECK(all_three["name"].text() == "of-command-line");
   CHECK(all_three["service"].text() == "");  // An empty value on the command line is a value.
   CHECK(all_three["weight"].number() == 2);
@@ -77,7 +63,7 @@ TEST_CASE("the command line wins over the environment, and that wins over the fi
   CHECK(all_three["services"].size() == 2);      // A list replaces the one below it.
   CHECK(all_three["services"]["d"].text() == "2");
 
-  const auto file_alone = own_member({}, {"--config", file.path});
+  const auto file_alone = own_member({}, {"--config", file.path()});
   CHECK(file_alone["name"].text() == "of-file");
   CHECK(file_alone["phase"].text() == "joining");
   CHECK(file_alone["services"]["b"].text() == "of-file");
@@ -85,10 +71,10 @@ TEST_CASE("the command line wins over the environment, and that wins over the fi
 
 TEST_CASE("a value arrives as it was written, from each source", "[flags]") {
   const std::string value = GENERATE("a b, c", "{node}#{i} # it's", "[a,b]", "{}", "--zone", "k=v");
-  const config_file file("# It's a comment.\nmeta = \"" + value + "\"  # And \"another\".\n");
+  const scratch_file file("# It's a comment.\nmeta = \"" + value + "\"  # And \"another\".\n");
   const auto self = own_member({"LIFERING_NAME=a", "LIFERING_BIND=127.0.0.1:0",
                                 "LIFERING_CLUSTER=test", "LIFERING_ZONE=" + value},
-                               {"--config", file.path, "--service=" + value});
+                               {"--config", file.path(), "--service=" + value});
   for (const char* field : {"meta", "zone", "service"})
     CHECK(self[field].text() == value);
 }
@@ -123,9 +109,9 @@ TEST_CASE("a wrong value is refused with the place where it was given", "[flags]
       {"advertise = [::1]:7946\nzone = a", "needs quotes"},
   };
   for (const auto& [text, named] : rows) {
-    const config_file file(text);
-    CHECK_THAT(refusal({}, {"--config", file.path}),
-               ContainsSubstring(named) && ContainsSubstring(file.path));
+    const scratch_file file(text);
+    CHECK_THAT(refusal({}, {"--config", file.path()}),
+               ContainsSubstring(named) && ContainsSubstring(file.path()));
   }
 }
 

@@ -60,29 +60,6 @@ void send_all(int socket, std::string_view text) {
   }
 }
 
-/// A folder for one story, gone with it.
-class scratch_folder {
- public:
-  scratch_folder() {
-    std::string pattern = (std::filesystem::temp_directory_path() / "lifering.XXXXXX").string();
-    REQUIRE(mkdtemp(pattern.data()) != nullptr);
-    path_ = pattern;
-  }
-  ~scratch_folder() {
-    std::error_code ignored;
-    std::filesystem::remove_all(path_, ignored);
-  }
-  const std::string& path() const { return path_; }
-
- private:
-  std::string path_;
-};
-
-std::string contents(const std::string& file) {
-  std::ifstream in(file);
-  return {std::istreambuf_iterator<char>(in), {}};
-}
-
 }  // namespace
 
 std::optional<std::string> find_program(const std::string& name) {
@@ -172,8 +149,8 @@ void tell(const proxy_story& story) {
   const key_file secret;
   ::setenv("LIFERING_KEY_FILE", secret.path().c_str(), 1);  // For the agents and the writer.
   const scratch_folder folder;
-  const std::string servers = folder.path() + "/servers";
-  const std::string pid_file = folder.path() + "/pid";
+  const std::string servers = folder.path + "/servers";
+  const std::string pid_file = folder.path + "/pid";
   instances all;
   for (int i = 0; i < 5; ++i) {
     const auto seeds = i == 0 ? agent::words{} : agent::words{all[0]->member().address()};
@@ -195,7 +172,7 @@ void tell(const proxy_story& story) {
   REQUIRE(wrote_five);
 
   const int port = free_port();
-  proxy front(story.configure(folder.path(), port));
+  proxy front(story.configure(folder.path, port));
   std::ofstream(pid_file) << front.own().pid();
   const bool all_landed = eventually([&] { return all_land(port, all); });
   INFO(front.own().errors());
@@ -222,16 +199,16 @@ void tell(const proxy_story& story) {
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
   }
   // Nor is a link followed that somebody has planted beside the file.
-  std::filesystem::create_symlink(folder.path() + "/victim", servers + ".next");
+  std::filesystem::create_symlink(folder.path + "/victim", servers + ".next");
 
   const std::string gone = all.back()->name();
-  CHECK(contents(servers).find(gone) != std::string::npos);
+  CHECK(content_of(servers).find(gone) != std::string::npos);
   all.back()->kill();
   all.pop_back();
   all.front()->member().wait_for_event("failed", gone);
   CHECK(writes("4 servers"));
-  CHECK(contents(servers).find(gone) == std::string::npos);
-  CHECK(!std::filesystem::exists(folder.path() + "/victim"));
+  CHECK(content_of(servers).find(gone) == std::string::npos);
+  CHECK(!std::filesystem::exists(folder.path + "/victim"));
   odd.clear();
   // The proxy takes a moment to have read it.
   CHECK(eventually([&] { return all_land(port, all); }));

@@ -1,12 +1,9 @@
 // Processes that end and come again: fast, slowly, elsewhere, all at once, under each other's names
 // and at each other's addresses. In each story any event that isn't told here is a defect.
 #include <signal.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <chrono>
-#include <filesystem>
-#include <fstream>
 #include <random>
 #include <span>
 #include <stdexcept>
@@ -411,9 +408,7 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
 }
 
 TEST_CASE("agents with peers files find each other again without their seed", "[restart]") {
-  const auto folder =
-      std::filesystem::temp_directory_path() / ("lifering-restart-" + std::to_string(getpid()));
-  std::filesystem::create_directory(folder);
+  const scratch_folder folder;
   agent seed("seed");
   const auto start = [&](const std::string& name, const std::string& bind) {
     return make(name, {seed.address()}, bind, {"--peers-file", folder / name});
@@ -421,17 +416,12 @@ TEST_CASE("agents with peers files find each other again without their seed", "[
   agents all;
   all.push_back(start("a", any_port()));
   all.push_back(start("b", any_port()));
-  REQUIRE(eventually([&] {
-    std::string text;
-    std::getline(std::ifstream(folder / "b"), text, '\0');
-    return text.find(all[0]->address()) != std::string::npos;
-  }));
+  REQUIRE(eventually(
+      [&] { return content_of(folder / "b").find(all[0]->address()) != std::string::npos; }));
   seed.kill();
   for (auto& each : all)
     each->kill();
   for (auto& each : all)
     each = start(each->name(), each->address());
   await_agreement(all, 2);
-  all.clear();
-  std::filesystem::remove_all(folder);
 }

@@ -1,14 +1,11 @@
 // Keys for agents as separate processes.
 #pragma once
 
-#include <unistd.h>
-
-#include <filesystem>
-#include <fstream>
 #include <string>
 
 #include "support/agent.hpp"
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace lifering_test {
 
@@ -22,28 +19,11 @@ inline std::string new_key() {
   return *line;
 }
 
-/// A key file of its owner alone, gone at the end.
-class key_file {
- public:
-  explicit key_file(const std::string& key = new_key()) {
-    static int count = 0;
-    path_ = std::filesystem::temp_directory_path() /
-            ("lifering-key-" + std::to_string(::getpid()) + '-' + std::to_string(++count));
-    std::ofstream(path_) << key << '\n';
-    using std::filesystem::perms;
-    std::filesystem::permissions(path_, perms::owner_read | perms::owner_write);
-  }
-  ~key_file() { std::filesystem::remove(path_); }
-  key_file(const key_file&) = delete;
-  key_file& operator=(const key_file&) = delete;
-
-  std::string path() const { return path_; }
+struct key_file : scratch_file {
+  explicit key_file(const std::string& key = new_key()) : scratch_file(key + '\n') {}
 
   /// The words of an agent that holds it and hears nobody who doesn't.
   agent::words required() const { return {"--key-file", path(), "--encryption", "require"}; }
-
- private:
-  std::filesystem::path path_;
 };
 
 }  // namespace lifering_test

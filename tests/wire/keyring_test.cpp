@@ -1,5 +1,4 @@
 // Keys: how they are changed, read from files and kept to themselves.
-#include <unistd.h>
 
 #include <array>
 #include <atomic>
@@ -14,6 +13,7 @@
 #include <vector>
 
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 #include "wire/encryption/key_file.hpp"
 #include "wire/keys.hpp"
 
@@ -40,29 +40,6 @@ std::string new_key() {
 std::string text_of(const secret_key& key) {
   return std::string(key.to_text().view());
 }
-
-/// A file in a folder of its own, gone at the end.
-class key_file {
- public:
-  explicit key_file(const std::string& content) {
-    static int count = 0;
-    folder_ = fs::temp_directory_path() /
-              ("lifering-keys-" + std::to_string(::getpid()) + "-" + std::to_string(++count));
-    fs::create_directory(folder_);
-    std::ofstream(path()) << content;
-    set_mode(0600);
-  }
-  ~key_file() { fs::remove_all(folder_); }
-  key_file(const key_file&) = delete;
-  key_file& operator=(const key_file&) = delete;
-
-  std::string path() const { return folder_ / "keys"; }
-  std::string folder() const { return folder_; }
-  void set_mode(unsigned mode) { fs::permissions(path(), static_cast<fs::perms>(mode)); }
-
- private:
-  fs::path folder_;
-};
 
 }  // namespace
 
@@ -106,7 +83,7 @@ TEST_CASE("A key means encryption, unless another mode was set", "[wire][encrypt
   CHECK(by_text.mode() == encryption_mode::require);
 
   keyring by_file;
-  REQUIRE(by_file.add_file(key_file(new_key()).path()));
+  REQUIRE(by_file.add_file(lifering_test::scratch_file(new_key()).path()));
   CHECK(by_file.mode() == encryption_mode::require);
 
   keyring rolling_out;
@@ -167,10 +144,11 @@ TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encry
   };
   keyring keys;
   keys.add(first);
-  key_file file(with_new_keys(1));
+  lifering_test::scratch_file file(with_new_keys(1));
   REQUIRE(keys.add_file(file.path()));
   CHECK(keys.ids().size() == 2);
-  CHECK_FALSE(keys.add_file(key_file(with_new_keys(7)).path()));  // That would be nine keys.
+  CHECK_FALSE(keys.add_file(
+      lifering_test::scratch_file(with_new_keys(7)).path()));  // That would be nine keys.
   CHECK(keys.ids().size() == 2);
   file.set_mode(0640);
   const auto added = keys.add_file(file.path());
@@ -184,7 +162,7 @@ TEST_CASE("A key file adds what isn't held, all of it or nothing", "[wire][encry
 
 TEST_CASE("Saved keys are read back, and a removed key doesn't return from its file",
           "[wire][encryption]") {
-  const key_file file(test_key_text(1) + '\n' + test_key_text(2));
+  const lifering_test::scratch_file file(test_key_text(1) + '\n' + test_key_text(2));
   keyring keys;
   CHECK_FALSE(keys.reload());
   CHECK_FALSE(keys.save());
@@ -196,13 +174,13 @@ TEST_CASE("Saved keys are read back, and a removed key doesn't return from its f
   CHECK(keys.save());
   CHECK(keys.reload());
   CHECK(keys.ids() == std::vector{test_key(2)->id()});
-  CHECK(std::distance(fs::directory_iterator(file.folder()), {}) == 1);
+  CHECK(std::distance(fs::directory_iterator(file.folder.path), {}) == 1);
 }
 
 TEST_CASE("Keys are read through a symbolic link, but never written through one",
           "[wire][encryption]") {
-  const key_file file(test_key_text(1));
-  const auto link = file.folder() + "/link";
+  const lifering_test::scratch_file file(test_key_text(1));
+  const auto link = file.folder.path + "/link";
   fs::create_symlink(file.path(), link);
   keyring keys;
   REQUIRE(keys.add_file(link));
@@ -279,7 +257,7 @@ TEST_CASE("What is wrong in a key file is said by line, and never quoted", "[wir
 }
 
 TEST_CASE("A key file that others may read or write is refused", "[wire][encryption]") {
-  key_file file(text_of(*test_key(1)) + "\n");
+  lifering_test::scratch_file file(text_of(*test_key(1)) + "\n");
   const auto keys = load_keys(file.path()).or_throw();
   REQUIRE(keys.size() == 1);
   CHECK(keys[0]->id() == test_key(1)->id());
@@ -306,10 +284,10 @@ TEST_CASE("A key file that others may read or write is refused", "[wire][encrypt
 
 TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
           "[wire][encryption]") {
-  const key_file file(std::string(wire::key_file_max + 1, '#'));
+  const lifering_test::scratch_file file(std::string(wire::key_file_max + 1, '#'));
   CHECK(load_keys(file.path()).message.find("has more than the 4096 bytes") != std::string::npos);
-  CHECK(load_keys(file.folder()).message.find("is no regular file") != std::string::npos);
-  CHECK(load_keys(file.folder() + "/none").message.find("can't be read: ") != std::string::npos);
+  CHECK(load_keys(file.folder.path).message.find("is no regular file") != std::string::npos);
+  CHECK(load_keys(file.folder.path + "/none").message.find("can't be read: ") != std::string::npos);
   CHECK(load_keys("/dev/zero").message.find("is no regular file") != std::string::npos);
 }
 

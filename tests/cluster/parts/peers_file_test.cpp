@@ -1,15 +1,13 @@
 // Addresses of peers that outlast a restart, whatever became of the file.
 #include "cluster/files/peers_file.hpp"
 
-#include <unistd.h>
-
 #include <filesystem>
 #include <fstream>
-#include <sstream>
 
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
 #include "support/log_memory.hpp"
+#include "support/scratch.hpp"
 
 using lifering::endpoint;
 using lifering::cluster_detail::peers_file;
@@ -18,25 +16,17 @@ using lifering_test::eventually;
 namespace {
 
 struct kept_peers {
-  kept_peers() { std::filesystem::create_directory(folder); }
-  ~kept_peers() { std::filesystem::remove_all(folder); }
-
   peers_file open(std::string_view cluster = "shop") const {
     return {path, cluster, {log.sink(), lifering::log_level::info}};
   }
   std::vector<endpoint> read(std::string_view cluster = "shop") const {
     return open(cluster).read();
   }
-  std::string text() const {
-    std::stringstream all;
-    all << std::ifstream(path).rdbuf();
-    return all.str();
-  }
+  std::string text() const { return lifering_test::content_of(path); }
 
   mutable lifering_test::log_memory log;
-  std::string folder =
-      std::filesystem::temp_directory_path() / ("lifering-peers-" + std::to_string(::getpid()));
-  std::string path = folder + "/peers";
+  const lifering_test::scratch_folder folder;
+  const std::string path = folder / "peers";
 };
 
 std::vector<endpoint> some_peers(int count) {
@@ -89,7 +79,7 @@ TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]"
 
 TEST_CASE("a file of peers that can't be written is said once", "[peers_file]") {
   const kept_peers at;
-  std::filesystem::remove(at.folder);
+  std::filesystem::remove(at.folder.path);
   auto file = at.open();
   REQUIRE(eventually([&] {
     file.save(some_peers(1));

@@ -1,10 +1,7 @@
 // The files that a member leaves for its successor, and its requests for pins. Other versions read
 // them, so these recordings are never changed.
-#include <unistd.h>
 
 #include <filesystem>
-#include <fstream>
-#include <sstream>
 #include <string>
 
 #include "cluster/files/peers_file.hpp"
@@ -13,6 +10,7 @@
 #include "cluster/validation.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
+#include "support/scratch.hpp"
 
 namespace lifering_test::recorded {
 namespace {
@@ -20,28 +18,14 @@ namespace {
 using namespace std::string_literals;
 using namespace lifering::cluster_detail;
 
-struct recorded_file {
-  explicit recorded_file(const std::string& content) { std::ofstream(path) << content; }
-  ~recorded_file() { std::filesystem::remove(path); }
-
-  std::string content() const {
-    std::stringstream all;
-    all << std::ifstream(path).rdbuf();
-    return all.str();
-  }
-
-  const std::string path =
-      std::filesystem::temp_directory_path() / ("lifering-recorded-" + std::to_string(::getpid()));
-};
-
 TEST_CASE("a recorded pins file is read, and written again in the same way", "[recorded]") {
   const std::string recording =
       "lifering pins of \"a\" in \"shop\", checksum 17872834718208026329\n"
       "\0\x80\0\3big\0\0\0\0\1\2\0"  // The main ring.
       "\2db\0\0\1k\0\0\0\0\0\7\0"s;
-  const recorded_file file(recording);
+  const scratch_file file(recording);
   lifering::options given{.name = "a", .cluster = "shop"};
-  given.pins_file = file.path;
+  given.pins_file = file.path();
   log_memory log;
   const lifering::base::logger logger{log.sink(), lifering::log_level::warning};
   const auto self =
@@ -50,22 +34,22 @@ TEST_CASE("a recorded pins file is read, and written again in the same way", "[r
          lifering::claim_map{{"", {.pins = {{"big", 258}}, .dedicated = true}},
                              {"db", {.pins = {{"k", 7}}}}}));
 
-  std::filesystem::remove(file.path);
+  std::filesystem::remove(file.path());
   pins_file(given, logger).save(*self, [] {});  // The destructor waits for the write.
-  CHECK(file.content() == recording);
+  CHECK(content_of(file.path()) == recording);
 }
 
 TEST_CASE("a recorded peers file is read, and written again in the same way", "[recorded]") {
   const std::string recording =
       "lifering peers of \"shop\"\n10.0.0.1:7946\n[2001:db8::1]:80\nend\n";
-  const recorded_file file(recording);
+  const scratch_file file(recording);
   log_memory log;
   const lifering::base::logger logger{log.sink(), lifering::log_level::warning};
-  const auto peers = peers_file(file.path, "shop", logger).read();
+  const auto peers = peers_file(file.path(), "shop", logger).read();
 
-  std::filesystem::remove(file.path);
-  peers_file(file.path, "shop", logger).save(peers);
-  CHECK(file.content() == recording);
+  std::filesystem::remove(file.path());
+  peers_file(file.path(), "shop", logger).save(peers);
+  CHECK(content_of(file.path()) == recording);
 }
 
 TEST_CASE("recorded requests for pins keep their meaning", "[recorded]") {
