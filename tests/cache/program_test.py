@@ -5,6 +5,7 @@ import http.client
 import json
 import itertools
 import os
+import pathlib
 import random
 import re
 import shutil
@@ -20,21 +21,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-PATIENCE = 60
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, PATIENCE, eventually
+
 MIB = 1 << 20
-# A loopback address of this run alone, so that its fixed ports are free.
-HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 
 
 def expect(actual, expected):
     assert actual == expected, f"got {actual!r:.400}, expected {expected!r:.400}"
-
-
-def eventually(holds):
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.02)
 
 
 def skip(package):

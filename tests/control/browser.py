@@ -3,18 +3,14 @@ import base64
 import contextlib
 import json
 import os
+import pathlib
 import socket
 import subprocess
+import sys
 import tempfile
-import time
 
-
-def eventually(condition, describe=lambda: "the condition did not hold"):
-    deadline = time.monotonic() + 60
-    while not (result := condition()):
-        assert time.monotonic() < deadline, describe()
-        time.sleep(0.02)
-    return result
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import eventually
 
 
 class Browser(contextlib.ExitStack):

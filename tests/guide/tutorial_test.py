@@ -13,21 +13,14 @@ import re
 import subprocess
 import sys
 import tempfile
-import time
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 import namespaces
+from servers import eventually, wait_until
 
 TUTORIAL = ROOT / "examples/guide/tutorial.md"
-
-
-def eventually(read, expected, what):
-    deadline = time.monotonic() + 60
-    while (got := read()) != expected:
-        assert time.monotonic() < deadline, f"{what}: expected {expected!r}, but got {got!r}"
-        time.sleep(0.05)
 
 
 def get(address):
@@ -45,7 +38,7 @@ def expect_answers(session, ports):
     for address, answer in exchanges:
         for port in ports:
             asked = address.replace(":8001/", f":{port}/")
-            eventually(lambda: get(asked), answer, asked)
+            eventually(lambda: get(asked) == answer, lambda: f"{asked}: expected {answer!r}, but got {get(asked)!r}")
 
 
 def expect_answers_for_many_clients():
@@ -76,11 +69,11 @@ def follow(greeter):
             return process
 
         def expect_event(line):
-            eventually(lambda: line in pathlib.Path(events.name).read_text(), True, line)
+            wait_until(lambda: line in pathlib.Path(events.name).read_text(), line)
 
         third = [start(number) for number in (1, 2, 3)][-1]
         expect_answers(with_three, (8001, 8002, 8003))
-        eventually(lambda: "<title>" in get("127.0.0.1:9001/"), True, "the status page")
+        wait_until(lambda: "<title>" in get("127.0.0.1:9001/"), "the status page is served")
         expect_answers_for_many_clients()
 
         third.kill()

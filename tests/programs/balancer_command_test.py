@@ -1,29 +1,24 @@
 """`lifering balancer` and `lifering status` on balanced instances: balancer_command_test.py TENANT_ROUTER LIFERING EXAMPLES"""
 import contextlib
 import http.client
-import os
-import socket
+import pathlib
 import subprocess
 import sys
-import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, eventually
 
 TENANT_ROUTER, LIFERING, EXAMPLES = sys.argv[1:]
 sys.path.insert(0, EXAMPLES)
 from ring_client import RingClient
 
-# A loopback address of this run alone, so that its fixed ports are free.
-HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
-
-
-def eventually(holds):
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline, lifering("status").stdout
-        time.sleep(0.02)
-
 
 def lifering(*words):
     return subprocess.run([LIFERING, "--at", f"{HOST}:7100", *words], capture_output=True, text=True)
+
+
+def status():
+    return lifering("status").stdout
 
 
 def start(number):
@@ -49,11 +44,11 @@ with contextlib.ExitStack() as stack:
     start(0)
     start(1)
     assert lifering("balancer", "stop").returncode == 2
-    eventually(lambda: "is paused on all 2 members" in lifering("balancer", "pause").stdout)
+    eventually(lambda: "is paused on all 2 members" in lifering("balancer", "pause").stdout, status)
     start(2)
-    eventually(lambda: 'The balancer of "n0", "n1" and "n2" is paused' in lifering("status").stdout)
-    eventually(lambda: "has resumed on all 3 members" in lifering("balancer", "resume").stdout)
-    eventually(lambda: "balancer" not in lifering("status").stdout)
+    eventually(lambda: 'The balancer of "n0", "n1" and "n2" is paused' in lifering("status").stdout, status)
+    eventually(lambda: "has resumed on all 3 members" in lifering("balancer", "resume").stdout, status)
+    eventually(lambda: "balancer" not in lifering("status").stdout, status)
 
     client = RingClient([f"{HOST}:7100"])
     client.wait_for_table(120)

@@ -5,6 +5,7 @@
 import gzip
 import http.client
 import os
+import pathlib
 import resource
 import select
 import socket
@@ -17,23 +18,16 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, PATIENCE, eventually
+
 ROUTER, AGENT = sys.argv[1:3]
-PATIENCE = 60
-# A loopback address of this run alone, so that its fixed ports are free.
-HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 MIB = 1 << 20
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
 
 def crlf(text):
     return text.replace("|", "\r\n").encode("latin-1")
-
-
-def eventually(holds):
-    deadline = time.monotonic() + PATIENCE
-    while not holds():
-        assert time.monotonic() < deadline, "waited in vain"
-        time.sleep(0.02)
 
 
 class Instance(socketserver.StreamRequestHandler):

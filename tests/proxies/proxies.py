@@ -12,11 +12,11 @@ import sys
 import tempfile
 import time
 
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, PATIENCE, eventually
+
 EXAMPLES = pathlib.Path(__file__).resolve().parents[2] / "examples"
-PATIENCE = 120
 TOKEN = "the-read-token.of+the-test"
-# A loopback address of this run alone, so that its fixed ports are free.
-HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 os.environ["PATH"] += ":/usr/sbin"
 
 
@@ -29,14 +29,6 @@ def skip_without(*needs):
         if not shutil.which(need) and not os.path.isfile(need):
             print(f"SKIPPED: {need} is not installed")
             raise SystemExit
-
-
-def eventually(condition, describe=lambda: "waited in vain"):
-    deadline = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        assert time.monotonic() < deadline, describe()
-        time.sleep(0.02)
-    return result
 
 
 def ask(address, target, method="GET", headers={}):

@@ -21,15 +21,22 @@ import threading
 import time
 
 PATIENCE = 120  # Seconds to wait for anything.
+# A loopback address of this run alone, so that its fixed ports are free.
+HOST = socket.inet_ntoa((127 << 24 | 1 << 23 | os.getpid()).to_bytes(4, "big"))
 OPERATIONS = pathlib.Path(__file__).resolve().parents[2] / "examples/deploy"
 
 
-def wait_until(condition, what):
+def eventually(condition, describe=lambda: "waited in vain"):
+    """Returns the first result of the condition that is true."""
     deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"gave up waiting until {what}")
-        time.sleep(0.05)
+    while not (result := condition()):
+        assert time.monotonic() < deadline, describe()
+        time.sleep(0.03)
+    return result
+
+
+def wait_until(condition, what):
+    eventually(condition, lambda: f"gave up waiting until {what}")
 
 
 def unread_bytes_at(address):
