@@ -103,12 +103,6 @@ void close_servers(const oracle_config& config, std::vector<read_server>& server
 }
 
 std::optional<answering_ring> haproxy_ring(const oracle_config& config) {
-  const std::string balance = config.value("balance");
-  const bool takes_key = balance.empty() || balance == "hdr(x-key)" ||
-                         balance == "hash req.hdr(x-key)" || balance == "hdr(host)";
-  if (!takes_key) {
-    return std::nullopt;
-  }
   answering_ring result;
   compat::haproxy options = read_options(config);
   auto servers = read_servers(config, options.key);
@@ -135,13 +129,12 @@ bool is_list(const oracle_config&, const oracle_row& row) {
 
 }  // namespace
 
-TEST_CASE("owners are HAProxy 2.6's in every row whose key is the header", "[compat]") {
-  // Left out: slices of the URI, parameters, domains and source addresses, which are the proxy's
-  // rules (212), lists of values in one header (4), and the bounded loads of the case below (477).
+TEST_CASE("owners are HAProxy 2.6's in every row", "[compat]") {
+  // Left out: lists of values in one header (4), and the bounded loads of the case below (477).
   const auto make = [](const oracle_config& config) {
     return config.id.starts_with("bl-") ? std::nullopt : haproxy_ring(config);
   };
-  CHECK(agree("haproxy-consistent.tsv", make, is_list) == agreement{1546, 693});
+  CHECK(agree("haproxy-consistent.tsv", make, is_list) == agreement{1546, 481});
 }
 
 TEST_CASE("owners are HAProxy 3.5's for every hash-key", "[compat]") {

@@ -122,16 +122,11 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
         "overlap");
 }
 
-TEST_CASE("partitions are the clients' in every row but those of kafkajs before 2.0", "[compat]") {
+TEST_CASE("partitions are the clients' in every row", "[compat]") {
   std::size_t rows = 0;
-  std::size_t left_out = 0;
   for (const oracle_config& config : read_oracle("kafka-partitioners.tsv")) {
     CAPTURE(config.id);
     const std::string word = config.value("partitioner");
-    if (word == "legacy") {  // Its murmur2 is in floating point, with a tail of its own.
-      left_out += config.rows.size();
-      continue;
-    }
     compat::kafka options;
     options.partitions = config.number("partitions");
     options.hash = word == "consistent" ? compat::kafka::partitioners::consistent
@@ -152,7 +147,6 @@ TEST_CASE("partitions are the clients' in every row but those of kafkajs before 
     }
   }
   CHECK(rows == 1910);
-  CHECK(left_out == 66);
 }
 
 TEST_CASE("partitions are dealt out as Kafka's assignors deal them", "[compat]") {
