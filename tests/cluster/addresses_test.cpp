@@ -61,14 +61,6 @@ class black_hole {
   std::array<int, 3> callers_{-1, -1, -1};
 };
 
-std::uint64_t dropped(const cluster& of, std::string_view reason) {
-  for (const auto& row : monitor(of).stats()) {
-    if (row.name == "dropped" && row.label("reason") == reason)
-      return static_cast<std::uint64_t>(row.value);
-  }
-  throw std::logic_error("no such reason");
-}
-
 }  // namespace
 
 TEST_CASE("thirty dead seeds and a good one join in under two seconds", "[cluster][addresses]") {
@@ -162,7 +154,7 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   outside.start();
   auto error = outside.join(seeds_of(closed), 1s).error;
   CHECK(error == errc::no_seed_answered);
-  CHECK(eventually([&] { return dropped(closed, "not_allowed") > 0; }));
+  CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
 
   // Nor are connections opened to an address outside of them.
@@ -193,7 +185,7 @@ TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster
   REQUIRE(monitor(friendly).wait_for(2, patience));
   REQUIRE(closed.join(seeds_of(friendly)).or_throw() == 1);
   CHECK(monitor(closed).wait_for(2, patience));
-  CHECK(eventually([&] { return dropped(closed, "not_allowed") > 0; }));
+  CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK_FALSE(find_member(closed, "far"));
 }
 

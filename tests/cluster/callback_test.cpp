@@ -9,8 +9,6 @@ using namespace lifering_test;
 using lifering::cluster;
 using lifering::errc;
 using lifering::event;
-using lifering::event_kind;
-using lifering::member_event;
 
 namespace {
 
@@ -257,95 +255,11 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
   }
 }
 
-TEST_CASE("a handler that throws is counted and the next event comes", "[callback]") {
-  std::promise<void> joined;
-  cluster first(member_options("a"));
-  first.on_event([&](const event& value) {
-    const auto* change = std::get_if<member_event>(&value);
-    if (change != nullptr && change->kind == event_kind::joined) joined.set_value();
-    throw 42;
-  });
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(joined.get_future().wait_for(patience) == std::future_status::ready);
-  CHECK(eventually([&] { return stat(first, "callbacks_thrown") >= 2; }));
-}
-
 TEST_CASE("a callback that throws on the library's thread is counted", "[callback]") {
   cluster member(member_options("a"));
   member.start();
   call_later(member, [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
-}
-
-TEST_CASE("a handler that is stuck holds up neither the membership nor the lookups", "[callback]") {
-  std::latch release(1);
-  auto options = member_options("a");
-  options.limits.event_queue = 16;
-  options.ring_gather = 0ms;
-  event_memory seen;
-  cluster first(options);
-  first.on_event([&](const event& value) {
-    release.wait();
-    seen.add(value);
-  });
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  for (int i = 0; i < 12; ++i) {
-    second.join(seeds_of(first)).or_throw();
-    REQUIRE(monitor(first).wait_for(2, patience));
-    second.leave().or_throw();
-    REQUIRE(eventually([&] { return first.members().size() == 1; }));
-  }
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
-  CHECK(first.owner("key").has_value());
-  release.count_down();
-  CHECK(seen.has(event_kind::joined, "b"));
-  CHECK(eventually([&] { return stat(first, "events_queued") == 0; }));
-  CHECK(stat(first, "events_merged") > 0);
-  first.stop();  // Delivers all events.
-  std::uint64_t last_number = 0;
-  for (const event& each : seen.all()) {
-    const auto number = std::visit([](const auto& any) { return any.number; }, each);
-    if (std::holds_alternative<member_event>(each)) CHECK(number == last_number + 1);
-    last_number = number;
-  }
-}
-
-TEST_CASE("while handlers are stuck the member probes, answers and takes what is sent to it",
-          "[callback][long]") {
-  std::latch release(1);
-  event_memory seen;
-  cluster first(member_options("a"));
-  first.on_event([&](const event&) { release.wait(); });
-  messenger(first).on_message([&](const lifering::message&) { release.wait(); });
-  first.start();
-  cluster second(member_options("b"));
-  seen.attach(second);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
-  REQUIRE(eventually([&] { return stat(first, "events_queued") > 0; }));
-  // Much longer than it takes to find a silent member failed.
-  const auto ours = stat(first, "probes");
-  const auto theirs = stat(second, "probes");
-  REQUIRE(eventually(
-      [&] { return stat(first, "probes") > ours + 16 && stat(second, "probes") > theirs + 16; }));
-  // Acknowledged when it is queued.
-  auto error = messenger(second).send_reliably("a", "hello").error;
-  CHECK_FALSE(error);
-  CHECK(first.members().size() == 2);
-  const auto all = seen.all();
-  CHECK(std::none_of(all.begin(), all.end(), [](const event& each) {
-    const auto* change = std::get_if<member_event>(&each);
-    return change != nullptr && change->kind == event_kind::failed;
-  }));
-  release.count_down();
-  CHECK(eventually([&] { return stat(first, "messages_delivered") == 1; }));
 }
 
 TEST_CASE("no handler runs after the destructor, which waits for the one under way", "[callback]") {

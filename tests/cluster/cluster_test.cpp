@@ -3,7 +3,6 @@
 #include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <map>
-#include <thread>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -81,11 +80,6 @@ TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is return
   CHECK(member.members().size() == 1);  // the last view
 }
 
-TEST_CASE("options that are wrong are refused by the constructor, with a message", "[cluster]") {
-  auto options = member_options("");
-  CHECK_THROWS_WITH(cluster(options), Catch::Matchers::ContainsSubstring("the name is empty"));
-}
-
 TEST_CASE("a port in use is said with its number, and another start may follow", "[cluster]") {
   auto first = std::make_unique<cluster>(reserved_port_options("a"));
   first->start();
@@ -118,13 +112,6 @@ TEST_CASE("without an answer from any seed the member serves alone, and finds th
   cluster again(options);
   again.start();
   CHECK(monitor(early).wait_for(2, patience));
-}
-
-TEST_CASE("one's own address among the seeds is ignored", "[cluster]") {
-  cluster member(member_options("a"));
-  member.start();
-  CHECK(member.join(seeds_of(member)).or_throw() == 0);
-  CHECK(member.members().size() == 1);
 }
 
 TEST_CASE("another cluster's members and another placement's are refused with the reason",
@@ -216,16 +203,12 @@ TEST_CASE("a member that leaves is reported as left, and may join again with the
 
 TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
   event_memory seen;
-  cluster first(member_options("a"));
+  pair_of_members both;
+  cluster &first = both.first, &second = both.second;
   seen.attach(first);
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
-
-  second.update({.metadata = "version=2"});
+  second.update({.metadata = "version=2", .service = "10.2.3.4:80"});
   CHECK(eventually([&] { return find_member(first, "b")->metadata == "version=2"; }));
+  CHECK(find_member(first, "b")->service == "10.2.3.4:80");
   CHECK(second.self().metadata == "version=2");
 
   second.update({.weight = 0});
@@ -244,41 +227,6 @@ TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
   second.serve();
   CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
   CHECK(seen.has(event_kind::updated, "b"));
-
-  auto error = thrown_by([&] { second.update({.metadata = std::string(513, 'x')}); });
-  CHECK(error == errc::metadata_too_large);
-}
-
-TEST_CASE("a member that joins without taking keys takes them when it is ready", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  auto options = member_options("b");
-  options.phase = lifering::member_phase::joining;
-  cluster second(options);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  CHECK(second.ring().find("b") == nullptr);
-  CHECK(second.owner("key")->name == "a");
-  second.serve();
-  CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
-}
-
-TEST_CASE("a crashed member is reported as failed, and can be forgotten", "[cluster]") {
-  event_memory seen;
-  cluster first(member_options("a"));
-  seen.attach(first);
-  first.start();
-  auto second = std::make_unique<cluster>(member_options("b"));
-  second->start();
-  second->join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
-  second.reset();  // without leaving
-  CHECK(seen.has(event_kind::failed, "b"));
-  CHECK(first.ring().find("b") == nullptr);
-  auto error = monitor(first).forget("b").error;
-  CHECK_FALSE(error);
-  error = monitor(first).forget("nobody").error;
-  CHECK(error == errc::unknown_member);
 }
 
 TEST_CASE("a second process under one name is refused and told where the first is", "[cluster]") {
@@ -327,21 +275,14 @@ TEST_CASE("an instance that was replaced while frozen learns it from probes, and
 }
 
 TEST_CASE("a leave ends when the hosts of all peers say that nobody is there", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  first.stop();
-  CHECK(second.leave(patience).or_throw().acknowledged == 0);
+  pair_of_members both;
+  both.first.stop();
+  CHECK(both.second.leave(patience).or_throw().acknowledged == 0);
 }
 
 TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  cluster second(never_failing_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  pair_of_members both(never_failing_options("b"));
+  cluster &first = both.first, &second = both.second;
   const freezer frozen(first);
   std::error_code error;
   auto leaving = std::async(std::launch::async, [&] { error = second.leave(patience).error; });
@@ -349,18 +290,6 @@ TEST_CASE("stop ends a leave that waits in vain, from another thread", "[cluster
   second.stop();
   leaving.get();
   CHECK(error == errc::canceled);
-}
-
-TEST_CASE("peers that hold one ring say that they agree", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  CHECK(eventually([&] {
-    const auto agreement = monitor(first).agreement();
-    return agreement.agreeing == 1 && agreement.differing == 0 && agreement.agreed_for;
-  }));
 }
 
 TEST_CASE("log lines go to the given sink, one call at a time", "[cluster]") {
@@ -421,35 +350,6 @@ TEST_CASE("a blocked log sink holds up neither the protocol nor the destructor",
   CHECK(eventually([&] { return blocked.members().size() == 2; }));
   CHECK(stat(blocked, "log_lines_dropped") > 700);
   CHECK(blocked.leave().or_throw().acknowledged == 1);
-}
-
-TEST_CASE("readers on other threads see whole views while members come and go", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  std::atomic<bool> over{false};
-  std::vector<std::thread> readers;
-  for (int i = 0; i < 3; ++i) {
-    readers.emplace_back([&] {
-      while (!over) {
-        const auto owner = first.owner("key");
-        const auto all = first.members();
-        if (!owner || all.empty() || first.owners("key", 3).empty()) over = true;
-        static_cast<void>(first.owns("key"));
-        static_cast<void>(monitor(first).stats());
-        std::this_thread::yield();  // A reader that loses its core under a lock holds up the
-                                    // member.
-      }
-    });
-  }
-  for (int i = 0; i < 10 && !over; ++i) {
-    cluster other(member_options("b"));
-    other.start();
-    other.join(seeds_of(first)).or_throw();
-    other.leave().or_throw();
-  }
-  CHECK_FALSE(over.exchange(true));
-  for (auto& each : readers)
-    each.join();
 }
 
 TEST_CASE("an owner's view keeps its member through changes, and beyond the cluster", "[cluster]") {

@@ -40,12 +40,8 @@ void check(const std::vector<refusal>& refusals) {
 }  // namespace
 
 TEST_CASE("an error, thrown or returned, has one message that names the value", "[cluster]") {
-  cluster first(member_options("a"));
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
+  pair_of_members both;
+  cluster &first = both.first, &second = both.second;
   auto unnamed = member_options("");
   auto on_slots = member_options("c");
   on_slots.placement.vnodes = 200;

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <algorithm>
+#include <array>
 #include <chrono>
 #include <condition_variable>
 #include <future>
@@ -63,6 +64,16 @@ inline lifering::options never_failing_options(std::string name) {
   options.protocol.suspicion_multiplier = 100;
   options.protocol.tolerated_outage = 1min;
   return options;
+}
+
+/// A key of its own each time, and everything encrypted.
+inline std::shared_ptr<lifering::keyring> one_key() {
+  auto keys = std::make_shared<lifering::keyring>();
+  std::array<char, lifering::key_text_size> text{};
+  lifering::generate_key(text);
+  keys->add({text.data(), text.size()});
+  keys->set_mode(lifering::encryption_mode::require);
+  return keys;
 }
 
 inline std::vector<std::string> seeds_of(const lifering::cluster& cluster) {
@@ -139,6 +150,18 @@ class event_memory {
   std::mutex mutex_;
   std::condition_variable changed_;
   std::vector<lifering::event> all_;
+};
+
+/// Two members that see each other, by default named "a" and "b".
+struct pair_of_members {
+  explicit pair_of_members(lifering::options of_second = member_options("b"),
+                           lifering::options of_first = member_options("a"))
+      : first(std::move(of_first)), second(std::move(of_second)) {
+    second.start().join(seeds_of(first.start())).or_throw();
+    if (!monitor(first).wait_for(2, patience)) throw std::runtime_error("the seed misses a join");
+  }
+  lifering::cluster first;
+  lifering::cluster second;
 };
 
 /// A member that has joined a seed, and can be frozen.

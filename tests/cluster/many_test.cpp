@@ -1,19 +1,17 @@
 // Hundreds of members in one process, on one thread: how soon all see all, and nothing but that.
-#include <array>
 #include <atomic>
 #include <chrono>
 #include <iostream>
 #include <lifering/cluster.hpp>
-#include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <memory>
 #include <string>
 #include <thread>
 #include <vector>
 
+#include "cluster/facade_support.hpp"
 #include "cluster/test_hooks.hpp"
 #include "support/catch.hpp"
-#include "support/eventually.hpp"
 
 using namespace lifering_test;
 using namespace std::chrono_literals;
@@ -25,15 +23,6 @@ constexpr std::size_t count = 300;
 constexpr std::chrono::duration<double> bound = 15s;
 // Load on the machine may spoil one attempt, but a defect spoils all.
 constexpr int tries = 3;
-
-std::shared_ptr<lifering::keyring> one_key() {
-  auto keys = std::make_shared<lifering::keyring>();
-  std::array<char, lifering::key_text_size> text{};
-  lifering::generate_key(text);
-  keys->add({text.data(), text.size()});
-  keys->set_mode(lifering::encryption_mode::require);
-  return keys;
-}
 
 /// Members on one thread, with counts of their events.
 class crowd {

@@ -2,9 +2,7 @@
 #pragma once
 
 #include <algorithm>
-#include <array>
 #include <cstdint>
-#include <lifering/cluster/keyring.hpp>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -20,16 +18,6 @@ namespace lifering_test {
 
 inline lifering::endpoint host_address(std::uint8_t number) {
   return lifering::endpoint::v4({10, 0, 0, number}, 7946);
-}
-
-/// A key of its own each time, and everything encrypted.
-inline std::shared_ptr<lifering::keyring> one_key() {
-  auto keys = std::make_shared<lifering::keyring>();
-  std::array<char, lifering::key_text_size> text{};
-  lifering::generate_key(text);
-  keys->add({text.data(), text.size()});
-  keys->set_mode(lifering::encryption_mode::require);
-  return keys;
 }
 
 struct memory_member {

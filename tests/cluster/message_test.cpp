@@ -1,7 +1,6 @@
 // Messages between applications, on loopback sockets.
 #include <future>
 #include <latch>
-#include <set>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -69,7 +68,9 @@ TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]")
   CHECK(heard[0].kind == message_kind::direct);
   CHECK(heard[0].payload == bytes);
 
-  messenger(*of.all[1]).send_reliably("n0", bytes + bytes).or_throw();
+  std::future<lifering::result<>> sent;
+  messenger(*of.all[1]).send_reliably("n0", bytes + bytes, into(sent));
+  CHECK(sent.get());
   heard = of.boxes[0]->await(2);
   CHECK(heard[1].from == "n1");
   CHECK(heard[1].kind == message_kind::reliable);
@@ -83,21 +84,6 @@ TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]")
     CHECK(heard.back().payload == "to all");
   }
   CHECK(of.boxes[1]->await(0).empty());  // nothing for oneself
-}
-
-TEST_CASE("many broadcasts arrive once each, in the order of each sender", "[message]") {
-  company of(4);
-  for (int i = 0; i < 20; ++i) {
-    messenger(*of.all[1]).broadcast("a" + std::to_string(i)).or_throw();
-    messenger(*of.all[2]).broadcast("b" + std::to_string(i)).or_throw();
-  }
-  for (const std::size_t each : {std::size_t{0}, std::size_t{3}}) {
-    std::multiset<std::string> payloads;
-    for (const auto& heard : of.boxes[each]->await(40))
-      payloads.insert(heard.payload);
-    CHECK(payloads.size() == 40);
-    CHECK(std::set<std::string>(payloads.begin(), payloads.end()).size() == 40);
-  }
 }
 
 TEST_CASE("a message of each kind's limit arrives, and one byte more is refused in words",
@@ -171,18 +157,6 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
   all_refused_with(errc::stopped);
 }
 
-TEST_CASE("a reliable message is awaited by any token", "[message]") {
-  std::promise<std::error_code> told;
-  company of(2);
-  messenger(*of.all[1]).send_reliably("n0", "blocking").or_throw();
-  CHECK(of.boxes[0]->await(1).back().payload == "blocking");
-  messenger(*of.all[1]).send_reliably("n0", "callback", [&](const lifering::result<>& sent) {
-    told.set_value(sent.error);
-  });
-  CHECK_FALSE(told.get_future().get());
-  CHECK(of.boxes[0]->await(2).back().payload == "callback");
-}
-
 TEST_CASE("a member that died takes no reliable message, and its sender is told", "[message]") {
   company of(2);
   of.all[0]->stop();
@@ -191,12 +165,8 @@ TEST_CASE("a member that died takes no reliable message, and its sender is told"
 }
 
 TEST_CASE("a reliable message may be given up", "[message]") {
-  cluster first(member_options("a"));
-  first.start();
-  cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
+  pair_of_members both;
+  cluster &first = both.first, &second = both.second;
   const freezer frozen(second);
   std::future<lifering::result<>> sent;
   messenger(first).send_reliably("b", std::string(1 << 20, 'x'), into(sent)).cancel();

@@ -26,20 +26,9 @@ struct witness : memory_member {
           return options;
         }()) {}
 
-  std::size_t member_events() {
-    const auto all = events.all();
-    return static_cast<std::size_t>(std::count_if(all.begin(), all.end(), [](const auto& each) {
-      return std::holds_alternative<lifering::member_event>(each);
-    }));
-  }
+  std::size_t member_events() { return events.all_of<lifering::member_event>().size(); }
 
-  std::uint64_t dropped(std::string_view reason) const {
-    for (const auto& row : monitor(*member).stats()) {
-      if (row.name == "dropped" && row.label("reason") == reason)
-        return static_cast<std::uint64_t>(row.value);
-    }
-    return 0;
-  }
+  std::uint64_t dropped(std::string_view reason) const { return stat(*member, "dropped", reason); }
 };
 
 /// Replays recorded bytes on a new stream, and waits until the member closes it.

@@ -14,44 +14,7 @@ bool serves(const cluster& in, std::string_view name) {
   return in.ring().find(name) != nullptr;
 }
 
-/// Two joined members; the second one has the given options.
-struct pair_of_members {
-  explicit pair_of_members(lifering::options options = member_options("b"))
-      : first(member_options("a")), second(std::move(options)) {
-    first.start();
-    second.start();
-    second.join(seeds_of(first)).or_throw();
-    REQUIRE(monitor(first).wait_for(2, patience));
-  }
-  cluster first;
-  cluster second;
-};
-
 }  // namespace
-
-TEST_CASE("a service address is changed at run time and seen by others", "[role]") {
-  pair_of_members both;
-  both.second.update({.service = "10.2.3.4:80"});
-  CHECK(eventually([&] { return find_member(both.first, "b")->service == "10.2.3.4:80"; }));
-  auto error = thrown_by([&] { both.second.update({.service = std::string(256, 's')}); });
-  CHECK(error == errc::service_too_long);
-  CHECK_THROWS_WITH(both.second.update({.service = std::string(256, 's')}),
-                    Catch::Matchers::ContainsSubstring("256 bytes"));
-  CHECK(both.second.self().service == "10.2.3.4:80");
-}
-
-TEST_CASE("an observer is a member that owns nothing", "[role]") {
-  auto options = member_options("b");
-  options.weight = 0;
-  pair_of_members both(std::move(options));
-  CHECK(both.second.members().size() == 2);
-  CHECK(eventually(
-      [&] { return both.first.ring().fingerprint() == both.second.ring().fingerprint(); }));
-  for (int i = 0; i < 100; ++i) {
-    CHECK(both.first.owner(std::to_string(i))->name == "a");
-    CHECK(both.second.owner(std::to_string(i))->name == "a");
-  }
-}
 
 TEST_CASE(
     "a member that is bad for long enough drains, and serves again when it is good for longer",

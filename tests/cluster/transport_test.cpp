@@ -127,11 +127,7 @@ TEST_CASE("what unknown senders send over a transport is judged as over sockets"
   memory_member one(std::move(options));
   const std::vector<std::uint8_t> junk(1200, 0x5a);
   const auto dropped = [&](std::string_view reason) {
-    for (const auto& row : monitor(*one.member).stats()) {
-      if (row.name == "dropped" && row.label("reason") == reason)
-        return static_cast<std::uint64_t>(row.value);
-    }
-    return std::uint64_t{0};
+    return stat(*one.member, "dropped", reason);
   };
 
   network->inject(host_address(9), host_address(1), junk);

@@ -22,6 +22,7 @@
 #include "control/server/listener.hpp"
 #include "control/table_feed.hpp"
 #include "support.hpp"
+#include "support/hex.hpp"
 #include "support/thrown_by.hpp"
 
 namespace {
@@ -71,13 +72,6 @@ lifering::ring_client_options following(std::string_view names) {
   return given;
 }
 
-std::string from_hex(const std::string& digits) {
-  std::string bytes;
-  for (std::size_t i = 0; i < digits.size(); i += 2)
-    bytes += static_cast<char>(std::stoi(digits.substr(i, 2), nullptr, 16));
-  return bytes;
-}
-
 /// The whole table and the changes that the specification has as test vectors.
 std::vector<std::string> specified_tables() {
   std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
@@ -86,8 +80,7 @@ std::vector<std::string> specified_tables() {
     if (line.starts_with("4c525431")) tables.emplace_back();
     if (tables.empty() || line.find(" # ") == line.npos) continue;
     line.erase(line.find('#'));
-    std::erase(line, ' ');
-    tables.back() += from_hex(line);
+    tables.back() += bytes_from_hex(line);
   }
   REQUIRE(tables.size() == 2);
   return tables;

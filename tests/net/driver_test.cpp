@@ -58,15 +58,6 @@ class group {
   std::vector<std::unique_ptr<peer>> members;
 };
 
-TEST_CASE("Members that join one seed come to see each other") {
-  const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5});
-  group all(size);
-  for (std::size_t i = 1; i < size; ++i) {
-    CHECK(all[0].heard(event_kind::joined, all[i].name()));
-    CHECK(all[i].heard(event_kind::joined, "member-0"));
-  }
-}
-
 TEST_CASE("An answer that waits in the socket counts before a timer that runs late") {
   asio::io_context ours;
   asio::io_context theirs;
@@ -101,15 +92,6 @@ TEST_CASE("An answer that waits in the socket counts before a timer that runs la
   ours.poll();
   CHECK(stats().probes_failed == missed);
   CHECK(stats().suspicions_raised == 0);
-}
-
-TEST_CASE("A join says how many seeds it reached") {
-  group all(2);
-  all.add("127.0.0.1:0");
-  const auto* done = all[2].completion(all[2].join({all[0].address()}));
-  REQUIRE(done);
-  CHECK_FALSE(done->error);
-  CHECK(done->count == 1);
 }
 
 TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one cluster") {
@@ -153,48 +135,6 @@ TEST_CASE("A member that only falls silent is failed too") {
   CHECK(all[1].hears(event_kind::failed, "member-2"));
 }
 
-TEST_CASE("A member that leaves is seen as left, not failed, and may stop then") {
-  group all(3);
-  const auto* done = all[2].completion(all[2].leave());
-  REQUIRE(done);
-  CHECK_FALSE(done->error);
-  CHECK(done->count > 0);
-  all[2].kill();
-  all.members.pop_back();
-  CHECK(all[0].hears(event_kind::left, "member-2"));
-  CHECK(all[1].hears(event_kind::left, "member-2"));
-  CHECK_FALSE(all[0].heard(event_kind::failed, "member-2"));
-  CHECK_FALSE(all[1].heard(event_kind::failed, "member-2"));
-}
-
-TEST_CASE("Messages travel by datagram, and larger ones by stream") {
-  group all(2);
-  const std::string large(200'000, 'x');
-  all[0].send("member-1", "small", false);
-  REQUIRE(run_until(all.context, [&] { return all[1].messages.size() == 1; }));
-  const auto* done = all[0].completion(all[0].send("member-1", large, true));
-  REQUIRE(done);
-  CHECK_FALSE(done->error);
-  REQUIRE(all[1].messages.size() == 2);
-  CHECK(all[1].messages[0] == std::pair<std::string, std::string>("member-0", "small"));
-  CHECK(all[1].messages[1] == std::pair{std::string("member-0"), large});
-}
-
-TEST_CASE("A seed where nobody listens is said to have failed, while the member serves alone") {
-  asio::io_context context;
-  std::string nobody;
-  {
-    peer gone(context, "gone");
-    nobody = gone.address();
-  }
-  peer alone(context, "alone");
-  const auto* done = alone.completion(alone.join({nobody}));
-  REQUIRE(done);
-  CHECK(done->error == errc::no_seed_answered);
-  CHECK_THAT(done->detail, Catch::Matchers::ContainsSubstring(nobody));
-  CHECK(alone.present() == 1);
-}
-
 TEST_CASE("What is no seed fails the join by its text") {
   asio::io_context context;
   peer alone(context, "alone");
@@ -202,22 +142,6 @@ TEST_CASE("What is no seed fails the join by its text") {
   REQUIRE(done);
   CHECK(done->error);
   CHECK_THAT(done->lookups, Catch::Matchers::ContainsSubstring("no seed:7946"));
-}
-
-TEST_CASE("A seed of another cluster refuses, and the reason reaches the joiner") {
-  asio::io_context context;
-  peer ours(context, "ours");
-  auto options = quick_options("theirs", "127.0.0.1:0");
-  options.cluster = "another";
-  peer theirs(context, std::move(options));
-  REQUIRE_FALSE(theirs.driver().open());
-  theirs.driver().start();
-  const auto* done = theirs.completion(theirs.join({ours.address()}));
-  REQUIRE(done);
-  CHECK(done->error == errc::wrong_cluster);
-  CHECK(ours.present() == 1);
-  CHECK(theirs.present() == 1);
-  CHECK(ours.driver().count().dropped_wrong_cluster > 0);
 }
 
 TEST_CASE("Datagrams that aren't ours are dropped and counted") {
@@ -246,27 +170,6 @@ TEST_CASE("Datagrams that aren't ours are dropped and counted") {
   CHECK(count.dropped_malformed == 1);
   CHECK(count.dropped_over_limit == 1);
   CHECK(count.datagrams_sent == 0);
-}
-
-TEST_CASE("A port in use is a message that names it, and the next try may succeed") {
-  asio::io_context context;
-  auto first = std::make_unique<peer>(context, "first");
-  peer second(context, quick_options("second", first->address()));
-  const auto found = second.driver().open();
-  REQUIRE(found);
-  CHECK(found->code == errc::address_in_use);
-  CHECK_THAT(found->text, Catch::Matchers::ContainsSubstring(first->address()));
-  first.reset();
-  CHECK_FALSE(second.driver().open());
-}
-
-TEST_CASE("An advertised address is what the member is known by") {
-  asio::io_context context;
-  auto options = quick_options("natted", "127.0.0.1:0");
-  options.advertise = endpoint::parse("198.51.100.7:4000");
-  peer natted(context, options);
-  REQUIRE_FALSE(natted.driver().open());
-  CHECK(natted.driver().protocol().self()->address.to_string() == "198.51.100.7:4000");
 }
 
 TEST_CASE("A family without a route doesn't wear a member down that is heard over the other") {

@@ -84,6 +84,17 @@ class encrypted_group {
     });
   }
 
+  /// Whether the first two members can send each other a message that takes several reads.
+  bool carries_stream() {
+    const std::string large(100'000, 'x');
+    return std::ranges::all_of(std::array{0U, 1U}, [&](unsigned from) {
+      peer& to = *members[1 - from];
+      to.messages.clear();
+      members[from]->completion(members[from]->send(to.name(), large, true));
+      return to.messages.size() == 1 && to.messages[0].second == large;
+    });
+  }
+
   asio::io_context context;
   std::uint64_t placement = 0;  ///< Of members that are added from now on.
   std::vector<std::shared_ptr<keyring>> rings;

@@ -31,19 +31,6 @@ TEST_CASE(
     CHECK(each->hears(event_kind::failed, "member-3"));
 }
 
-TEST_CASE("A reliable message crosses an encrypted stream", "[encryption]") {
-  encrypted_group all;
-  all.add_joined(encryption_mode::require);
-  all.add_joined(encryption_mode::require);
-  REQUIRE(all.all_see(2));
-  const std::string large(300'000, 'x');
-  const auto* done = all.members[0]->completion(all.members[0]->send("member-1", large, true));
-  REQUIRE(done);
-  CHECK_FALSE(done->error);
-  REQUIRE(all.members[1]->messages.size() == 1);
-  CHECK(all.members[1]->messages[0].second == large);
-}
-
 TEST_CASE("From off through accept to require and back, member by member, nobody is lost",
           "[encryption]") {
   encrypted_group all;
@@ -56,6 +43,7 @@ TEST_CASE("From off through accept to require and back, member by member, nobody
     for (const auto& ring : all.rings) {
       ring->set_mode(mode);
       REQUIRE(all.live_for(2));
+      CHECK(all.carries_stream());
     }
     REQUIRE(all.all_see(4));
   }
@@ -122,6 +110,7 @@ TEST_CASE("Keys are rotated again and again while members talk, and nothing is d
     for (const auto& ring : all.rings) {
       ring->use(key_of(next)->id());
       REQUIRE(all.live_for(1));
+      CHECK(all.carries_stream());
     }
     // What the old key encrypted must have arrived.
     REQUIRE(all.live_for(1));
@@ -129,8 +118,10 @@ TEST_CASE("Keys are rotated again and again while members talk, and nothing is d
       ring->remove(old_id);
   }
   CHECK(all.count_events(event_kind::suspected) == 0);
-  for (const auto& each : all.members)
+  for (const auto& each : all.members) {
     CHECK(each->driver().count().dropped_cannot_decrypt == 0);
+    CHECK(each->driver().count().dropped_repeated == 0);
+  }
 }
 
 TEST_CASE("A join between modes that don't meet fails for its true reason", "[encryption]") {

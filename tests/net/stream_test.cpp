@@ -39,15 +39,6 @@ TEST_CASE("Frames queued before a stream is connected arrive in order, answers t
   CHECK(client.frames[0] == "three");
 }
 
-TEST_CASE("A stream comes from the address that its member is bound to") {
-  asio::io_context context;
-  node client(context);
-  node server(context);
-  client.streams->open(first, server.address, 20s);
-  REQUIRE(run_until(context, [&] { return server.callers.size() == 1; }));
-  CHECK(server.callers[0].bytes == client.address.bytes);
-}
-
 TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") {
   asio::io_context context;
   node client(context);

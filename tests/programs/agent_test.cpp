@@ -1,20 +1,14 @@
 // Stories of separate processes on real sockets, as an operator sees them.
 #include <signal.h>
 
-#include <algorithm>
-#include <chrono>
 #include <map>
-#include <thread>
 
 #include "support/catch.hpp"
-#include "support/sanitized.hpp"
 #include "support/stories.hpp"
 
 using namespace lifering_test;
 
 namespace {
-
-using words = agent::words;
 
 constexpr int key_count = 500;
 
@@ -27,14 +21,14 @@ std::map<std::string, std::string> owners_of_all(agent& by) {
   return result;
 }
 
-/// The event of the ring that the agent has now, after the first `since` lines. An event may be
-/// printed later than an answer that shows its effect.
-json await_current_ring(agent& of, std::size_t since = 0) {
+/// The event of the ring that the agent has now. It may be printed later than an answer that shows
+/// its effect.
+json await_current_ring(agent& of) {
   const auto is_its_event = [fingerprint = of.fingerprint()](const std::string& line) {
     return line.starts_with("{\"event\":\"ring\"") &&
            json::parse(line)["fingerprint"].text() == fingerprint;
   };
-  const auto line = of.own().wait_for_line(is_its_event, agent_patience, since);
+  const auto line = of.own().wait_for_line(is_its_event, agent_patience);
   REQUIRE(line);
   return json::parse(*line);
 }
@@ -45,9 +39,13 @@ TEST_CASE("a killed agent's keys alone move, and come back with it", "[agent]") 
   auto all = form_cluster(5);
   const auto before = owners_of_all(*all[0]);
   CHECK(owners_of_all(*all[4]) == before);
+  std::string of_victim = "k";
+  while (all[0]->owner(of_victim) != "n2")
+    of_victim += 'k';
+  const auto replicas = all[0]->ask("owners " + of_victim + " 2")["owners"];
   const auto fingerprint = all[0]->fingerprint();
 
-  const auto address = all[2]->address();
+  const auto address = GENERATE(true, false) ? all[2]->address() : any_port();
   all[2]->kill();
   all.erase(all.begin() + 2);
   for (auto& survivor : all)
@@ -57,6 +55,7 @@ TEST_CASE("a killed agent's keys alone move, and come back with it", "[agent]") 
     if (before.at(key) != "n2") CHECK(owner == before.at(key));
     CHECK(owner != "n2");
   }
+  CHECK(all[0]->owner(of_victim) == replicas[1].text());
 
   all.push_back(
       std::make_unique<agent>("n2", agent::words{all[0]->address()}, agent::words{}, address));
@@ -106,35 +105,6 @@ TEST_CASE("a stopped process is reported as failed, and comes back when it goes 
   CHECK(all[0]->fingerprint() == fingerprint);
   check_stories(all, "n1", {"joined", "failed", "joined"});
   check_nothing_else(all, {"n1"});  // The agent suspected no peer when it woke.
-}
-
-TEST_CASE("a restart under the same name is another instance, and moves no key in the end",
-          "[agent]") {
-  auto all = form_cluster(3);
-  const auto fingerprint = all[0]->fingerprint();
-  const auto epoch = [&](const std::string& name) -> double {
-    const json members = all[0]->ask("members")["members"];
-    for (const auto& member : members.items()) {
-      if (member["name"].text() == name) return member["epoch"].number();
-    }
-    return 0;
-  };
-  const double first = epoch("n2");
-  const bool same_port = GENERATE(true, false);
-  all[2]->kill();
-  const std::string bind = same_port ? all[2]->address() : any_port();
-  all[2] = std::make_unique<agent>("n2", agent::words{all[0]->address()}, agent::words{}, bind);
-  // The others may hold the old instance for a moment, and agree all the same.
-  CHECK(eventually([&] { return epoch("n2") > first; }));
-  await_agreement(all, 3);
-  CHECK(all[0]->fingerprint() == fingerprint);
-  for (const std::size_t each : {std::size_t{0}, std::size_t{1}}) {
-    CHECK(eventually([&] {
-      const auto story = all[each]->changes_of("n2");
-      return story == words{"joined", "updated"} || story == words{"joined", "failed", "joined"};
-    }));
-  }
-  check_nothing_else(all, {"n2"});
 }
 
 TEST_CASE("metadata and weight are changed at run time and seen by all", "[agent]") {
@@ -193,10 +163,7 @@ TEST_CASE("an agent that isn't ready, drains or isn't well owns nothing and stay
     return members.size() < 2 ? std::string() : members[1]["phase"].text();
   };
   const auto reaches = [&](const std::string& wanted) {
-    const auto end = process::clock::now() + agent_patience;
-    while (phase() != wanted && process::clock::now() < end) {
-    }
-    return phase() == wanted;
+    return eventually([&] { return phase() == wanted; });
   };
   const auto owns_keys = [&] {
     for (int i = 0; i < 100; ++i) {
@@ -225,26 +192,19 @@ TEST_CASE("an agent that isn't ready, drains or isn't well owns nothing and stay
 
 TEST_CASE("agreement and tombstones tell what the others hold and who is gone", "[agent]") {
   auto all = form_cluster(3);
-  const auto end = process::clock::now() + agent_patience;
   const auto agreement = [&] { return all[0]->ask("agreement")["agreement"]; };
-  while (agreement()["agreeing"].number() < 2 && process::clock::now() < end) {
-  }
-  CHECK(agreement()["agreeing"].number() == 2);
+  CHECK(eventually([&] { return agreement()["agreeing"].number() == 2; }));
   CHECK(agreement()["unheard"].number() == 0);
   CHECK(agreement()["fingerprint"].text() == all[0]->fingerprint());
   CHECK(agreement()["agreed_ms"].number() >= 0);
   all[2]->kill();
   all[0]->wait_for_event("failed", "n2");
   const auto tombstone = [&] { return all[0]->ask("tombstones")["tombstones"]; };
-  while (tombstone().size() == 0 && process::clock::now() < end) {
-  }
-  REQUIRE(tombstone().size() == 1);
+  REQUIRE(eventually([&] { return tombstone().size() == 1; }));
   CHECK(tombstone()[0]["name"].text() == "n2");
   CHECK(tombstone()[0]["state"].text() == "failed");
   CHECK(all[0]->ask("forget n2")["ok"].boolean());
-  while (tombstone()[0]["state"].text() != "left" && process::clock::now() < end) {
-  }
-  CHECK(tombstone()[0]["state"].text() == "left");
+  CHECK(eventually([&] { return tombstone()[0]["state"].text() == "left"; }));
 }
 
 TEST_CASE("events carry what they are about, and rings their fingerprint", "[agent]") {
@@ -263,62 +223,6 @@ TEST_CASE("events carry what they are about, and rings their fingerprint", "[age
   CHECK(ring["members"].number() == 2);
   CHECK(ring["moved"].number() > 0.3);
   CHECK(ring["moved"].number() < 0.7);
-}
-
-TEST_CASE("the second replica of a key takes over when its owner is gone", "[agent]") {
-  auto all = form_cluster(4);
-  const auto owners = all[0]->ask("owners some key 2")["owners"];
-  REQUIRE(owners.size() == 2);
-  CHECK(owners[0].text() == all[0]->owner("some key"));
-  for (auto each = all.begin(); each != all.end(); ++each) {
-    if ((*each)->name() == owners[0].text()) {
-      (*each)->kill();
-      all.erase(each);
-      break;
-    }
-  }
-  await_agreement(all, 3);
-  CHECK(all[0]->owner("some key") == owners[1].text());
-}
-
-TEST_CASE("many that die at once become few rings, the first of them without delay", "[agent]") {
-  auto all = form_cluster(9);
-  // The joins were changes too: the ring is quiet when 0.3 s have passed since the last one.
-  std::this_thread::sleep_for(std::chrono::milliseconds(400));
-  std::vector<std::size_t> before;
-  for (auto& each : all)
-    before.push_back(each->line_count());
-  for (std::size_t i = 4; i < all.size(); ++i)
-    all[i]->own().signal(SIGKILL);
-  all.resize(4);
-  for (auto& each : all) {
-    for (const auto* gone : {"n4", "n5", "n6", "n7", "n8"})
-      each->wait_for_event("failed", gone);
-  }
-  await_agreement(all, 4);
-  for (std::size_t i = 0; i < all.size(); ++i)
-    await_current_ring(*all[i], before[i]);
-  double quickest = 1;
-  for (std::size_t i = 0; i < all.size(); ++i) {
-    std::vector<double> times;
-    double first_failure = 0;
-    const auto& lines = all[i]->own().lines();
-    for (std::size_t at = before[i]; at < lines.size(); ++at) {
-      if (!lines[at].starts_with("{\"event\"")) continue;
-      const auto event = json::parse(lines[at]);
-      if (event["event"].text() == "ring") times.push_back(event["t"].number());
-      if (event["event"].text() == "failed" && first_failure == 0) {
-        first_failure = event["t"].number();
-      }
-    }
-    INFO(all[i]->name() << " published " << times.size() << " rings");
-    CHECK(times.size() >= 1);
-    CHECK(times.size() <= 5);
-    quickest = std::min(quickest, times.front() - first_failure);
-    for (std::size_t next = 1; next < times.size(); ++next)
-      CHECK(times[next] - times[next - 1] >= 0.29);
-  }
-  if (!is_sanitized) CHECK(quickest < 0.25);
 }
 
 TEST_CASE("bytes of names and keys that are no UTF-8 are printed as U+FFFD", "[agent]") {

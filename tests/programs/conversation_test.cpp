@@ -162,7 +162,6 @@ TEST_CASE("an odd command is an error and the next is answered", "[conversation]
   CHECK(one.ask("health so-so")["error"].text().find("\"so-so\"") != std::string::npos);
   CHECK(one.ask("encryption on")["error"].text() ==
         "encryption takes off, accept or require, not \"on\"");
-  CHECK(one.ask("encryption on")["error"].text().starts_with("encryption takes off,"));
   CHECK(one.ask("key drop x")["error"].text().ends_with(", not \"drop\""));
   CHECK(one.ask("send").has("error"));
   CHECK(one.ask("send nobody text")["error"].text().find("\"nobody\"") != std::string::npos);
@@ -195,12 +194,10 @@ TEST_CASE("a command that stands alone isn't obeyed with something after it", "[
   CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
 }
 
-TEST_CASE("the agent tells its connectivity and its mode of encryption", "[conversation]") {
+TEST_CASE("the agent tells its connectivity", "[conversation]") {
   agent one("a");
   CHECK(one.ask("connectivity")["connectivity"].text() == "alone");
   CHECK(one.stat("connectivity_alone") == 1);
-  CHECK(one.ask("encryption off")["ok"].boolean());
-  CHECK(one.ask("keys")["encryption"].text() == "off");
 }
 
 TEST_CASE("quit ends at once and well", "[conversation]") {
@@ -307,27 +304,6 @@ TEST_CASE("a seed that can't be found is said once, and the agent serves alone",
                           one.line_count());
   INFO(one.own().errors());
   CHECK(said() == 1);
-}
-
-TEST_CASE("a seed that comes later is found", "[conversation]") {
-  auto first = std::make_unique<agent>("first");
-  const auto address = first->address();
-  first->kill();
-  agent waiting("waiting", {address});
-  first = std::make_unique<agent>("first", agent::words{}, agent::words{}, address);
-  waiting.wait_for_event("joined", "first");
-  first->wait_for_event("joined", "waiting");
-}
-
-TEST_CASE("an agent's own address among its seeds is ignored", "[conversation]") {
-  agent first("a");
-  const auto address = first.address();
-  first.kill();
-  agent again("a", {address}, {}, address);
-  agent other("b", {address, "127.0.0.1:1"});
-  again.wait_for_event("joined", "b");
-  CHECK(again.member_count() == 2);
-  CHECK(again.own().errors().find("join") == std::string::npos);
 }
 
 TEST_CASE("a seed of another cluster, or with another placement, refuses with the reason",

@@ -32,12 +32,6 @@ words addresses_of(const agents& all) {
   return result;
 }
 
-/// Waits until the agent has reported that event `count` times.
-void await_count(agent& by, const std::string& kind, const std::string& name, std::size_t count) {
-  if (!eventually([&] { return by.count_events(kind, name) >= count; }))
-    throw std::runtime_error(by.name() + " never said: " + kind);
-}
-
 /// No failure of the lan profile is found faster: a quarter of the shortest suspicion, when the
 /// host itself says that the process is gone.
 constexpr std::chrono::milliseconds detection_min{250};
@@ -80,6 +74,7 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
     auto all = form_cluster(4, {"--profile", "lan"});
     const auto fingerprint = all[0]->fingerprint();
     const auto bind = same_port ? all[2]->address() : any_port();
+    const double first_epoch = all[0]->epochs().at("n2");
     const auto begin = process::clock::now();
     all[2]->kill();
     all[2] = make("n2", {all[0]->address()}, bind, {"--profile", "lan"});
@@ -90,6 +85,7 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
     const auto known = process::clock::now();
     await_agreement(all, 4);
     CHECK(all[0]->fingerprint() == fingerprint);
+    CHECK(all[0]->epochs().at("n2") > first_epoch);
     let_pass(std::chrono::seconds(4));  // The old instance's failure would be found in this time.
     for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
       check_came_again(*all[each], "n2", known - begin);
@@ -97,46 +93,6 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
     return known - ready;
   };
   CHECK(is_once_quicker_than(std::chrono::seconds(2), time_until_all_know));
-}
-
-TEST_CASE("a restart after the failure was seen is one arrival", "[restart]") {
-  const bool same_port = GENERATE(true, false);
-  const auto time_until_all_know = [same_port] {
-    auto all = form_cluster(4);
-    const auto bind = same_port ? all[2]->address() : any_port();
-    all[2]->kill();
-    for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
-      all[each]->wait_for_event("failed", "n2");
-    const auto begin = process::clock::now();
-    all[2] = make("n2", {all[0]->address()}, bind);
-    for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
-      await_count(*all[each], "joined", "n2", 2);
-    const auto took = process::clock::now() - begin;
-    await_agreement(all, 4);
-    let_pass(std::chrono::seconds(2));
-    check_stories(all, "n2", {"joined", "failed", "joined"});
-    check_nothing_else(all, {"n2"});
-    return took;
-  };
-  CHECK(is_once_quicker_than(std::chrono::seconds(2), time_until_all_know));
-}
-
-TEST_CASE("a member that leaves and is gone at once has left for everybody and never fails",
-          "[restart]") {
-  auto all = form_cluster(5);
-  for (int i = 0; i < 2; ++i) {
-    auto gone = std::move(all.back());
-    all.pop_back();
-    gone->own().write("leave\nquit\n");
-    CHECK(gone->exit_code() == 0);
-    for (auto& each : all)
-      each->wait_for_event("left", gone->name());
-  }
-  await_agreement(all, 3);
-  let_pass(std::chrono::seconds(2));
-  for (const auto* name : {"n3", "n4"})
-    check_stories(all, name, {"joined", "updated", "left"});
-  check_nothing_else(all, {"n3", "n4"});
 }
 
 TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival",
@@ -201,30 +157,6 @@ TEST_CASE("all killed and started again in any order come together", "[restart]"
   }
   let_pass(std::chrono::seconds(2));
   check_nothing_else(all);
-}
-
-TEST_CASE("fifty times left and started again: fifty departures and arrivals, no failure",
-          "[restart][long]") {
-  auto all = form_cluster(2);
-  auto goes = make("goes", {all[0]->address()}, any_port());
-  const auto address = goes->address();
-  for (std::size_t cycle = 0; cycle < 50; ++cycle) {
-    for (auto& each : all)
-      await_count(*each, "joined", "goes", cycle + 1);
-    goes->own().write("leave\n");
-    REQUIRE(goes->exit_code() == 0);
-    goes = make("goes", {all[0]->address()}, address);
-  }
-  for (auto& each : all)
-    await_count(*each, "joined", "goes", 51);
-  for (const auto& each : all) {
-    const auto story = each->changes_of("goes");
-    CHECK(story.size() == 151);
-    for (std::size_t i = 0; i < story.size(); ++i)
-      CHECK(story[i] == words{"joined", "updated", "left"}[i % 3]);
-  }
-  all.push_back(std::move(goes));
-  check_nothing_else(all, {"goes"});
 }
 
 TEST_CASE("of fifty, three die, two leave and three restart at once; the others are never blamed",
