@@ -9,7 +9,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     LAYERS base ring ownership_machine)
 endif()
 
-lifering_test(ownership SOURCES ownership_test.cpp store_test.cpp LINKS lifering::ownership WAITS)
+lifering_test(ownership SOURCES ownership_test.cpp shell_test.cpp store_test.cpp LINKS lifering::ownership WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON)

@@ -1,75 +1,21 @@
 // lifering::ownership with its threads, on a network and a store in memory. The decisions are
 // tested in the simulator.
-//
-// A busy machine can stall a member for longer than its lease. So all members have `pause` and
-// `resume`, and a lease that outlasts any likely stall where another member could take over.
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include <future>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <lifering/ownership.hpp>
-#include <lifering/testing.hpp>
-#include <mutex>
 #include <thread>
 
+#include "ownership/instance.hpp"
 #include "support/allocations.hpp"
 #include "support/catch.hpp"
-#include "support/log_memory.hpp"
 #include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::tenants {
 namespace {
-
-using namespace std::chrono_literals;
-using lifering::errc;
-using lifering::tenure;
-using lifering::testing::eventually;
-using lines = std::vector<std::string>;
-
-constexpr std::chrono::milliseconds patience = 60s;
-constexpr std::chrono::milliseconds long_lease = 8s;
-
-struct world {
-  /// Handlers that write lines such as "a acquire" into `journal`.
-  lifering::ownership_handlers handlers_of(const std::string& name) {
-    const auto noting = [&](const char* what) {
-      return [line = name + ' ' + what, this](const tenure&) { journal.sink()(0, line); };
-    };
-    return {noting("acquire"), noting("release"), noting("lose")};
-  }
-
-  lifering::testing::network network;
-  std::shared_ptr<lifering::testing::memory_lease_store> store =
-      std::make_shared<lifering::testing::memory_lease_store>();
-  log_memory journal;
-  log_memory log;
-};
-
-struct instance {
-  instance(world& in, const std::string& name, lifering::ownership_handlers handlers,
-           lifering::ownership_options settings = {.lease = 500ms}, bool can_pause = true)
-      : member([&] {
-          auto options = in.network.options(name);
-          options.protocol.tolerated_outage = 30s;
-          options.log = in.log.sink();
-          options.level = lifering::log_level::warning;
-          return options;
-        }()) {
-    member.start();
-    if (can_pause) handlers.pause = [](const tenure&) {};
-    keys.emplace(member, in.store, std::move(handlers), settings);
-  }
-
-  lifering::service_report report() const {
-    return lifering::extension(member).service_reports().at("ownership");
-  }
-
-  lifering::cluster member;
-  std::optional<lifering::ownership> keys;
-};
 
 TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long]") {
   const bool leaves = GENERATE(true, false);

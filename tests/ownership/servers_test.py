@@ -86,6 +86,24 @@ class Postgres(StoreTest):
         self.server.query("DROP TABLE lifering_leases")
         self.await_answer(self.ask, "ok")
 
+    def test_writes_are_durable_where_commits_are_not(self):
+        self.await_answer(self.ask, "ok")
+        self.server.query("""ALTER ROLE test SET synchronous_commit = off; CREATE TABLE seen (change text);
+            CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+              INSERT INTO seen VALUES (TG_OP || ' ' || current_setting('synchronous_commit')); RETURN NULL; END $$;
+            CREATE TRIGGER noting AFTER INSERT OR UPDATE OR DELETE ON lifering_leases FOR EACH ROW EXECUTE FUNCTION note()""")
+        self.assertEqual(self.ask("hold"), "ok")
+        self.assertEqual(self.server.query("SELECT DISTINCT change FROM seen ORDER BY 1"), "DELETE on\nINSERT on\nUPDATE on")
+
+    def test_connects_anew_after_an_error(self):
+        """As after a failover, only the connections from before are read-only."""
+        self.await_answer(self.ask, "ok")
+        self.server.query("ALTER ROLE test SET default_transaction_read_only = off")
+        self.server.query("ALTER SYSTEM SET default_transaction_read_only = on")
+        self.server.query("SELECT pg_reload_conf()")
+        servers.wait_until(lambda: self.ask("write") != "ok", "the connection is read-only")
+        self.assert_once(lambda: self.ask("write") == "ok")
+
     def test_silent_host_costs_at_most_one_call(self):
         first, second = self.relay(), self.relay()
         ports = f"{first.port},{second.port}"
@@ -252,6 +270,26 @@ class Etcd(StoreTest):
                     return False
             return True
         self.assert_once(attempt)
+
+    def test_leaves_a_server_that_answers_with_errors(self):
+        class Gateway(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                self.rfile.read(int(self.headers["Content-Length"]))
+                self.send_response(self.server.status)
+                self.end_headers()
+                self.wfile.write(b'{"succeeded": true}')
+
+            def log_message(self, *_):
+                pass
+
+        gateways = [self.cleanup.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Gateway)) for _ in range(2)]
+        ask = self.connect_to(f"http://127.0.0.1:{each.server_port}" for each in gateways)
+        for each in gateways:
+            threading.Thread(target=each.serve_forever, daemon=True).start()
+            self.cleanup.callback(each.shutdown)
+        for statuses in (200, 503), (503, 200), (200, 404):
+            gateways[0].status, gateways[1].status = statuses
+            self.assert_once(lambda: ask("write") == "ok")
 
     def test_server_without_a_majority_gives_no_old_records(self):
         etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)

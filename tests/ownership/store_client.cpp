@@ -3,11 +3,11 @@
 //     store_client STORE          STORE is as tests/support/named_store.hpp reads it
 //
 // It reads one command a line, and answers each with a line that is "ok" or an error message.
-//     check    runs the conformance test. Meanwhile it may say "freeze" or "thaw", and then waits
-//     for a line write    creates a record, with a timeout of one second count    lists the records
-//     that `write` has created, and answers with their number enter    lets a member that stays
-//     enter a key, and answers with the fencing token hold     lets one member hold a key and
-//     leave, and another take it over
+//     check    runs the conformance test. It may say "freeze" or "thaw", and then waits for a line
+//     write    creates a record, with a timeout of one second
+//     count    lists the records that `write` has created, and answers with their number
+//     enter    lets a member that stays enter a key, and answers with the fencing token
+//     hold     lets one member hold a key and leave, and another take it over
 #include <iostream>
 #include <lifering/testing.hpp>
 #include <optional>

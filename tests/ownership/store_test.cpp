@@ -131,5 +131,18 @@ TEST_CASE("the store in a file passes the conformance test, and leaves no old fi
   CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring("can't use /dev/null/leases"));
 }
 
+TEST_CASE("the store in a file removes the drafts of writers that have crashed") {
+  namespace fs = std::filesystem;
+  const scratch_folder folder;
+  const auto store = lifering::file_lease_store(folder.path);
+  const milliseconds timeout(60'000);
+  REQUIRE(store->write("group", {"a", "", "value"}, timeout).or_throw());
+  const fs::path group = *fs::directory_iterator(folder.path);
+  std::ofstream(group / "records.2.crashed") << "half a rec";
+  REQUIRE(store->write("group", {"b", "", "value"}, timeout).or_throw());
+  CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
+  CHECK(lifering::file_lease_store(folder.path)->list("group", timeout).or_throw().size() == 2);
+}
+
 }  // namespace
 }  // namespace lifering_test::stores

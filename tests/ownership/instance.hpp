@@ -1,0 +1,67 @@
+// Members with lifering::ownership, on a network and a store in memory.
+//
+// A busy machine can stall a member for longer than its lease. So all members have `pause` and
+// `resume`, and a lease that outlasts any likely stall where another member could take over.
+#pragma once
+
+#include <lifering/detail/extension.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/testing.hpp>
+
+#include "support/log_memory.hpp"
+
+namespace lifering_test::tenants {
+
+using namespace std::chrono_literals;
+using lifering::errc;
+using lifering::tenure;
+using lifering::testing::eventually;
+using lines = std::vector<std::string>;
+
+constexpr std::chrono::milliseconds patience = 60s;
+constexpr std::chrono::milliseconds long_lease = 8s;
+
+struct world {
+  world() { protocol.tolerated_outage = 30s; }
+
+  /// Handlers that write lines such as "a acquire" into `journal`.
+  lifering::ownership_handlers handlers_of(const std::string& name) {
+    const auto noting = [&](const char* what) {
+      return [line = name + ' ' + what, this](const tenure&) { journal.sink()(0, line); };
+    };
+    return {noting("acquire"), noting("release"), noting("lose")};
+  }
+
+  lifering::testing::network network;
+  std::shared_ptr<lifering::testing::memory_lease_store> store =
+      std::make_shared<lifering::testing::memory_lease_store>();
+  std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next instance.
+  lifering::protocol_options protocol = lifering::options::local().protocol;
+  log_memory journal;
+  log_memory log;
+};
+
+struct instance {
+  instance(world& in, const std::string& name, lifering::ownership_handlers handlers,
+           lifering::ownership_options settings = {.lease = 500ms}, bool can_pause = true)
+      : member([&] {
+          auto options = in.network.options(name);
+          options.protocol = in.protocol;
+          options.log = in.log.sink();
+          options.level = lifering::log_level::warning;
+          return options;
+        }()) {
+    member.start();
+    if (can_pause) handlers.pause = [](const tenure&) {};
+    keys.emplace(member, in.store_of_next, std::move(handlers), settings);
+  }
+
+  lifering::service_report report() const {
+    return lifering::extension(member).service_reports().at("ownership");
+  }
+
+  lifering::cluster member;
+  std::optional<lifering::ownership> keys;
+};
+
+}  // namespace lifering_test::tenants

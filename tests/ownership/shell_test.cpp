@@ -1,0 +1,300 @@
+// The shell of lifering::ownership gives its machines each input and option, and carries out each
+// of their effects. The simulator has a shell of its own, so it can't show that.
+#include <atomic>
+#include <future>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <map>
+#include <thread>
+
+#include "ownership/instance.hpp"
+#include "support/attempts.hpp"
+#include "support/catch.hpp"
+
+namespace lifering_test::tenants::shell {
+namespace {
+
+using std::chrono::milliseconds;
+
+/// Shows each call to `before`, which may throw.
+struct watched_store final : lifering::lease_store {
+  using records = lifering::result<std::vector<lifering::lease_record>>;
+
+  records list(const std::string& group, milliseconds timeout) override {
+    before(group, timeout);
+    return inner.list(group, timeout);
+  }
+  records get(const std::string& group, const std::vector<std::string>& keys,
+              milliseconds timeout) override {
+    before(group, timeout);
+    return inner.get(group, keys, timeout);
+  }
+  lifering::result<std::optional<std::string>> write(const std::string& group,
+                                                     const lifering::lease_record& record,
+                                                     milliseconds timeout) override {
+    before(group, timeout);
+    return inner.write(group, record, timeout);
+  }
+  lifering::result<bool> erase(const std::string& group, const std::string& key,
+                               const std::string& version, milliseconds timeout) override {
+    before(group, timeout);
+    return inner.erase(group, key, version, timeout);
+  }
+
+  std::function<void(const std::string&, milliseconds)> before;
+  lifering::testing::memory_lease_store inner;
+};
+
+bool comes_to_hold(instance& member, const std::string& key) {
+  return eventually([&] { return bool(member.keys->enter(key).value.guard); }, patience);
+}
+
+TEST_CASE("a new member waits for one lease, and its tokens begin at the wall clock") {
+  const auto wall_clock = [] {
+    return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch() / 1ms);
+  };
+  world here;
+  const std::uint64_t began = wall_clock();
+  instance a(here, "a", {}, {.lease = 700ms});
+  const std::uint64_t epoch =
+      a.keys->enter("key", patience).or_throw().guard->fencing_token() >> 20;
+  CHECK(wall_clock() >= began + 700);
+  CHECK(epoch >= began);
+  CHECK(epoch <= wall_clock());
+}
+
+TEST_CASE("a key's state is destroyed and its stop is requested, however its tenure ends") {
+  const std::string end = GENERATE("deactivate", "idle", "outage", "leave");
+  CAPTURE(end);
+  world here;
+  const auto state = std::make_shared<int>();
+  std::atomic<int> ended_unstopped = 0;
+  const auto note = [&](const tenure& held) {
+    ended_unstopped += !held.stop_token().stop_requested();
+  };
+  instance a(here, "a", {[&](const tenure& held) { held.state() = state; }, note, note},
+             {.lease = 500ms, .idle_timeout = end == "idle" ? 10ms : 0ms}, false);
+  REQUIRE(a.keys->enter("key", patience));
+  if (end == "deactivate") CHECK(a.keys->deactivate("key"));
+  if (end == "outage") here.store->stop();
+  if (end == "leave") static_cast<void>(a.member.leave(patience));
+  CHECK(eventually([&] { return state.use_count() == 1; }));
+  CHECK(ended_unstopped == 0);
+  here.store->start();
+}
+
+TEST_CASE("`release` is not called if the lease has ended since that call was decided") {
+  world here;
+  std::optional<tenure> held;
+  auto handlers = here.handlers_of("a");
+  handlers.acquire = [&](const tenure& given) { held = given; };
+  instance a(here, "a", handlers, {.lease = 500ms}, false);
+  REQUIRE(a.keys->enter("key", patience));
+  // Without a guard, the thread that is to call `release` requests the stop just before.
+  const std::stop_callback stall(held->stop_token(), [&] {
+    here.store->stop();
+    static_cast<void>(eventually([&] { return !held->valid(); }, patience));
+  });
+  a.member.leave(patience, [](const auto&) {});
+  CHECK(eventually([&] { return !here.journal.lines().empty(); }, patience));
+  CHECK(here.journal.lines().back() == "a lose");
+  CHECK(!here.journal.says("a release"));
+  here.store->start();
+}
+
+TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is called") {
+  world here;
+  lifering::guard late;
+  std::atomic<bool> was_valid = false;
+  instance a(here, "a", {.release = [&](const tenure&) { was_valid = late->valid(); }},
+             {.lease = 500ms, .release_timeout = 200ms});
+  late = a.keys->enter("key", patience).or_throw().guard;
+  CHECK(a.keys->deactivate("key"));
+  CHECK(eventually([&] { return a.keys->status().active_keys == 0; }, patience));
+  CHECK(!was_valid);
+  CHECK(late->stop_token().stop_requested());
+}
+
+TEST_CASE("threads_max calls of `acquire` run at once") {
+  world here;
+  std::atomic<int> calls = 0;
+  std::promise<void> unblock;
+  const auto acquire = [&, blocker = unblock.get_future().share()](const tenure&) {
+    ++calls;
+    blocker.wait();
+  };
+  instance a(here, "a", {.acquire = acquire},
+             {.lease = 500ms, .handler_timeout = 1h, .threads_max = 2});
+  for (const char* key : {"1", "2", "3", "4"})
+    CHECK(a.keys->keep_active(key));
+  CHECK(eventually([&] { return calls >= 2; }, patience));
+  CHECK(!a.keys->enter("5", 50ms));
+  CHECK(calls == 2);
+  unblock.set_value();
+}
+
+TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
+  world here;
+  const auto acquire = [](const tenure& held) {
+    static_cast<void>(eventually([&] { return held.stop_token().stop_requested(); }, patience));
+  };
+  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 20ms});
+  CHECK(a.keys->keep_active("key"));
+  CHECK(eventually([&] { return here.log.says("\"key\" is stuck"); }, 20s));
+  CHECK(eventually([&] { return a.keys->status().stuck_keys == 0; }, 20s));
+}
+
+TEST_CASE("the name and shard_bits reach the ring and the store, which gets a timeout each time") {
+  world here;
+  const auto store = std::make_shared<watched_store>();
+  std::atomic<int> wrong_calls = 0;
+  std::atomic<int> calls = 0;
+  store->before = [&](const std::string& group, milliseconds timeout) {
+    wrong_calls += group.find("test") == group.npos || group.find("jobs") == group.npos ||
+                   timeout <= 0ms || timeout > 2500ms;
+    if (++calls <= 2) throw std::runtime_error("thrown by the store");
+  };
+  here.store_of_next = store;
+  instance a(here, "a", {},
+             {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
+  CHECK(eventually([&] { return a.keys->status().shards == 8; }, patience));
+  CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
+  CHECK(lifering::extension(a.member).default_ring().empty());
+  CHECK(a.keys->status().store_errors == 2);
+  CHECK(eventually([&] { return here.log.says("thrown by the store"); }));
+
+  store->inner.wipe();
+  CHECK(eventually([&] { return here.log.says("has lost acknowledged writes"); }, patience));
+  CHECK(comes_to_hold(a, "key"));
+  a.keys.reset();
+  CHECK(wrong_calls == 0);
+}
+
+TEST_CASE("a key follows pins, weights and phases, and leaves a member that has lost the store") {
+  world here;
+  const lifering::ownership_options settings{.shard_bits = 4, .lease = 1500ms};
+  const auto link_of_a = here.store->connect();
+  std::atomic<int> hints = 0;
+  instance b(here, "b", {}, settings);
+  here.store_of_next = link_of_a;
+  instance a(here, "a", {}, settings);
+  lifering::messenger(b.member).on_query("lifering.leases.ownership", [&](auto&) { ++hints; });
+  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
+  const auto moves = [&](instance& from, instance& to) {
+    return comes_to_hold(to, "key") && eventually([&] {
+             const auto holder = from.keys->enter("key").value.holder;
+             return holder && holder->name == to.member.name();
+           });
+  };
+  const lifering::routing pins(a.member, "ownership");
+  REQUIRE(pins.pin("key", "b", patience));
+  CHECK(moves(a, b));
+  REQUIRE(pins.pin("key", "a", patience));
+  CHECK(moves(b, a));
+  a.member.drain();
+  CHECK(moves(a, b));
+  CHECK(eventually([&] { return a.report().settled_in == lifering::member_phase::draining; }));
+  CHECK(eventually([&] { return hints > 0; }));
+  a.member.serve();
+  REQUIRE(pins.unpin("key", patience));
+  b.member.update({.weight = 0});
+  CHECK(eventually([&] { return a.keys->status().shards == 16; }, patience));
+
+  const lifering::guard last = a.keys->enter("key", patience).or_throw().guard;
+  link_of_a->stop();
+  b.member.update({.weight = 1});
+  CHECK(comes_to_hold(b, "key"));
+  CHECK(!last->valid());
+  CHECK(eventually([&] { return b.keys->status().members == 1; }));
+  link_of_a->start();
+}
+
+TEST_CASE("a hint makes a member read the store at once") {
+  world here;
+  instance a(here, "a", {}, {.lease = 1min});
+  CHECK(eventually([&] {
+    static_cast<void>(lifering::messenger(a.member).query({"lifering.leases.ownership"}));
+    return a.keys->status().store_requests > 30;
+  }));
+}
+
+TEST_CASE("a member that can't reach a holder by gossip is degraded, and names it") {
+  world here, there;
+  there.store_of_next = here.store;
+  instance a(here, "a", {});
+  std::optional<instance> b(std::in_place, there, "b", lifering::ownership_handlers{});
+  CHECK(eventually([&] {
+    const lifering::service_report report = a.report();
+    return report.degraded && report.summary.find("\"b\" has a lease") != std::string::npos;
+  }));
+  b.reset();
+  CHECK(eventually([&] { return !a.report().degraded; }));
+}
+
+TEST_CASE("a member gives way 15 s after it has last heard a peer, however slow gossip is",
+          "[long]") {
+  const auto time_to_give_way = [] {
+    world here;  // A member knows that it is isolated after 8 s of silence.
+    here.protocol.probe_interval = 4s;
+    here.protocol.probe_timeout = 2s;
+    here.protocol.tolerated_outage = 8s;
+    here.protocol.suspicion_multiplier = 1;
+    here.protocol.suspicion_stretch = 1;
+    instance a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
+    REQUIRE(eventually([&] { return c.keys->status().members == 3; }, patience));
+    REQUIRE(c.keys->wait_balanced(patience));
+    here.network.partition({"c"});
+    const auto began = std::chrono::steady_clock::now();
+    CHECK(eventually([&] { return !c.report().available; }, patience));
+    const auto took = std::chrono::steady_clock::now() - began;
+    CHECK(eventually([&] { return c.keys->status().shards == 0; }, patience));
+    return took;
+  };
+  CHECK(is_once_quicker_than(17s, time_to_give_way));
+}
+
+TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
+  world here;
+  here.store->stop();
+  std::atomic<bool> has_returned = false;
+  instance a(here, "a", {});
+  a.keys->enter("key", 1h, [&](const auto&) {
+    std::this_thread::sleep_for(100ms);
+    has_returned = true;
+  });
+  a.keys.reset();
+  CHECK(has_returned);
+}
+
+TEST_CASE("the metrics are the counters of the status") {
+  world here;
+  const auto acquire = [](const tenure& held) {
+    if (held.key().starts_with("bad")) throw std::runtime_error("no such key");
+  };
+  instance a(here, "a", {.acquire = acquire}, {.shard_bits = 4, .lease = 500ms});
+  for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "bad 1", "bad 2", "bad 3"})
+    static_cast<void>(a.keys->enter(key, patience));
+  for (const char* key : {"1", "2"})
+    CHECK(a.keys->deactivate(key));
+  CHECK(eventually([&] {
+    std::map<std::string, std::uint64_t> shown;
+    for (const lifering::metric& each : lifering::extension(a.member).service_metrics())
+      shown[each.name] = static_cast<std::uint64_t>(each.value);
+    const lifering::ownership_status is = a.keys->status();
+    const std::map<std::string, std::uint64_t> expected{
+        {"ownership_serving", 1},
+        {"ownership_members", 1},
+        {"ownership_active_keys", 5},
+        {"ownership_shards", 16},
+        {"ownership_acquired", is.acquired},
+        {"ownership_released", 2},
+        {"ownership_lost", is.lost},
+        {"ownership_handler_failures", is.failed},
+        {"ownership_store_requests", is.store_requests},
+        {"ownership_store_errors", 0}};
+    return is.acquired >= 7 && is.failed >= 3 && std::ranges::includes(shown, expected);
+  }));
+}
+
+}  // namespace
+}  // namespace lifering_test::tenants::shell
