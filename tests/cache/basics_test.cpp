@@ -1,35 +1,9 @@
 // The class cache, as the guide uses it, on the in-memory network. It needs no Asio.
-#include <atomic>
-#include <lifering/cache.hpp>
-#include <lifering/testing.hpp>
-#include <stdexcept>
-
+#include "cache/caching_member.hpp"
 #include "support/catch.hpp"
 
 namespace lifering {
 namespace {
-
-using namespace std::chrono_literals;
-
-/// Its loader numbers the loads of all members. No timeout is reached on a loaded machine.
-struct caching_member {
-  caching_member(const options& settings, std::atomic<int>& loads) : member(settings) {
-    member.start();
-    const cache_node_options generous{
-        .shard_bits = 4, .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
-    node.emplace(member, generous);
-    const auto load = [&loads](const std::string& key) -> loaded {
-      if (key == "broken") throw std::runtime_error("the database is down");
-      if (key == "absent") return std::nullopt;
-      return std::to_string(++loads);
-    };
-    values.emplace(*node, "values", load, cache_options{.near_time = 1ms, .load_timeout = 1min});
-  }
-
-  cluster member;
-  std::optional<cache_node> node;
-  std::optional<cache> values;
-};
 
 TEST_CASE("a cache can be made for a member that has stopped, but not before its start") {
   testing::network network;
@@ -82,7 +56,8 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   CHECK(b.node->stats().entries == 0);
   b.values.reset();
   b.node.reset();
-  CHECK(!a.values->remove("key"));
+  // It learns that its peer has gone, and doesn't wait for `request_timeout`.
+  CHECK(testing::eventually([&] { return a.values->remove("key").error == errc::unreachable; }));
 }
 
 TEST_CASE("a bad key or value is returned as an error, and a look into memory counts no miss") {

@@ -20,8 +20,7 @@ using lifering_test::allocations;
 
 /// Its loader blocks for keys that begin with "slow", until release().
 struct lone_member {
-  explicit lone_member(const cache_node_options& settings = {},
-                       std::chrono::milliseconds near_time = 0ms) {
+  explicit lone_member(const cache_node_options& settings = {}) {
     member.start();
     node.emplace(member, settings);
     const auto load = [this](const std::string& key) {
@@ -31,8 +30,7 @@ struct lone_member {
       }
       return std::string(100, 'v');
     };
-    values.emplace(*node, "values", load,
-                   cache_options{.near_time = near_time, .load_timeout = 1h});
+    values.emplace(*node, "values", load, cache_options{.near_time = 0ms, .load_timeout = 1h});
     node->wait_balanced(1min).or_throw();
   }
   ~lone_member() { release(); }
@@ -148,22 +146,6 @@ TEST_CASE("no callback waits for a loader, not even while its cache is being des
   auto destroyed = std::async(std::launch::async, [&] { a.values.reset(); });
   CHECK(slow.future.get().error == errc::stopped);
   a.release();
-}
-
-TEST_CASE("a cache and a node that are destroyed have ended their calls") {
-  lone_member a({}, 2s);
-  awaited<result<>> removed;
-  a.values->remove("key", removed.callback());  // It waits for `near_time`.
-  a.values.reset();
-  CHECK(removed.is_ready());
-
-  awaited<result<>> balanced;
-  a.node->wait_balanced(1min, balanced.callback());
-  CHECK(balanced.future.get());
-  awaited<result<>> last;
-  a.node->wait_balanced(1min, last.callback());
-  a.node.reset();
-  CHECK(last.is_ready());
 }
 
 TEST_CASE("a callback may destroy its cache") {

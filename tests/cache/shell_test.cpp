@@ -1,0 +1,236 @@
+// The cache's shells give their machines each input and option, carry out each of their effects,
+// and give back what a call has taken. The simulator has a shell of its own, so it can't show that.
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+
+#include <future>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/detail/extension.hpp>
+#include <list>
+#include <map>
+#include <thread>
+
+#include "cache/caching_member.hpp"
+#include "support/catch.hpp"
+#include "support/log_memory.hpp"
+
+namespace lifering::cache_shell_test {
+namespace {
+
+using testing::eventually;
+
+struct group {
+  options options_of(const std::string& name) {
+    options given = network.options(name);
+    given.protocol.tolerated_outage = 1min;
+    given.level = log_level::warning;
+    given.log = log.sink();
+    return given;
+  }
+
+  /// Takes the arguments of a caching_member, and waits until all nodes are balanced.
+  caching_member& add(const options& given, const auto&... more) {
+    members.emplace_back(given, loads, more...);
+    REQUIRE(members.front().node->wait_balanced(1min));
+    REQUIRE(eventually(
+        [this] {
+          return std::ranges::all_of(members, [this](caching_member& each) {
+            return each.node->stats().nodes == members.size() && each.node->wait_balanced(0ms);
+          });
+        },
+        1min));
+    return members.back();
+  }
+
+  lifering_test::log_memory log;
+  testing::network network;
+  std::atomic<int> loads = 0;
+  std::list<caching_member> members;
+};
+
+std::string key_of(caching_member& owner) {
+  std::string key;
+  REQUIRE(eventually([&] { return owner.values->owner(key += 'k') == owner.member.name(); }));
+  return key;
+}
+
+/// Enough keys for every shard to have some.
+void get_200_keys(caching_member& through) {
+  for (int key = 0; key < 200; ++key)
+    through.values->get(std::to_string(key)).or_throw();
+}
+
+TEST_CASE("a connection ends when its key is removed, and returns with the new key") {
+  group all;
+  const auto with_keyring = [&](const std::string& name) {
+    options given = all.options_of(name);
+    given.keys = std::make_shared<keyring>();
+    given.keys->add(std::string(64, 'a'));
+    return given;
+  };
+  const auto replace_key = [](keyring& keys) {
+    keys.add(std::string(64, 'b'));
+    keys.use(keys.ids()[1]);
+    keys.remove(keys.ids()[1]);
+  };
+  const options of_a = with_keyring("a");
+  caching_member& a = all.add(of_a);
+  const options of_b = with_keyring("b");
+  caching_member& b = all.add(of_b);
+  replace_key(*of_a.keys);
+  CHECK(eventually([&] { return all.log.says("closed a connection with"); }));
+  replace_key(*of_b.keys);
+  CHECK(eventually([&] { return !!b.values->set(key_of(a), "value"); }, 1min));
+}
+
+TEST_CASE("a node's connections end within seconds if their path breaks, and delay nothing") {
+  group all;
+  options given{.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off};
+  caching_member& a = all.add(given);
+  given.name = "b";
+  given.seeds = {a.member.self().address.to_string()};
+  all.add(given);
+  const auto port = endpoint::parse(a.member.self().services.at("cache")).value().port;
+  int ends = 0;
+  for (int socket = 0; socket < 256; ++socket) {
+    sockaddr_in here{}, there{};
+    socklen_t size = sizeof here;
+    if (::getpeername(socket, reinterpret_cast<sockaddr*>(&there), &size) != 0) continue;
+    ::getsockname(socket, reinterpret_cast<sockaddr*>(&here), &size);
+    if (ntohs(here.sin_port) != port && ntohs(there.sin_port) != port) continue;
+    const auto option = [socket](int level, int name) {
+      int value = 0;
+      socklen_t value_size = sizeof value;
+      ::getsockopt(socket, level, name, &value, &value_size);
+      return value;
+    };
+    CHECK(option(IPPROTO_TCP, TCP_USER_TIMEOUT) == 3000);
+    CHECK(option(IPPROTO_TCP, TCP_NODELAY) != 0);
+    CHECK(option(SOL_SOCKET, SO_KEEPALIVE) != 0);
+    ++ends;
+  }
+  CHECK(ends >= 2);  // The one that has dialed, and the one that has accepted.
+}
+
+TEST_CASE("the nodes follow their members' zones, weights and phases, and clear() reaches all") {
+  group all;
+  cache_node_options twice = patient_node();
+  twice.replicas = 2;
+  const auto add = [&](const std::string& name, const std::string& zone) -> caching_member& {
+    options given = all.options_of(name);
+    given.zone = zone;
+    return all.add(given, twice);
+  };
+  caching_member &a = add("a", "east"), &b = add("b", "east"), &c = add("c", "west");
+  get_200_keys(a);
+  CHECK(eventually([&] { return c.node->stats().entries == 200; }));
+  a.member.update({.weight = 0});
+  CHECK(eventually([&] { return a.node->stats().entries == 0; }));
+  b.member.drain();
+  CHECK(b.member.agreed(1min));
+  CHECK(b.node->stats().shards_owned == 0);
+  get_200_keys(b);
+  CHECK(all.loads == 200);
+
+  a.values->clear().or_throw();
+  get_200_keys(c);
+  CHECK(all.loads == 400);
+}
+
+TEST_CASE("a get gives its place among the waiting callers back, however it ends") {
+  group all;
+  cache_node_options few = patient_node();
+  few.requests_max = 4;
+  cache& values = *all.add(all.options_of("a"), few).values;
+  const auto ignore = [](const auto&) {};
+  for (int round = 0; round < 10; ++round) {
+    const std::string number = std::to_string(round);
+    static_cast<void>(values.get("no wait " + number, 0ms));
+    static_cast<void>(values.get("short wait " + number, 1ms));
+    static_cast<void>(values.get("broken"));
+    static_cast<void>(
+        values.get_many({"1" + number, "2" + number, "3" + number, "4" + number, "5" + number}));
+    values.get("canceled " + number, ignore).cancel();
+  }
+  int round = 0;
+  CHECK(eventually([&] {
+    const std::string number = std::to_string(++round);
+    const auto four = values.get_many({"a" + number, "b" + number, "c" + number, "d" + number});
+    return std::ranges::all_of(four, [](const auto& each) { return bool(each); });
+  }));
+  CHECK(values.get_many({"e", "f", "g", "h", "i"}).back().error == errc::busy);
+}
+
+TEST_CASE("each change waits until the near copies have expired") {
+  group all;
+  cache& values =
+      *all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 80ms}).values;
+  const auto time_of = [](auto change) {
+    const auto began = std::chrono::steady_clock::now();
+    change().or_throw();
+    return std::chrono::steady_clock::now() - began;
+  };
+  CHECK(time_of([&] { return values.set("key", "value"); }) >= 85ms);
+  CHECK(time_of([&] { return values.remove("key"); }) >= 85ms);
+  CHECK(time_of([&] { return values.clear(); }) >= 85ms);
+}
+
+TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that nobody waits") {
+  group all;
+  const cache_options ahead{.expiry = 400ms, .refresh_ahead = 200ms, .load_timeout = 1min};
+  cache& values = *all.add(all.options_of("a"), patient_node(), ahead).values;
+  // On a busy machine the value may expire all the same, and the next one is tried.
+  CHECK(eventually([&] {
+    const std::string before = values.get("key").or_throw();
+    const auto misses = values.stats().misses;
+    return eventually([&] { return values.get("key").or_throw() != before; }) &&
+           values.stats().misses == misses;
+  }));
+}
+
+TEST_CASE("a cache and a node wait for the callbacks of the calls that their destructors end") {
+  group all;
+  std::atomic<int> returned = 0;
+  const auto slow = [&](const auto&) {
+    std::this_thread::sleep_for(100ms);
+    ++returned;
+  };
+  caching_member& a =
+      all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 300ms});
+  a.values->remove("key", slow);
+  a.values.reset();
+  CHECK(returned == 1);
+  a.node->wait_balanced(1min, slow);
+  a.node.reset();
+  CHECK(returned == 2);
+  CHECK(a.member.self().services.empty());
+  CHECK(extension(a.member).service_reports().empty());
+}
+
+TEST_CASE("the metrics are the counters of the node and of its cache") {
+  group all;
+  caching_member& a = all.add(all.options_of("a"));
+  get_200_keys(a);
+  all.add(all.options_of("b"));
+  get_200_keys(a);
+  CHECK(!a.values->get("broken"));
+  CHECK(eventually([&] {
+    std::map<std::string, std::uint64_t> shown;
+    for (const metric& each : extension(a.member).service_metrics())
+      shown[each.name] = static_cast<std::uint64_t>(each.value);
+    const cache_node_stats node = a.node->stats();
+    const std::map<std::string, std::uint64_t> expected{{"cache_hits", 200},
+                                                        {"cache_misses", 201},
+                                                        {"cache_load_failures", 1},
+                                                        {"shards_owned", node.shards_owned},
+                                                        {"shards_moved_entries", node.entries_sent},
+                                                        {"shards_forwarded", node.forwarded},
+                                                        {"shards_entries", node.entries},
+                                                        {"shards_bytes", node.bytes},
+                                                        {"shards_lost", 0}};
+    return node.entries_sent > 0 && std::ranges::includes(shown, expected);
+  }));
+}
+
+}  // namespace
+}  // namespace lifering::cache_shell_test
