@@ -11,6 +11,7 @@
 #include <optional>
 #include <system_error>
 
+#include "balancer/machine.hpp"
 #include "support/catch.hpp"
 
 namespace balancer_test {
@@ -69,6 +70,29 @@ TEST_CASE("a hot tenant is named, shared after a pause, and given back at the en
   of_b.reset();
   CHECK_FALSE(value_of(a, "balancer_paused"));
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
+}
+
+TEST_CASE("peers are told of the load per second, of a slow start and of a pause", "[balancer]") {
+  testing::network network;
+  options given = with_few_segments(network.options("a"));
+  const bool warms_up = GENERATE(false, true);
+  if (warms_up) given.warm_up = 24h;
+  cluster member(given);
+  balancer own(member.start(), {.interval = 20ms});
+  const auto tells = [&](auto is_expected) {
+    return testing::eventually([&] {
+      own.count("acme", 1000);  // Every few milliseconds.
+      const auto replies = messenger(member).query({std::string(balancer_detail::topic)}).value;
+      return !replies.answers.empty() &&
+             is_expected(balancer_detail::decode_reply(replies.answers.at("a")).value());
+    });
+  };
+  CHECK(tells([&](const auto& reply) {
+    return reply.is_typical && reply.takes_offers && reply.is_warming_up == warms_up;
+  }));
+  CHECK(tells([](const auto& reply) { return reply.load > 2e4 && reply.load < 2e6; }));
+  own.pause();
+  CHECK(tells([](const auto& reply) { return !reply.takes_offers; }));
 }
 
 TEST_CASE("the operator's pause reaches a balancer that starts later", "[balancer]") {

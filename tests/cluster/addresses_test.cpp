@@ -156,11 +156,13 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   CHECK(error == errc::no_seed_answered);
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
+  CHECK(stat(closed, "streams_accepted") == 0);
 
   // Nor are connections opened to an address outside of them.
   error = closed.join(seeds_of(outside), 1s).error;
   CHECK(error == errc::no_seed_answered);
   CHECK(outside.members().size() == 1);
+  CHECK(stat(outside, "streams_accepted") == 0);
 
   auto inside_options = member_options("inside");
   inside_options.bind = "127.0.0.2:0";
@@ -168,6 +170,8 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   inside.start();
   CHECK(inside.join(seeds_of(closed)).or_throw() == 1);
   CHECK(monitor(closed).wait_for(2, patience));
+  // Only a stream that comes from the bound address gets as far as this refusal.
+  CHECK(messenger(inside).send_reliably("closed", "hello").error == errc::not_listening);
 }
 
 TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster][addresses]") {

@@ -150,6 +150,17 @@ TEST_CASE("a pending call ends once: at its timeout, when it is canceled, or wit
   CHECK(is_elsewhere);
 }
 
+TEST_CASE("a canceled join ends in the protocol too, so that the next one can begin",
+          "[callback]") {
+  cluster silent(member_options("silent")), seed(member_options("seed"));
+  const freezer frozen(silent.start());
+  cluster member(member_options("a"));
+  std::future<lifering::result<std::size_t>> joined;
+  member.start().join(seeds_of(silent), 10min, into(joined)).cancel();
+  CHECK(joined.get().error == errc::canceled);
+  CHECK(member.join(seeds_of(seed.start())));
+}
+
 TEST_CASE("a mistake of the caller is thrown, and the callback is not called", "[callback]") {
   bool called = false;
   {
@@ -278,4 +289,27 @@ TEST_CASE("no handler runs after the destructor, which waits for the one under w
   }
   destroyed = true;
   CHECK_FALSE(too_late);
+}
+
+TEST_CASE("remove() waits for the call of any listener that is under way", "[callback]") {
+  const std::string kind = GENERATE("event", "ring", "message", "query");
+  CAPTURE(kind);
+  std::atomic<int> begun = 0, returned = 0;
+  const auto slow = [&](const auto&) {
+    ++begun;
+    std::this_thread::sleep_for(50ms);
+    ++returned;
+  };
+  pair_of_members both;
+  const lifering::listener listening =
+      kind == "event"     ? both.first.on_event(slow)
+      : kind == "ring"    ? lifering::routing(both.first, "history").on_change(slow)
+      : kind == "message" ? messenger(both.first).on_message(slow)
+                          : messenger(both.first).on_query("topic", slow);
+  both.second.update({.services = {{"history", "b:1"}}});
+  messenger(both.second).send_reliably("a", "hello", ignore_result);
+  messenger(both.second).query({"topic"}, ignore_result);
+  REQUIRE(eventually([&] { return begun > 0; }));
+  listening.remove();
+  CHECK(returned == begun);
 }

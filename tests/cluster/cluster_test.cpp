@@ -136,6 +136,12 @@ TEST_CASE("another cluster's members and another placement's are refused with th
 
   CHECK(seed.members().size() == 1);
   CHECK(foreign.members().size() == 1);
+  for (const std::error_code reason : {errc::wrong_cluster, errc::wrong_placement}) {
+    CHECK(eventually([&] {
+      return std::ranges::count(monitor(seed).rejections(), reason, &lifering::rejection::reason) >
+             0;
+    }));
+  }
 }
 
 TEST_CASE("a member that leaves is reported as left, and may join again with the same object",

@@ -254,6 +254,22 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   CHECK_FALSE(all.members.back()->self().claims_on().dedicated);
 }
 
+TEST_CASE("a pin that a later one replaces leaves the pins file too", "[cluster][routing]") {
+  const lifering_test::scratch_folder folder;
+  site all;
+  auto given = all.options_of("a");
+  given.pins_file = folder / "pins";
+  cluster& a = all.add(given);
+  all.add(all.options_of("b"));
+  const auto is_in_file = [&] {
+    return lifering_test::content_of(given.pins_file).find("tenant") != std::string::npos;
+  };
+  pin_with_generation(a, "tenant", "a", 5);
+  CHECK(is_in_file());
+  pin_with_generation(a, "tenant", "b", 6);
+  CHECK(eventually([&] { return !is_in_file(); }));
+}
+
 TEST_CASE("a pins file that can't be used gets one warning, and the member runs",
           "[cluster][routing]") {
   const lifering_test::scratch_folder folder;
@@ -383,6 +399,33 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   for (const ring_event& each : events)
     CHECK(each.moved * 0x1p32 == static_cast<double>(diff(each.before, each.after).moved()));
   CHECK(std::ranges::all_of(main_events, &std::string::empty));
+}
+
+TEST_CASE("a named ring that is in use follows each change of a member", "[cluster][routing]") {
+  site all;
+  cluster& a = all.add(all.options_of("a"));
+  cluster& b = all.add(all.options_of("b", {{"history", "b:1"}}));
+  const routing history(a, "history");
+  const auto follows = [&](const member_update& change) {
+    b.update(change);
+    return eventually([&] {
+      const member self = b.self();
+      const auto owner = history.owner("k");
+      return owner && owner->services == self.services && owner->service == self.service &&
+             owner->metadata == self.metadata && a.ring("history").find("b")->weight == self.weight;
+    });
+  };
+  CHECK(follows({}));
+  CHECK(follows({.services = {{"history", "b:2"}}}));
+  CHECK(follows({.service = "b:80"}));
+  CHECK(follows({.metadata = "new"}));
+  CHECK(follows({.weight = 3}));
+  b.drain();
+  CHECK(eventually([&] { return !history.owner("k"); }));
+  b.serve();
+  CHECK(follows({}));
+  b.update({.services = {{"history", ""}}});
+  CHECK(eventually([&] { return a.ring("history").empty(); }));
 }
 
 TEST_CASE("a member uses at most 64 named rings", "[cluster][routing]") {

@@ -13,6 +13,7 @@
 
 #include "net/driver.hpp"
 #include "net/loop.hpp"
+#include "support/catch.hpp"
 
 namespace lifering::net::test {
 
@@ -54,12 +55,14 @@ class peer {
   peer& operator=(const peer&) = delete;
   ~peer() { kill(); }
 
-  /// Stops without leaving, like a crash.
+  /// Stops without leaving, like a crash. However its streams have ended, none may keep anything.
   void kill() {
     if (!driver_) return;
     bool is_done = false;
     driver_->stop([&] { is_done = true; });
     run_until(context_, [&] { return is_done; });
+    CHECK(driver_->gauges().stream_bytes_queued == 0);
+    CHECK(driver_->gauges().streams_open == 0);
     driver_.reset();
   }
 

@@ -77,7 +77,8 @@ TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]"
   CHECK(at.read().empty());
 }
 
-TEST_CASE("a file of peers that can't be written is said once", "[peers_file]") {
+TEST_CASE("a file of peers that can't be written is said once, and written when it can",
+          "[peers_file]") {
   const kept_peers at;
   std::filesystem::remove(at.folder.path);
   auto file = at.open();
@@ -88,6 +89,11 @@ TEST_CASE("a file of peers that can't be written is said once", "[peers_file]") 
   for (int i = 0; i < 100; ++i)
     file.save(some_peers(1));
   CHECK(at.log.lines().size() == 1);
+  std::filesystem::create_directory(at.folder.path);
+  CHECK(eventually([&] {
+    file.save(some_peers(1));
+    return !at.text().empty();
+  }));
 }
 
 TEST_CASE("in a large cluster each keeps the peers that follow its name", "[peers_file]") {
