@@ -5,8 +5,9 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
+lifering_test(control_access SOURCES access_test.cpp LAYERS base control LINKS lifering::lifering)
 lifering_test(control
-  SOURCES access_test.cpp operations_test.cpp cli_test.cpp client_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp client_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
   LABELS process long

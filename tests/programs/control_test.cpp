@@ -31,12 +31,12 @@ struct controlled_agent {
                {"--key-file", file.path(), "--control", socket, "--segments=10", more}) {}
 
   /// Sends a request such as "GET /ready", and returns the whole response.
-  std::string ask(const std::string& line) const {
+  std::string ask(const std::string& line, const std::string& header = "Accept: */*") const {
     sockaddr_un address{AF_UNIX, {}};
     socket.copy(address.sun_path, sizeof address.sun_path - 1);
     const int connection = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     REQUIRE(::connect(connection, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0);
-    const std::string request = line + " HTTP/1.0\r\nHost: localhost\r\n\r\n";
+    const std::string request = line + " HTTP/1.0\r\nHost: localhost\r\n" + header + "\r\n\r\n";
     ::send(connection, request.data(), request.size(), MSG_NOSIGNAL);
     std::string response;
     char part[4096];
@@ -108,9 +108,49 @@ TEST_CASE("the control address shows the cluster, and steers any member", "[cont
   CHECK(a.status_of("POST /pin?key=acme&member=" + other) == 200);
   CHECK(b.member.owner("acme") == other);
 
+  CHECK(a.status_of("GET /ring/table") == 200);
+  b.member.ask("set-service moved:80");  // That changes the table, but not the fingerprint.
+  CHECK(eventually([&] { return a.ask("GET /ring/table").find("moved:80") != std::string::npos; }));
+
   CHECK(b.status_of("POST /drain?wait") == 200);
   CHECK(b.status_of("GET /ready") == 503);
   CHECK(a.member.owner("acme") == "a");
+}
+
+TEST_CASE("no request leaves a descriptor behind, on its member or on a peer", "[control]") {
+  const std::string key = new_key();
+  controlled_agent a("a", key);
+  controlled_agent b("b", key, {a.member.address()});
+  REQUIRE(a.becomes_well());
+  const auto descriptors = [&] {
+    std::ptrdiff_t sum = 0;
+    for (controlled_agent* each : {&a, &b}) {
+      const auto folder = "/proc/" + std::to_string(each->member.own().pid()) + "/fd";
+      sum += std::distance(std::filesystem::directory_iterator(folder), {});
+    }
+    return sum;
+  };
+  const auto ask_everything = [&] {
+    for (const std::string path :
+         {"", "members", "ring", "ring/table", "owner?key=k", "metrics", "services", "ready",
+          "status", "why?target=b", "keys", "pins", "held"})
+      CHECK(a.status_of("GET /" + path) != 404);
+    for (const std::string path : {"drain", "ready?wait", "pin?key=k&member=b", "unpin?key=k",
+                                   "log?level=off", "keys/rotate", "balancer/pause", "nothing"})
+      a.ask("POST /" + path);
+  };
+  ask_everything();
+  const auto before = descriptors();
+  for (int round = 0; round < 4; ++round)
+    ask_everything();
+  CHECK(eventually([&] { return descriptors() <= before; }));
+}
+
+TEST_CASE("a client of a proxy may change nothing, whichever header names it", "[control]") {
+  const controlled_agent a("a", new_key());
+  for (const char* header :
+       {"X-Forwarded-For: 192.0.2.1", "X-Real-IP: 192.0.2.1", "Forwarded: for=192.0.2.1"})
+    CHECK_THAT(a.ask("POST /drain", header), ContainsSubstring("HTTP/1.1 403"));
 }
 
 TEST_CASE("a cluster with fewer members than bootstrap_expect is not well", "[control]") {
@@ -142,6 +182,7 @@ TEST_CASE("a failed member blocks a rotation, however long ago, until it is give
   REQUIRE(a.status_of("POST /forget?name=c") == 200);
   CHECK(eventually([&] { return a.status_of("POST /keys/rotate") == 200; }));
   CHECK(b.key_in_file() != key);
+  CHECK(content_of(b.file.path()).find(key) == std::string::npos);
 }
 
 TEST_CASE("after a rotation, a core dump would hold neither key", "[control]") {
