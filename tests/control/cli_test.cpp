@@ -9,6 +9,7 @@
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"
+#include "support/sanitized.hpp"
 
 using namespace lifering_test;
 
@@ -195,6 +196,8 @@ TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
 }
 
 TEST_CASE("status names a member that is out of file descriptors, and blames no firewall") {
+  // UndefinedBehaviorSanitizer opens a pipe to check a type, and ends the process if it can't.
+  if (is_sanitized) return;
   const scratch_folder folder;
   const auto at = folder / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});

@@ -1,5 +1,7 @@
 // Keys: how they are changed, read from files and kept to themselves.
 
+#include <unistd.h>
+
 #include <array>
 #include <atomic>
 #include <filesystem>
