@@ -77,3 +77,11 @@ TEST_CASE("an empty summary ends a comparison, while silence leads to whole view
   s.run_for(2s);
   CHECK((s.with<view_compare>().size() == 1) == is_answered);
 }
+
+TEST_CASE("whole views are exchanged if a datagram has no room for a summary", "[swim]") {
+  config settings = papers();
+  settings.datagram_budget = 80;
+  fixture s(5, settings);
+  s.hear(1, s.saying(1, view_compare{{1}}));
+  CHECK(s.streams.size() == 1);
+}

@@ -234,7 +234,8 @@ std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool
 /// is divided into several, so that the members of one fill half a datagram on average.
 std::vector<bool> anti_entropy::differing_buckets(const view_compare& theirs) const {
   const std::size_t given = theirs.buckets.size();
-  const std::size_t needed = shared_.table.present() * 4 * bytes_per_hash / body_budget();
+  const std::size_t budget = std::max<std::size_t>(body_budget(), 1);
+  const std::size_t needed = shared_.table.present() * 4 * bytes_per_hash / budget;
   std::vector<bool> differs(std::clamp(std::bit_ceil(needed), given, summary_buckets_max));
   for (std::size_t bucket = 0; bucket < given; ++bucket) {
     if (shared_.table.bucket_digest(bucket, given) == theirs.buckets[bucket]) continue;
