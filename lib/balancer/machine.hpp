@@ -28,8 +28,7 @@ namespace lifering::balancer_detail {
 /// The topic of all questions. Another format of the messages would need another topic.
 inline constexpr std::string_view topic = "lifering.balancer";
 /// The control address asks "status", "pause" or "resume" with this topic, and gets a phrase for
-/// the operator, which is empty if there is nothing to say. lib/control/balancing.cpp is the other
-/// end.
+/// the operator, which is empty if there is nothing to say. lib/control is the other end.
 inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
 inline constexpr std::chrono::milliseconds question_timeout{500};
 

@@ -118,9 +118,9 @@ ring_shares shares_of(context& on, const std::string& name) {
     const auto* found = made.ring.find(node.name);
     return node.weight.owns_nothing() || (found != nullptr && found->weight == node.weight);
   };
+  if (std::ranges::all_of(nodes, serves)) return made;
   const base::unique_lock lock(on.full_ring.mutex);
   auto& full = on.full_ring.ring;
-  if (std::ranges::all_of(nodes, serves)) return made;
   if (!full || full->snapshot().placement() != made.ring.placement())
     full.emplace(made.ring.placement());
   try {

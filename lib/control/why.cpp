@@ -322,8 +322,7 @@ std::vector<finding> investigation::run() {
 }  // namespace
 
 /// Inspects the member that the query names, and answers whether UDP and TCP reach it. If the query
-/// names this member, inspects the sender of the query instead, and if it names none, the
-/// member after this one. The query carries a name and not an
+/// names this member, inspects the sender of the query instead. The query carries a name and not an
 /// address, because a forged query could otherwise make us send packets to any host.
 void peer_service::answer_reach(const incoming_query& query) {
   const bool names_us = query.payload == monitor(cluster_).settings().name;
