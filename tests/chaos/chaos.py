@@ -30,30 +30,38 @@ LONG_RECOVERY = 100  # deploying.md: a member that fails twice is held down for 
 
 
 class Run:
-    def __init__(self, world, size, is_lenient):
-        self.world, self.is_lenient, self.lines = world, is_lenient, [f"start {size}"]
-        self.excuses = [checks.Excuse(steps.FAULT, now())]
-        self.clients = Clients(world)
-        self.operator = steps.Operator(world, self.clients, size)
+    def __init__(self, world, cleanup, start, is_lenient):
+        self.world, self.is_lenient, self.lines = world, is_lenient, [start]
+        if "proxy=1" in start:
+            world.start_proxy(cleanup)
+        self.excuses = [checks.Excuse(checks.FAULT, now())]
+        self.operator = steps.Operator(world, int(start.split()[1]), start + " patience=6" * is_lenient)
+        self.clients = self.operator.clients = Clients(world)
         self.violations = self.operator.violations
         self.await_whole()
-        self.level = world.live()[0].resources()
+        self.level = None if is_lenient else world.live()[0].resources()
 
     def play(self, line):
         self.lines.append(line)
         self.world.note("operator", line)
-        parts = [part.split() for part in line.split("&")]
-        promises = set().union(*(steps.STEPS[name].excuses for name, *_ in parts))
+        parts = [part.split() if "+" in part else [0, *part.split()] for part in line.split("&")]
+        promises = set().union(*(steps.STEPS[name].excuses for _, name, *_ in parts))
+        if parts[0][1] == "kill" and sum(pod.settings.get("replicas") == 2 for pod in self.world.live()) > 1:
+            promises.remove("entries")  # Each has a backup.
         if len(parts) > 1 and promises:  # A member that has to leave during a fault may be unable to store its tenants.
-            promises |= steps.FAULT
+            promises |= checks.FAULT
             self.operator.may_need_a_minute = True
+        are_leases_long = now() < self.operator.long_leases_until
+        self.operator.may_need_a_minute |= are_leases_long
         self.excuses.append(checks.Excuse(promises, now()))
-        self.operator.is_alone = len(parts) == 1 and not self.is_lenient
+        self.operator.is_only_step = len(parts) == 1
+        self.operator.is_alone = len(parts) == 1 and not self.is_lenient and not are_leases_long
         for thread in [in_background(self.take_step, *part) for part in parts]:
             thread.join()
         self.await_whole()
 
-    def take_step(self, name, *arguments):
+    def take_step(self, delay, name, *arguments):
+        time.sleep(float(delay))
         try:
             steps.STEPS[name](self.operator, *arguments)
         except LookupError:
@@ -62,18 +70,21 @@ class Run:
             self.violations.append((now(), f"the operator has failed in {name}: {error!r}"))
 
     def what_is_missing(self, since):
-        """Returns an empty text if the service is whole: its pods are ready, all kinds of requests succeed, and `lifering
-        status` is well. runbook.md: a cluster is well only if "the member has peers", and the last survivor "stays
-        isolated until another member joins"."""
+        """Returns an empty text if the service is whole: its pods are ready and hold all jobs, all kinds of requests
+        succeed, the proxy knows the holders, and `lifering status` is well. runbook.md: a cluster is well only if "the
+        member has peers", and the last survivor "stays isolated until another member joins"."""
         pods = self.world.live()
         if len(self.world.pods) != self.operator.size or pods != self.world.ready():
             return f"of {self.operator.size} pods, {len(self.world.pods)} exist and {len(self.world.ready())} are ready"
-        recent = [each for each in self.clients.history[-2000:] if each.ended > since]
-        for request in recent:
-            if not request.is_ok:
+        for request in self.clients.history[-2000:]:
+            if request.ended > since and (not request.is_ok or request.pod == "proxy" and request.hops > 0):
                 return str(request)
-        if len({(each.verb, each.key[:8]) for each in recent}) < 11:
-            return "some clients are still waiting for their answers"
+        for line, began in dict(self.clients.waiting_since).items():
+            if began < since and not line.startswith("stream"):
+                return f"'{line}' is still waiting for its answer"
+        holders = self.world.holders()
+        if sum(holders.get(pod.process_name(), 0) for pod in pods) != self.operator.settings.get("jobs", 0):
+            return f"not all jobs have a living holder: {holders}"
         code, output = self.world.random.choice(pods).command("status")
         is_alone = len(pods) == 1 and re.search(r"present: this member is (alone\.|isolated;)", output)
         return "" if code == 0 or is_alone else output
@@ -92,31 +103,32 @@ class Run:
             self.violations.append((now(), f"it is not whole {limit} s after the last step: {missing}"))
         self.world.note("operator", f"whole after {since - began:.0f} s")
         self.operator.may_need_a_minute = False
-        self.excuses[-1].ended = now()
+        self.excuses[-1].ended, self.whole_since = now(), since
 
     def check_history(self):
-        history, excuses = list(self.clients.history), self.excuses
-        found = [*checks.two_holders(history), *checks.removed_values(history, excuses),
-                 *((now(), text) for text in self.world.crashes)]
-        # On a busy machine any process may stall, which is a fault that no step has announced.
-        if not self.is_lenient:
-            found += [*checks.failed_requests(history, excuses), *checks.lost_updates(history, excuses),
-                      *checks.lost_entries(list(self.world.timeline), excuses)]
-        self.violations += found
+        history, timeline = list(self.clients.history), list(self.world.timeline)
+        excuses = self.excuses + (checks.busy_machine(timeline) if self.is_lenient else [])
+        found = [*checks.two_holders(history, self.world.proofs), *checks.removed_values(history, excuses),
+                 *checks.failed_requests(history, excuses), *checks.lost_updates(history, timeline, excuses),
+                 *checks.lost_entries(history, excuses)]
+        # The log may not have told yet of a stall that explains the latest ones.
+        self.violations += [(at, text) for at, text in found if at < self.whole_since or not self.is_lenient]
+        self.violations += [(now(), text) for text in self.world.crashes]
 
     def check_resources(self):
-        self.clients.streams = False
         time.sleep(12)
         for pod in self.world.live():
-            lines = sum(source == pod.name and at > now() - 10 and not text.startswith("loaded")
+            lines = sum(source == pod.name and at > now() - 10 and not text.startswith("has stalled")
                         for at, source, text in list(self.world.timeline))
             self.violations += checks.leaks(pod.name, self.level, pod.resources(), self.operator.size, lines)
 
     def report(self, title):
         relative = lambda at: f"{at - self.world.began:7.2f}" if at < math.inf else "    end"
         if self.violations or arguments.verbose:
-            failures = [(each.ended, "client", str(each)) for each in self.clients.history if not each.is_ok]
-            for at, source, text in sorted(self.world.timeline + failures):
+            # Of the failed requests, one stands for all that are like it within five seconds.
+            failures = {(each.ended // 5, each.verb, each.pod, each.answer[:30]): (each.ended, "client", str(each))
+                        for each in reversed(self.clients.history) if not each.is_ok}
+            for at, source, text in sorted([*self.world.timeline, *failures.values()]):
                 print(relative(at), f"{source:9}", text)
         print("The steps, for --steps:", *self.lines, sep="\n    ")
         for at, text in sorted(self.violations)[:20]:
@@ -130,11 +142,11 @@ def play_one():
         text = pathlib.Path(arguments.steps).read_text()
         first, *lines = filter(None, (line.split("#")[0].strip() for line in text.splitlines()))
     else:
-        first, lines = f"start {chance.choice([2, 3, 3, 4, 5, 5])}", [steps.random_line(chance) for _ in range(100)]
+        first, lines = steps.random_start(chance), [steps.random_line(chance) for _ in range(100)]
     with contextlib.ExitStack() as cleanup:
         programs = pathlib.Path(arguments.bin).resolve()
         world = World(cleanup, programs / "chaos_service", programs / "lifering", chance)
-        run = Run(world, int(first.split()[1]), arguments.lenient)
+        run = Run(world, cleanup, first, arguments.lenient)
         for line in lines:
             if run.violations or not arguments.steps and now() > world.began + arguments.seconds:
                 break
@@ -166,11 +178,11 @@ parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.R
 parser.add_argument("bin")
 parser.add_argument("--seed", type=int, default=1)
 parser.add_argument("--seeds", help="FIRST..LAST")
-parser.add_argument("--steps", help="a file with `start SIZE`, and then one line of steps after the other")
+parser.add_argument("--steps", help="a file with `start SIZE [SETTING=VALUE...]`, and then one line of steps after the other")
 parser.add_argument("--seconds", type=int, default=150, help="after this time a random run begins no further step")
 parser.add_argument("--jobs", type=int, default=2 * os.cpu_count(), help="how many of --seeds run at once")
 parser.add_argument("--logs", default="build/chaos", help="the folder for the output of --seeds")
-parser.add_argument("--lenient", action="store_true", help="for a busy machine: check only safety, and allow long times")
+parser.add_argument("--lenient", action="store_true", help="for a busy machine: allow long times, but no loss without a stall")
 parser.add_argument("--verbose", action="store_true", help="print the timeline of a run that passes too")
 arguments = parser.parse_args()
 

@@ -5,36 +5,48 @@ service is whole after it.
 """
 import collections
 import dataclasses
+import itertools
 import math
+import re
+
+FAULT = {"requests", "updates", "entries"}
 
 
 @dataclasses.dataclass
 class Excuse:
     """From the start of a step until the service is whole again, these promises are not expected to hold."""
-    promises: set  # Of "requests", "updates", "entries" and "removals".
+    promises: set  # Of "requests", "updates", "entries", "removals" and "speed".
     began: float
     ended: float = math.inf
 
 
-def is_excused(excuses, promise, began, ended):
-    return any(promise in each.promises and each.began <= ended and began <= each.ended for each in excuses)
+def is_excused(excuses, promises, began, ended):
+    return any(promises & each.promises and each.began <= ended and began <= each.ended for each in excuses)
 
 
-def by_key(history, verb):
+def busy_machine(timeline):
+    """Excuses for a machine on which anything may be slow. State may be lost there only near the traces of a long stall."""
+    traces = re.compile(r"has stalled for \d{4}|Our lease has run out|: failed\.|have served without us")
+    return [Excuse({"speed"}, 0), *(Excuse(FAULT, time - 30, time + 60) for time, _, text in timeline if traces.search(text))]
+
+
+def by_key(history, *verbs):
     found = collections.defaultdict(list)
     for request in history:
-        if request.verb == verb and request.is_ok:
+        if request.verb in verbs and request.is_ok:
             found[request.key].append(request)
     return found
 
 
-def two_holders(history):
+def two_holders(history, proofs):
     """ownership.hpp: "Two members never have a valid tenure of one key at the same moment", and a fencing token is
-    "greater than that of every earlier tenure of this key, on any member"."""
-    for tenant, requests in by_key(history, "add").items():
-        # The tenure was valid at some moment between the last two words of an answer.
-        moments = [(float(words[4]), float(words[5]), int(words[3]), words[2])
-                   for words in (each.answer.split() for each in requests)]
+    "greater than that of every earlier tenure of this key, on any member". A proof has a key, its holder, the token, and
+    two times between which the tenure was valid at some moment."""
+    answers = [[each.key, *each.answer.split()[2:]] for each in history if each.verb in ("add", "stream") and each.is_ok]
+    by_tenant = collections.defaultdict(list)
+    for tenant, holder, token, earliest, latest in proofs + answers:
+        by_tenant[tenant].append((float(earliest), float(latest), int(token), holder))
+    for tenant, moments in by_tenant.items():
         by_end, greatest = collections.deque(sorted(moments, key=lambda each: each[1])), (0, None)
         for earliest, _, token, holder in sorted(moments):
             while by_end[0][1] < earliest:
@@ -45,29 +57,39 @@ def two_holders(history):
 
 def failed_requests(history, excuses):
     """cluster.hpp: leave() "leaves the cluster so that no request is lost". The guide, of ownership: "The old holder
-    finishes and stores before the new one loads. Requests wait meanwhile"."""
+    finishes and stores before the new one loads. Requests wait meanwhile". However slow the machine is, a move must
+    wait for the guards."""
     for request in history:
-        if not request.is_ok and not is_excused(excuses, "requests", request.began, request.ended):
+        promises = {"requests"} if "the guard has become invalid" in request.answer else {"requests", "speed"}
+        if not request.is_ok and not is_excused(excuses, promises, request.began, request.ended):
             yield request.ended, f"a request has failed during planned steps: {request}"
 
 
-def lost_updates(history, excuses):
+def lost_updates(history, timeline, excuses):
     """ownership.hpp: "In a planned move the key's guards end first, then `release` runs to its end, and only then can
     `acquire` begin on the next holder"."""
-    for tenant, requests in by_key(history, "add").items():
+    for tenant, requests in by_key(history, "add", "stream").items():
         for before, after in zip(requests, requests[1:]):
-            if after.number <= before.number and not is_excused(excuses, "updates", before.began, after.ended):
+            if after.number <= before.number and not is_excused(excuses, {"updates"}, before.began, after.ended):
                 yield after.ended, f"the count of {tenant} went from {before.number} to {after.number}"
-
-
-def lost_entries(timeline, excuses):
-    """cache.hpp: "Members that join, leave or drain lose no entry"."""
-    loaded_at = {}
     for time, pod, text in timeline:
-        if text.startswith("loaded "):
-            if text in loaded_at and not is_excused(excuses, "entries", loaded_at[text], time):
-                yield time, f"{pod} has {text} again, although nothing has failed since its last load"
-            loaded_at[text] = time
+        if text.startswith("state is lost") and not is_excused(excuses, {"updates"}, time - 5, time):
+            yield time, f"{pod} says that {text}"
+
+
+def lost_entries(history, excuses):
+    """cache.hpp: "Members that join, leave or drain lose no entry". A member that finds its peers slow may load an entry
+    for itself, but the cache stores a second value only if it has lost the first."""
+    for page, requests in by_key(history, "browse").items():
+        stored = {}  # By the entry's position: its value, and when that was last seen.
+        for request in requests:
+            for entry, value in enumerate(request.answer.split()[1:]):
+                former, seen_at = stored.get(entry, (value, None))
+                promises = {"entries", "requests", "speed"} if value == "-" else {"entries"}
+                if value != "-":
+                    stored[entry] = value, request.began
+                if value != former and not is_excused(excuses, promises, seen_at, request.ended):
+                    yield request.ended, f"the entry {page}-{entry} was loaded again, as {request.pod} has seen"
 
 
 def removed_values(history, excuses):
@@ -77,23 +99,32 @@ def removed_values(history, excuses):
     for item, gets in by_key(history, "get").items():
         for get in gets:
             put = next((each for each in reversed(puts[item]) if each.ended < get.began), None)
-            if put and get.number < put.number and not is_excused(excuses, "removals", get.began, get.ended):
+            if put and get.number < put.number and not is_excused(excuses, {"removals"}, get.began, get.ended):
                 yield get.ended, f"{get}, although the removal for version {put.number} had succeeded at {put.pod}"
 
 
-def disturbed_neighbours(history, bad_member, began, ended):
-    """ownership.hpp: "Any number of members may fail, and any one that reaches the store goes on". cache.hpp: "The cache
-    never makes its process unready". A request may still fail because of what the bad member itself answers."""
+def disturbed_neighbours(history, bad_member, began, ended, patience):
+    """cache.hpp: "a get() on a member whose own loader works never fails because of another member". Other requests may
+    fail for `patience` seconds, or by what the bad member itself answers. ownership.hpp: "Any number of members may
+    fail, and any one that reaches the store goes on"."""
     for request in history:
-        is_elsewhere = request.pod != bad_member and "it misbehaves" not in request.answer
-        if not request.is_ok and is_elsewhere and began < request.began and request.ended < ended:
-            yield request.ended, f"long after {bad_member} became bad, {request}"
+        allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.answer else patience
+        is_within = began + allowed < request.began and request.ended < ended
+        if not request.is_ok and is_within and request.pod not in (bad_member, None):
+            yield request.ended, f"{request.began - began:.0f} s after the fault began, {request}"
+
+
+def leaks_in_moves(pod, heaps):
+    """`heaps` has the time and the pod's KiB after each of several drains. Tables grow now and then, and the cache's
+    bounded log of changes grows with time, but only a leak grows with every move."""
+    if heaps and all(more - less > 32 + 4 * (later - earlier) for (earlier, less), (later, more) in itertools.pairwise(heaps)):
+        yield heaps[-1][0], f"the heap of {pod} has grown with each drain, in KiB: {[size for _, size in heaps]}"
 
 
 def leaks(pod, level, current, members, log_lines):
     """cache.hpp: "Memory, waiting callers and threads are bounded". ownership.hpp: threads "end when they are idle".
     `level` is that of a new pod, and `log_lines` are this pod's in ten quiet seconds."""
-    allowed = {"threads": level["threads"] + 12, "MiB": level["MiB"] + 32,
+    allowed = {"threads": level["threads"] + 12, "KiB": level["KiB"] + 6000,
                "descriptors": level["descriptors"] + 2 * members + 16}
     for resource, most in allowed.items():
         if current[resource] > most:

@@ -22,24 +22,32 @@ class Checks(unittest.TestCase):
         self.assertEqual(len(list(violations)), count)
 
     def test_two_holders(self):
-        self.expect(0, checks.two_holders([add(1, 1), add(2, 2), add(3, 3, "b", 2)]))
-        self.expect(1, checks.two_holders([add(1, 1), add(2, 2, "b", 2), add(3, 3)]))
-        self.expect(1, checks.two_holders([add(1, 1), add(2, 2, "b", 1)]))
+        self.expect(0, checks.two_holders([add(1, 1), add(2, 2), add(3, 3, "b", 2)], []))
+        self.expect(1, checks.two_holders([add(1, 1), add(3, 3)], ["key b 2 2.0 2.1".split()]))
+        self.expect(1, checks.two_holders([add(1, 1), add(2, 2, "b", 1)], []))
 
     def test_failed_requests(self):
         history = [request("get", 2, "error refused")]
         self.expect(0, checks.failed_requests(history, excuse("requests")))
         self.expect(1, checks.failed_requests(history, excuse("updates")))
+        self.expect(0, checks.failed_requests(history, checks.busy_machine([])))
+
+    def test_invalid_guards_on_a_busy_machine(self):
+        history = [request("stream", 2, "error the guard has become invalid")]
+        self.expect(0, checks.failed_requests(history, checks.busy_machine([(3, "a", "has stalled for 4000 ms")])))
+        self.expect(1, checks.failed_requests(history, checks.busy_machine([(3, "a", "has stalled for 400 ms")])))
 
     def test_lost_updates(self):
         history = [add(1, 7), add(3, 5), add(4, 6)]
-        self.expect(0, checks.lost_updates(history, excuse("updates")))
-        self.expect(1, checks.lost_updates(history, excuse("requests")))
+        timeline = [(3, "b", "state is lost: job-1")]
+        self.expect(0, checks.lost_updates(history, timeline, excuse("updates")))
+        self.expect(2, checks.lost_updates(history, timeline, excuse("requests")))
 
     def test_lost_entries(self):
-        timeline = [(1, "a", "loaded x"), (3, "b", "loaded x"), (4, "b", "loaded y"), (5, "a", "loaded x")]
-        self.expect(1, checks.lost_entries(timeline, excuse("entries")))
-        self.expect(2, checks.lost_entries(timeline, []))
+        history = [request("browse", time, f"ok {values}") for time, values in enumerate(("- -", "1 1", "- 1", "2 1"))]
+        self.expect(0, checks.lost_entries(history, excuse("entries")))
+        self.expect(1, checks.lost_entries(history, checks.busy_machine([])))
+        self.expect(2, checks.lost_entries(history, []))
 
     def test_removed_values(self):
         history = [request("put", 1, "ok 5"), request("get", 1.2, "ok 4"), request("get", 2, "ok 4")]
@@ -47,14 +55,19 @@ class Checks(unittest.TestCase):
         self.expect(1, checks.removed_values(history, []))
 
     def test_disturbed_neighbours(self):
-        history = [request("get", 1, "error late"), request("get", 5, "error late", pod="bad")]
-        self.expect(0, checks.disturbed_neighbours(history, "bad", 2, 9))
-        self.expect(1, checks.disturbed_neighbours(history, "bad", 0, 9))
+        history = [request("get", 1, "error late"), request("add", 3, "error late"), request("get", 5, "error late", "bad")]
+        self.expect(0, checks.disturbed_neighbours(history, "bad", 2, 9, 2))
+        self.expect(1, checks.disturbed_neighbours(history, "bad", 0, 9, 4))
+        self.expect(2, checks.disturbed_neighbours(history, "bad", 0, 9, 2))
+
+    def test_leaks_in_moves(self):
+        self.expect(0, checks.leaks_in_moves("a", [(1, 1000), (2, 1500), (3, 1510)]))
+        self.expect(1, checks.leaks_in_moves("a", [(1, 1000), (2, 1100), (3, 1200)]))
 
     def test_leaks(self):
-        level = {"threads": 20, "MiB": 10, "descriptors": 30}
+        level = {"threads": 20, "KiB": 10, "descriptors": 30}
         self.expect(0, checks.leaks("a", level, level, 5, 0))
-        self.expect(4, checks.leaks("a", level, {name: 100 for name in level}, 5, 10))
+        self.expect(4, checks.leaks("a", level, {name: 10000 for name in level}, 5, 10))
 
 
 unittest.main()

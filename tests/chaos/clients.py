@@ -5,20 +5,21 @@ import random
 import time
 from time import monotonic as now
 
-from world import ask, in_background
+from world import PROXY, ask, in_background
 
-STABLE_ITEMS = [f"stable-{number}" for number in range(60)]  # Never changed, so never loaded twice without a cause.
-CHANGING_ITEMS = [f"changing-{number}" for number in range(4)]
+# Each is changed, and read half a round later. So half of them are absent when their shard moves.
+RARE_ITEMS = [f"rare-{number}" for number in range(40)]
 
 
 @dataclasses.dataclass
 class Request:
     verb: str
     key: str
-    pod: str  # The one that the Service has chosen.
+    pod: str  # The one that the Service has chosen, or "proxy".
     began: float
     ended: float
     answer: str
+    hops: int = 0  # How often it was sent elsewhere.
 
     @property
     def is_ok(self):
@@ -30,36 +31,38 @@ class Request:
         return int(self.answer.split()[1])
 
     def __str__(self):
-        return f"'{self.verb} {self.key}' at {self.pod} was answered with '{self.answer}'"
+        return f"'{self.verb} {self.key}' at {self.pod} was answered with '{self.answer[:300]}' after {self.hops} hops"
 
 
 class Clients:
-    """Each tenant has one client, which doesn't repeat a request. So its count must rise by one with each answer."""
+    """Each tenant has one client, which doesn't repeat a request. So its count must rise with each answer."""
 
     def __init__(self, world):
-        self.world, self.history, self.streams = world, [], 0
-        for client in range(8):  # The first two have one hot tenant each, which gives the balancer something to do.
-            tenants = [f"tenant-{client}-{number}" for number in range(1 if client < 2 else 8)]
-            in_background(self.repeat, "add", tenants, 0.08 if client < 2 else 0.2)
-        for verb, items, pause in ("get", STABLE_ITEMS, 0.08), ("get", CHANGING_ITEMS, 0.1), ("put", CHANGING_ITEMS, 0.3):
-            in_background(self.repeat, verb, items, pause)
-        for number in range(4):
-            in_background(self.keep_streaming, number)
+        self.world, self.history = world, []
+        self.waiting_since = {}  # By the line of each request that is under way.
+        for client in range(6):  # The first two have one hot tenant each, which gives the balancer something to do.
+            tenants = range(1 if client < 2 else 10)
+            in_background(self.repeat, [f"add tenant-{client}-{each}" for each in tenants], 0.3, world.has_proxy and client % 2)
+        for client in range(4):
+            in_background(self.repeat, [f"stream stream-{client}"], 0.1)
+        in_background(self.repeat, [f"browse {page}" for page in range(20)], 0.3)
+        in_background(self.repeat, [line for changed, read in zip(RARE_ITEMS, RARE_ITEMS[20:] + RARE_ITEMS)
+                                    for line in (f"put {changed}", f"get {read}")], 0.15)
+        for line, pause in ("get hot", 0.08), ("put hot", 0.4), ("get list", 0.7), ("put list", 8):
+            in_background(self.repeat, [line], pause)
+        world.after_leave = lambda pod: self.send("put hot", pod.name, pod.ip)
 
-    def repeat(self, verb, keys, pause):
-        for key in itertools.cycle(keys):
-            began, pod = now(), random.choice(self.world.ready() or [None])
-            answer = ask(pod.ip, f"{verb} {key}") if pod else "error no pod is ready"
-            self.history.append(Request(verb, key, pod and pod.name, began, now(), answer))
+    def repeat(self, lines, pause, uses_proxy=False):
+        for line in itertools.cycle(lines):
+            pod = random.choice(self.world.ready() or [None])
+            self.waiting_since[line] = now()
+            self.send(line, *(("proxy", PROXY) if uses_proxy else (pod.name, pod.ip) if pod else (None, None)))
+            del self.waiting_since[line]
             time.sleep(pause)
 
-    def keep_streaming(self, number):
-        """A stream goes to its tenant's holder, since one that a pod passes on would end with that pod."""
-        while True:
-            time.sleep(0.5)
-            tenant = f"tenant-{2 + number}-0"
-            answers = (each.answer.split() for each in reversed(self.history[-500:]) if each.key == tenant and each.is_ok)
-            holder = next(answers, [None] * 3)[2]
-            for pod in self.world.ready():
-                if self.streams and pod.name == holder:
-                    ask(pod.ip, f"stream {tenant}", timeout=70)
+    def send(self, line, name, ip):
+        began, hops = now(), 0
+        answer = ask(ip, line) if ip else "error no pod is ready"
+        while answer.startswith("elsewhere ") and hops < 4:
+            answer, hops = ask(answer.split()[1].split(":")[0], line), hops + 1
+        self.history.append(Request(*line.split(), name, began, now(), answer, hops))

@@ -1,23 +1,27 @@
-// The service that the operator runs. It is written as the guide says, and uses ownership, the
-// cache, the balancer and the control address together, with encryption. Its settings come from the
-// environment; see Pod in world.py. Those that are not set keep the library's defaults.
+// The service that the operator runs. It uses ownership, the cache, the balancer and the control
+// address together, with encryption, and through the forms with a callback. Its work takes time, so
+// that moves and removals find something to overtake. Its settings come from the environment; see
+// Pod in world.py. Those that are not set keep the library's defaults.
 //
-// A client connects to port 9000, sends one line, and gets "ok ..." or "error MESSAGE".
+// A client sends "POST /VERB/KEY" to port 9000. The answer is "ok ...", "error MESSAGE", or
+// "elsewhere ADDRESS" if another member holds the tenant.
 //
-//   add TENANT      counts a request in the tenant's memory. The answer has the count, the holder,
-//                   the fencing token, and two times between which the tenure was valid
-//   stream TENANT   keeps a guard until the tenant has to go, for a minute at most
-//   get ITEM        the item's version, from the cache
-//   put ITEM        raises the version in the database, and removes the item from the cache
-//   misbehave HOW   see `behaviour`
+//   - add TENANT: counts a request in the tenant's memory, and returns the count and proof_of().
+//   - stream TENANT: does the same when the tenant has to go, or else after 15 s.
+//   - get ITEM: returns the item's version from the cache.
+//   - put ITEM: raises the version in the database, and removes the item from the cache.
+//   - browse PAGE: returns when each of 100 constant entries was loaded, or "-" if just now.
+//   - misbehave HOW: see obey().
+//   - heap -: returns the bytes that are allocated.
 #include <arpa/inet.h>
+#include <malloc.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <atomic>
 #include <cstdio>
 #include <cstdlib>
-#include <iostream>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
 #include <lifering/cluster.hpp>
@@ -34,23 +38,14 @@
 namespace {
 
 using namespace std::chrono_literals;
+using lifering::result, lifering::tenure;
 using std::chrono::milliseconds;
-using std::chrono::steady_clock;
+using std::this_thread::sleep_for;
 using counter = std::shared_ptr<std::atomic<long>>;
 
-enum class behaviour { well, errors, handlers_fail, handlers_hang, hangs_at_exit };
-std::atomic<behaviour> current_behaviour = behaviour::well;
-
-/// What `acquire` and the loader do first.
-void obey_behaviour() {
-  if (current_behaviour == behaviour::handlers_fail) throw std::runtime_error("it misbehaves");
-  while (current_behaviour == behaviour::handlers_hang)
-    std::this_thread::sleep_for(100ms);
-}
-
-std::string setting(const char* name) {
+std::string setting(const char* name, const char* otherwise = "") {
   const char* value = std::getenv(name);
-  return value != nullptr ? value : "";
+  return value != nullptr ? value : otherwise;
 }
 
 template <class Value>
@@ -58,83 +53,199 @@ void set_if_given(Value& option, const char* name) {
   if (!setting(name).empty()) option = Value(static_cast<unsigned>(std::stoul(setting(name))));
 }
 
+/// Multiplies the timeouts at which a busy machine would make us give state up.
+const int patience = std::stoi(setting("PATIENCE", "1"));
+
 /// The monotonic clock, which all processes of the host share, in seconds.
-std::string now() {
-  return std::to_string(
-      std::chrono::duration<double>(steady_clock::now().time_since_epoch()).count());
+double now() {
+  return std::chrono::duration<double>(std::chrono::steady_clock::now().time_since_epoch()).count();
 }
 
-/// A TCP socket that carries one line in each direction.
-class connection {
+/// Prints an event for checks.py. Many keys have it together, so it is shown only once a second.
+void note(std::atomic<double>& noted_at, const std::string& text) {
+  if (now() < noted_at + 1) return;
+  noted_at = now();
+  std::puts(text.c_str());
+}
+
+std::mutex behaviour_mutex;
+std::string behaviour = "well";
+
+/// A behaviour is "PART-fail" or "PART-hang". The parts are requests, acquires, loads and exits.
+void obey(const std::string& part) {
+  const auto is = [&](const char* how) {
+    const std::lock_guard lock(behaviour_mutex);
+    return behaviour == part + how;
+  };
+  if (is("-fail")) throw std::runtime_error("it misbehaves");
+  while (is("-hang"))
+    sleep_for(100ms);
+}
+
+/// Runs `work` on a new thread. If it throws, `fail` gets the message.
+void in_background(auto work, auto fail) {
+  std::thread([work = std::move(work), fail] {
+    try {
+      work();
+    } catch (const std::exception& error) {
+      fail(error.what());
+    }
+  }).detach();
+}
+
+/// A connection that carries one request.
+class client {
  public:
-  explicit connection(int socket) : socket_(socket) {}
-  connection(const connection&) = delete;
-  ~connection() { ::close(socket_); }
+  static inline std::atomic<int> count = 0;
 
-  static sockaddr_in address_of(const std::string& ip) {
-    sockaddr_in address{AF_INET, htons(9000), {}, {}};
-    ::inet_pton(AF_INET, ip.c_str(), &address.sin_addr);
-    return address;
-  }
-
-  /// Returns an empty text if there is no answer.
-  static std::string ask(const std::string& ip, const std::string& line,
-                         std::chrono::seconds wait) {
-    const connection to(::socket(AF_INET, SOCK_STREAM, 0));
-    const timeval to_connect{2, 0}, to_answer{wait.count(), 0};
-    ::setsockopt(to.socket_, SOL_SOCKET, SO_SNDTIMEO, &to_connect, sizeof to_connect);
-    ::setsockopt(to.socket_, SOL_SOCKET, SO_RCVTIMEO, &to_answer, sizeof to_answer);
-    const sockaddr_in address = address_of(ip);
-    if (::connect(to.socket_, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0)
-      return {};
-    to.write(line);
-    return to.read();
+  explicit client(int socket) : socket_(socket) { ++count; }
+  client(const client&) = delete;
+  ~client() {
+    ::close(socket_);
+    --count;
   }
 
-  std::string read() const {
-    std::string line(2000, '\0');
-    line.resize(
-        static_cast<std::size_t>(std::max(::recv(socket_, line.data(), line.size(), 0), 0L)));
-    return line;
+  /// Returns the verb and the key.
+  std::pair<std::string, std::string> read() const {
+    std::string text(1000, '\0'), method, verb, key;
+    ::recv(socket_, text.data(), text.size(), 0);
+    std::replace(text.begin(), text.end(), '/', ' ');
+    std::istringstream(text) >> method >> verb >> key;
+    return {verb, key};
   }
-  void write(const std::string& line) const {
-    ::send(socket_, line.data(), line.size(), MSG_NOSIGNAL);
+
+  void answer(const std::string& body) const {
+    const std::string text = "HTTP/1.0 200 OK\r\n\r\n" + body;
+    ::send(socket_, text.data(), text.size(), MSG_NOSIGNAL);
   }
+  void fail(const std::string& message) const { answer("error " + message); }
 
  private:
   const int socket_;
 };
+using caller = std::shared_ptr<const client>;
 
 lifering::options member_options() {
   lifering::options options{.name = setting("NAME"), .cluster = "shop"};
-  options.advertise = options.service = setting("IP");
+  options.advertise = setting("IP");
+  options.service = setting("IP") + ":9000";
   options.seeds = {"shop"};
   options.zone = setting("ZONE");
   options.phase = lifering::member_phase::joining;
   options.keys = keys_from_environment();
-  options.control = setting("CONTROL");
+  options.control = setting("IP") + ":7947";
+  options.control_token = setting("LIFERING_CONTROL_TOKEN");
+  options.control_read_token = setting("LIFERING_READ_TOKEN");
   set_if_given(options.weight, "WEIGHT");
   set_if_given(options.warm_up, "WARM_UP_MS");
+  set_if_given(options.serve_alone, "SERVE_ALONE");
   return options;
 }
 
-lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
-  const auto acquire = [db](const lifering::tenure& held) {
-    obey_behaviour();
-    const auto count = db->query(
-        "INSERT INTO tenants VALUES ($1, $2, 0) ON CONFLICT (name) DO UPDATE SET token = $2 "
-        "WHERE tenants.token <= $2 RETURNING count",
-        {held.key(), std::to_string(held.fencing_token())});
-    if (!count) throw std::runtime_error("a later holder has acquired the tenant");
-    held.state() = std::make_shared<std::atomic<long>>(std::stol(*count));
+lifering::ownership_options ownership_options() {
+  lifering::ownership_options options;
+  set_if_given(options.lease, "LEASE_MS");
+  options.release_timeout *= patience;
+  return options;
+}
+
+lifering::cache_node_options cache_options() {
+  lifering::cache_node_options options;
+  set_if_given(options.replicas, "REPLICAS");
+  set_if_given(options.lease, "CACHE_LEASE_MS");
+  return options;
+}
+
+database db(setting("DATABASE"));
+
+/// A tenant's row names the process that has acquired it, until that has released it.
+const std::string process = setting("NAME") + '/' + std::to_string(::getpid());
+std::atomic<double> loss_noted_at, pause_noted_at;
+
+/// Says who we are, the fencing token, and two times between which the tenure was valid, if it is.
+std::string proof_of(const tenure& held) {
+  const double before = now();
+  if (!held.valid()) return "";
+  return setting("NAME") + ' ' + std::to_string(held.fencing_token()) + ' ' +
+         std::to_string(before) + ' ' + std::to_string(now());
+}
+
+std::mutex watched_mutex;
+std::map<std::string, std::pair<tenure, std::string>> watched;  ///< Each with its latest proof.
+
+/// Prints the first and the last proof of some tenures, since requests would miss a short time with
+/// two holders. Also tells what a busy machine has done to us.
+void watch() {
+  for (;;) {
+    const double asleep_at = now();
+    sleep_for(100ms);
+    if (now() > asleep_at + 0.4)
+      std::printf("has stalled for %.0f ms\n", 1e3 * (now() - asleep_at));
+    const std::lock_guard lock(watched_mutex);
+    for (auto& [key, each] : watched) {
+      const std::string former = std::exchange(each.second, proof_of(each.first));
+      if (former.empty() != each.second.empty())
+        std::printf("held %s %s\n", key.c_str(), (former + each.second).c_str());
+    }
+  }
+}
+
+void acquire(const tenure& held) {
+  obey("acquires");
+  const auto row = db.query(
+      "INSERT INTO tenants VALUES ($1, $2, 0, $3) ON CONFLICT (name) DO UPDATE "
+      "SET token = $2, holder = $3 WHERE tenants.token <= $2 "
+      "RETURNING concat(count, ' ', (SELECT holder FROM tenants WHERE name = $1))",
+      {held.key(), std::to_string(held.fencing_token()), process});
+  if (!row) throw std::runtime_error("a later holder has acquired the tenant");
+  held.state() = std::make_shared<std::atomic<long>>(std::stol(*row));
+  const std::string former = row->substr(row->find(' ') + 1);
+  if (!held.key().starts_with("job")) return;
+  if (!former.empty() && former != process)
+    note(loss_noted_at, "state is lost: " + former + " has not released " + held.key());
+  const std::lock_guard lock(watched_mutex);
+  if (held.key().size() <= 6) watched.insert_or_assign(held.key(), std::pair(held, ""));
+}
+
+void release(const tenure& held) {
+  sleep_for(milliseconds(std::stoi(setting("RELEASE_MS", "0"))));
+  db.query(
+      "UPDATE tenants SET count = $3, holder = NULL WHERE name = $1 AND token = $2 RETURNING 1",
+      {held.key(), std::to_string(held.fencing_token()),
+       std::to_string(held.get<counter>()->load())});
+}
+
+lifering::ownership_handlers handlers() {
+  const auto later = [](void (*work)(const tenure&)) {
+    return [work](const tenure& held, lifering::key_handler::completion done) {
+      in_background([=] { work(held), done(); },
+                    [=](const char* why) {
+                      done({make_error_code(std::errc::io_error), why});
+                    });
+    };
   };
-  const auto release = [db](const lifering::tenure& held) {
-    db->query("UPDATE tenants SET count = $3 WHERE name = $1 AND token = $2 RETURNING name",
-              {held.key(), std::to_string(held.fencing_token()),
-               std::to_string(held.get<counter>()->load())});
+  return {.acquire = later(acquire),
+          .release = later(release),
+          .lose = [](const tenure& held) { note(loss_noted_at, "state is lost: " + held.key()); },
+          .pause = [](const tenure& held) { note(pause_noted_at, "pauses " + held.key()); },
+          .resume = [](const tenure&) {}};
+}
+
+void load_item(lifering::pending_load item) {
+  const auto load = [item] {
+    obey("loads");
+    const auto version = db.query("SELECT version FROM items WHERE name = $1", {item.key()});
+    if (item.key() == "hot") sleep_for(150ms);
+    item.finish(version.value_or("0"));
   };
-  const auto nothing = [](const lifering::tenure&) {};
-  return {.acquire = acquire, .release = release, .pause = nothing, .resume = nothing};
+  in_background(load, [item](const char* why) { item.fail(why); });
+}
+
+/// The values are so long that a page needs large packets.
+void load_page(std::vector<lifering::pending_load> entries) {
+  obey("loads");
+  for (const auto& entry : entries)
+    entry.finish(std::to_string(now()) + std::string(200, ' '));
 }
 
 lifering::cluster& started(lifering::cluster& member) {
@@ -145,112 +256,114 @@ lifering::cluster& started(lifering::cluster& member) {
 
 class service {
  public:
-  service()
-      : cluster_(member_options()),
-        tenants_(started(cluster_), lifering::postgres_lease_store(setting("DATABASE")),
-                 handlers_for(db_), ownership_options()),
-        caches_(cluster_, cache_options()),
-        items_(caches_, "items", [this](const std::string& item) { return load(item); }) {}
+  service() {
+    for (int job = std::stoi(setting("JOBS", "0")); job > 0; --job)
+      tenants_.keep_active("job-" + std::to_string(job)).or_throw();
+  }
 
   lifering::cluster& cluster() { return cluster_; }
 
-  std::string answer(const std::string& line) try {
-    std::string verb, key;
-    int hops = 0;
-    std::istringstream(line) >> verb >> key >> hops;
-    if (verb == "misbehave") return misbehave(key);
-    if (current_behaviour == behaviour::errors) return "error it misbehaves";
-    if (verb == "get") return "ok " + items_.get(key).or_throw();
-    if (verb != "put") return dispatch(verb, key, hops);
-    const auto version = db_->query(
-        "INSERT INTO items VALUES ($1, 1) ON CONFLICT (name) "
-        "DO UPDATE SET version = items.version + 1 RETURNING version",
-        {key});
-    items_.remove(key).or_throw();
-    return "ok " + version.value();
-  } catch (const std::exception& error) {
-    return std::string("error ") + error.what();
+  void answer(const caller& from) {
+    const auto [verb, key] = from->read();
+    if (verb == "heap") return from->answer("ok " + std::to_string(::mallinfo2().uordblks));
+    if (verb == "misbehave") {
+      const std::lock_guard lock(behaviour_mutex);
+      behaviour = key;
+      return from->answer("ok");
+    }
+    obey("requests");
+    if (verb == "get") return get(from, key);
+    if (verb == "put") return put(from, key);
+    if (verb == "browse") return browse(from, key);
+    enter(from, key, verb == "stream" ? 15 : 0);
   }
 
  private:
-  static lifering::ownership_options ownership_options() {
-    lifering::ownership_options options;
-    set_if_given(options.lease, "LEASE_MS");
-    return options;
+  lifering::cache& cache_of(const std::string& item) { return item == "list" ? lists_ : items_; }
+
+  void get(const caller& from, const std::string& item) {
+    cache_of(item).get(item, [from](const result<std::string>& got) {
+      got ? from->answer("ok " + got.value) : from->fail(got.message);
+    });
   }
 
-  static lifering::cache_node_options cache_options() {
-    lifering::cache_node_options options;
-    set_if_given(options.replicas, "REPLICAS");
-    set_if_given(options.lease, "CACHE_LEASE_MS");
-    return options;
+  void put(const caller& from, const std::string& item) {
+    const auto version = db.query(
+        "INSERT INTO items VALUES ($1, 1) ON CONFLICT (name) "
+        "DO UPDATE SET version = items.version + 1 RETURNING version",
+        {item});
+    const auto done = [from, version](const result<>& removed) {
+      removed ? from->answer("ok " + *version) : from->fail(removed.message);
+    };
+    item == "list" ? lists_.clear(done) : items_.remove(item, done);
   }
 
-  static std::string misbehave(const std::string& how) {
-    static const std::map<std::string, behaviour> all{{"well", behaviour::well},
-                                                      {"errors", behaviour::errors},
-                                                      {"handlers-fail", behaviour::handlers_fail},
-                                                      {"handlers-hang", behaviour::handlers_hang},
-                                                      {"hangs-at-exit", behaviour::hangs_at_exit}};
-    current_behaviour = all.at(how);
-    return "ok";
+  // Only a value that the cache has stored can have been loaded before the call began.
+  void browse(const caller& from, const std::string& page) {
+    std::vector<std::string> keys;
+    for (int entry = 0; entry < 100; ++entry)
+      keys.push_back(page + '-' + std::to_string(entry));
+    pages_.get_many(keys, [from, began = now()](const lifering::cache::results& entries) {
+      std::string text = "ok";
+      for (const auto& got : entries) {
+        if (!got) return from->fail(got.message);
+        const bool was_stored = std::stod(got.value) < began;
+        text += ' ' + (was_stored ? got.value.substr(0, got.value.find(' ')) : "-");
+      }
+      from->answer(text);
+    });
   }
 
-  std::string load(const std::string& item) {
-    obey_behaviour();
-    const auto version = db_->query("SELECT version FROM items WHERE name = $1", {item});
-    if (item.starts_with("stable")) std::printf("loaded %s\n", item.c_str());
-    return version.value_or("0");
+  void enter(const caller& from, const std::string& tenant, int seconds) {
+    tenants_.enter(tenant, [=, this](result<lifering::entry> entered) {
+      if (!entered) return from->fail(entered.message);
+      if (entered.value.holder) return from->answer("elsewhere " + entered.value.holder->service);
+      std::thread([=, this, guard = std::move(entered.value.guard)] {
+        from->answer(count(*guard, now() + seconds));
+      }).detach();
+    });
   }
 
-  std::string dispatch(const std::string& verb, const std::string& tenant, int hops) {
-    const auto [guard, holder] = tenants_.enter(tenant).or_throw();
-    if (holder) {
-      if (hops == 4) return "error the request was forwarded too often";
-      const std::string answer =
-          connection::ask(holder->service, verb + ' ' + tenant + ' ' + std::to_string(hops + 1),
-                          verb == "stream" ? 70s : 8s);
-      return answer.empty() ? "error the holder " + holder->name + " has not answered" : answer;
-    }
-    if (verb == "stream") {
-      const auto end = steady_clock::now() + 60s;
-      while (!guard->stop_token().stop_requested() && steady_clock::now() < end)
-        std::this_thread::sleep_for(50ms);
-      return "ok";
-    }
-    balancer_.count(tenant, 20);
-    const long count = ++*guard->get<counter>();
-    const std::string before = now();
-    if (!guard->valid()) return "error the tenant was lost";
-    return "ok " + std::to_string(count) + ' ' + setting("NAME") + ' ' +
-           std::to_string(guard->fencing_token()) + ' ' + before + ' ' + now();
+  std::string count(const tenure& held, double not_before) {
+    const std::stop_token stop = held.stop_token();
+    while (now() < not_before && !stop.stop_requested() && held.valid())
+      sleep_for(100ms);
+    sleep_for(40ms);
+    balancer_.count(held.key(), 40);
+    const long count = ++*held.get<counter>();
+    const std::string proof = proof_of(held);
+    if (proof.empty()) return "error the guard has become invalid";
+    return "ok " + std::to_string(count) + ' ' + proof;
   }
 
-  const std::shared_ptr<database> db_ = std::make_shared<database>(setting("DATABASE"));
-  lifering::cluster cluster_;
-  lifering::ownership tenants_;
+  lifering::cluster cluster_{member_options()};
+  lifering::ownership tenants_{
+      started(cluster_),
+      lifering::postgres_lease_store(setting("DATABASE"), setting("LEASES", "leases")), handlers(),
+      ownership_options()};
   lifering::balancer balancer_{cluster_};
-  lifering::cache_node caches_;
-  lifering::cache items_;
+  lifering::cache_node caches_{cluster_, cache_options()};
+  lifering::cache items_{caches_, "items", lifering::async_loader{load_item}};
+  lifering::cache lists_{caches_, "lists", lifering::async_loader{load_item}};
+  // Local copies of so many entries would hide a leak.
+  lifering::cache pages_{caches_, "pages", lifering::batch_loader{load_page}, {.near_time = 0ms}};
 };
 
-/// Each request has a thread, so one that forwards can't use up those that serve.
-void serve(service& instance, std::atomic<int>& requests) {
+void serve(service& instance) {
   const int listener = ::socket(AF_INET, SOCK_STREAM, 0), on = 1;
-  const sockaddr_in address = connection::address_of("0.0.0.0");
+  const sockaddr_in address{AF_INET, htons(9000), {}, {}};
   ::setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (::bind(listener, reinterpret_cast<const sockaddr*>(&address), sizeof address) != 0 ||
       ::listen(listener, 1000) != 0)
     std::abort();
   for (;;) {
-    const int accepted = ::accept(listener, nullptr, nullptr);
-    if (accepted < 0) continue;
-    ++requests;
-    std::thread([&, accepted] {
-      const connection client(accepted);
-      client.write(instance.answer(client.read()));
-      --requests;
-    }).detach();
+    if (const int accepted = ::accept(listener, nullptr, nullptr); accepted >= 0) {
+      const auto from = std::make_shared<client>(accepted);
+      in_background([&instance, from] { instance.answer(from); },
+                    [from](const char* why) { from->fail(why); });
+    } else {
+      sleep_for(10ms);
+    }
   }
 }
 
@@ -259,19 +372,18 @@ void serve(service& instance, std::atomic<int>& requests) {
 int main() {
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
   const stop_signals stop;
+  std::thread(watch).detach();
   service instance;
-  std::atomic<int> requests = 0;
-  std::thread([&] { serve(instance, requests); }).detach();
+  std::thread([&] { serve(instance); }).detach();
   instance.cluster().serve();
 
   stop.wait();
-  while (current_behaviour == behaviour::hangs_at_exit)
-    std::this_thread::sleep_for(1s);
-  const auto left = instance.cluster().leave();
+  obey("exits");
+  const auto left = instance.cluster().leave(patience * lifering::default_leave_timeout);
   std::printf("left: %s\n", to_string(left).c_str());
   // As a server that shuts down gracefully, it answers the requests that are on their way.
-  std::this_thread::sleep_for(300ms);
-  for (int waits = 0; waits < 100 && requests > 0; ++waits)
-    std::this_thread::sleep_for(20ms);
+  sleep_for(700ms);
+  for (int waits = 0; waits < 100 && client::count > 0; ++waits)
+    sleep_for(20ms);
   std::quick_exit(left ? 0 : 1);
 }

@@ -1,9 +1,11 @@
 """What Kubernetes, people and bad luck do to a service. A step is a line such as `pause 2 10`: the name of a method of
 Operator, with dashes, and its arguments. A pod is given by its position among the live ones, the oldest first, modulo
-their number, so that a list of steps stays valid when lines are taken out of it.
+their number, so that a list of steps stays valid when lines are taken out of it. Steps that are
+joined by `&` overlap, and one that begins with `+4.5` starts that many seconds later.
 """
 import contextlib
 import itertools
+import math
 import re
 import resource
 import shutil
@@ -12,13 +14,14 @@ import time
 from time import monotonic as now
 
 import checks
-from world import NODE, Pod, ask
-
-FAULT = {"requests", "updates", "entries"}
+from checks import FAULT
+from world import ADDRESSES, NODE, Pod, ask
 
 # What a rollout may change, by the guide and the headers. The first value of each is the default.
 SETTINGS = {"lease_ms": [4000, 6000, 3000], "replicas": [1, 2], "cache_lease_ms": [1000, 2500], "weight": [1, 2],
-            "warm_up_ms": [0, 5000]}
+            "warm_up_ms": [0, 5000], "serve_alone": [1, 0], "release_ms": [0, 50, 500]}
+# What stays as it is for a whole run. A job is a key that is held without requests.
+CIRCUMSTANCES = {"jobs": [100, 100, 300, 2000], "proxy": [0, 0, 1]}
 
 PORTS = {"cache": 8946, "database": 5432}
 
@@ -36,13 +39,16 @@ CHANGE = ["-"] + [f"{name}={value}" for name, values in SETTINGS.items() for val
 
 
 class Operator:
-    def __init__(self, world, clients, size):
-        self.world, self.clients = world, clients
+    def __init__(self, world, size, assignments):
+        self.world, self.clients = world, None
         self.size, self.settings, self.names = size, {}, itertools.count()
         self.violations = []
-        self.is_alone = True  # No other step is under way, and the machine is quiet enough to judge times.
+        self.is_only_step = True  # No other step is under way.
+        self.is_alone = True  # Moreover, leases are as short as they were set, and the machine is quiet enough to judge times.
         self.may_need_a_minute = False  # After some faults the guide grants that long; see deploying.md.
-        self.fill()
+        self.long_leases_until = 0  # ownership.hpp: "during a slow spell, or in the minute after it".
+        self.change(assignments)
+        self.wait_until_ready(self.fill())
 
     # Helpers.
 
@@ -52,8 +58,8 @@ class Operator:
             raise LookupError
         return live[int(position) % len(live)]
 
-    def create(self, name=None):
-        return Pod(self.world, name or f"app-{next(self.names)}", dict(self.settings))
+    def create(self, name=None, **settings):
+        return Pod(self.world, name or f"app-{next(self.names)}", {**self.settings, **settings})
 
     def fill(self):
         """Does what a ReplicaSet does. It deletes the youngest pods first."""
@@ -63,18 +69,17 @@ class Operator:
                 pod.delete()
             return [self.create() for _ in range(self.size - len(live))]
 
-    def wait(self, condition, seconds=60):
+    def wait(self, condition):
         """Gives up silently, as a controller goes on. The check that all is whole finds what is wrong."""
-        deadline = now() + seconds
+        deadline = now() + 60 * self.settings.get("patience", 1)
         while not condition() and now() < deadline:
             time.sleep(0.1)
 
     def wait_until_ready(self, pods):
         self.wait(lambda: all(pod.is_ready or pod.is_deleted for pod in pods))
 
-    def change(self, assignment):
-        if assignment != "-":
-            name, value = assignment.split("=")
+    def change(self, assignments):
+        for name, value in re.findall(r"(\w+)=(\d+)", assignments):
             self.settings[name] = int(value)
 
     def replace_by_surge(self, old):
@@ -93,16 +98,32 @@ class Operator:
             if code == 0 or cause not in output:
                 self.violations.append((now(), f"lifering status should fail and name '{cause}', but says: {output}"))
 
-    def watch_neighbours(self, bad, seconds):
+    def watch_neighbours(self, bad, seconds, patience=15):
+        """Requests to the other pods must succeed after `patience` seconds, and their gets at once."""
         began = now()
         time.sleep(seconds)
-        if self.is_alone and self.size > 2:
-            self.violations += checks.disturbed_neighbours(list(self.clients.history), bad.name, began + 15, now())
+        if self.is_alone:
+            self.violations += checks.disturbed_neighbours(list(self.clients.history), bad and bad.name, began, now(),
+                                                           math.inf if bad and self.size < 3 else patience)
+
+    def watch_outsiders(self, outsiders, seconds, cause):
+        """New pods with a wrong setting must take nothing, so that their rollout stops there and the old pods go on."""
+        time.sleep(seconds)
+        self.expect_status_to_name(cause, [pod for pod in self.world.ready() if pod not in outsiders])
+        holders = self.world.holders() if self.is_alone else {}
+        self.violations += [(now(), f"{pod.name} has taken keys") for pod in outsiders if pod.process_name() in holders]
+
+    @contextlib.contextmanager
+    def spoiling(self, table, how, pod=None):
+        """`how` is "down", "standby", or the seconds that each statement takes."""
+        self.world.database.query(f"INSERT INTO faults VALUES ('{table}', '{pod.ip if pod else '0.0.0.0/0'}', '{how}')")
+        yield
+        self.world.database.query("DELETE FROM faults")
 
     @contextlib.contextmanager
     def cutting(self, pairs):
         self.may_need_a_minute = True
-        self.world.cut(id(pairs), [(source.ip, to.ip) for source, to in pairs])
+        self.world.cut(id(pairs), pairs)
         yield
         self.world.cut(id(pairs), [])
 
@@ -171,14 +192,32 @@ class Operator:
 
     @step()
     def start_with_wrong_role(self):
-        """A rollout whose new pod can't use the database. It must stop there, so that the old pods go on."""
-        address = self.world.database.address_in(NODE, user="nobody")
-        bad = Pod(self.world, f"app-{next(self.names)}", {**self.settings, "database": address})
-        time.sleep(10)
+        bad = self.create(database=self.world.database.address_in(NODE, user="nobody"))
+        self.watch_outsiders([bad], 10, "lease store")
         if bad.is_ready:
             self.violations.append((now(), f"{bad.name} is ready, although it has never reached the lease store"))
-        self.expect_status_to_name("lease store", self.world.ready())
         bad.delete()
+
+    @step()
+    def start_with_copied_store(self):
+        """The leases were dumped and restored elsewhere, and a rollout gives the pods that address."""
+        self.world.database.query("DROP TABLE IF EXISTS copy; CREATE TABLE copy (LIKE leases INCLUDING ALL); "
+                                  "INSERT INTO copy SELECT * FROM leases")
+        bad = self.create(leases="copy")
+        self.watch_outsiders([bad], 20, "one store is a copy")
+        bad.delete()
+
+    @step([1, 4])
+    def start_apart(self, count):
+        """By a wrong label, new pods reach the store and each other, but not the old ones."""
+        old = {pod.ip for pod in self.world.pods}
+        pairs = [(a, b) for a, b in itertools.permutations(ADDRESSES, 2) if (a in old) != (b in old)]
+        with self.cutting(pairs):
+            bad = [self.create() for _ in range(int(count))]
+            self.watch_outsiders(bad, 25, "gossip doesn't reach it")
+            for pod in bad:
+                pod.delete()
+            self.wait(lambda: not set(bad) & set(self.world.pods))
 
     @step(excuses={"removals"})
     def start_with_stale_key(self):
@@ -190,8 +229,7 @@ class Operator:
             self.world.secret.write_text("ab" * 32 + "\n")
             bad = [self.create() for _ in old[:4]]
             self.world.secret.write_text(key)
-        time.sleep(15)
-        self.expect_status_to_name("gossip doesn't reach it", old)
+        self.watch_outsiders(bad, 15, "gossip doesn't reach it")
         for pod in bad:
             pod.delete()
 
@@ -200,7 +238,7 @@ class Operator:
         """A StatefulSet starts a pod's successor while the pod itself still runs. The successor is refused, and must end."""
         old = self.pod(position)
         old.settings["has_namesake"] = True  # If another step kills it, it is the one that is refused.
-        Pod(self.world, old.name, {**self.settings, "has_namesake": True})
+        self.create(old.name, has_namesake=True)
         time.sleep(5)
         old.delete()
 
@@ -212,6 +250,16 @@ class Operator:
             pod.vanish()
         time.sleep(2)
         self.wait_until_ready(self.fill())
+
+    @step([1, 10], excuses=FAULT)
+    def crash_all_twice(self, seconds):
+        """One bad request crashes them all, and is repeated when they have run that long. Nobody may be held down for it."""
+        for lived in 0, float(seconds):
+            time.sleep(lived)
+            for pod in self.world.live():
+                pod.signal(signal.SIGKILL)
+            time.sleep(2)
+            self.wait_until_ready(self.world.live())
 
     @step(POD, excuses=FAULT)
     def exhaust_descriptors(self, position):
@@ -232,8 +280,7 @@ class Operator:
     @step([1, 4], [0.2, 2], excuses=FAULT)
     def crash_at_start(self, count, seconds):
         """A scale-out with a bad image, which is undone."""
-        bad = [Pod(self.world, f"app-{next(self.names)}", {**self.settings, "crashes_after": float(seconds)})
-               for _ in range(int(count))]
+        bad = [self.create(crashes_after=float(seconds)) for _ in range(int(count))]
         self.watch_neighbours(bad[0], 20)
         for pod in bad:
             pod.delete(grace=0)
@@ -249,7 +296,7 @@ class Operator:
     @step(POD, excuses=FAULT)
     def hang_at_exit(self, position):
         bad = self.pod(position)
-        ask(bad.ip, "misbehave hangs-at-exit")
+        ask(bad.ip, "misbehave exits-hang")
         bad.delete(grace=8)
         self.wait(lambda: bad not in self.world.pods)
         self.fill()
@@ -274,11 +321,11 @@ class Operator:
         bad.signal(signal.SIGCONT)
         self.may_need_a_minute = True
 
-    @step(POD, ["errors", "handlers-fail", "handlers-hang"], excuses={"requests", "entries"})
+    @step(POD, ["requests-fail", "acquires-fail", "acquires-hang", "loads-fail", "loads-hang"], excuses={"requests"})
     def misbehave(self, position, how):
         bad = self.pod(position)
         ask(bad.ip, f"misbehave {how}")
-        time.sleep(20) if how == "handlers-hang" else self.watch_neighbours(bad, 20)
+        self.watch_neighbours(bad, 15, math.inf if how == "acquires-hang" else 0)
         ask(bad.ip, "misbehave well")
 
     # Hosts and network.
@@ -296,9 +343,9 @@ class Operator:
     def partition(self, how, count, seconds):
         live = self.world.live()
         few, others = live[:int(count)], live[int(count):]
-        pairs = list(itertools.product(few, others[1:] if how == "partial" else others))
+        pairs = [(a.ip, b.ip) for a in few for b in (others[1:] if how == "partial" else others)]
         with self.cutting(pairs + ([] if how == "one-way" else [(b, a) for a, b in pairs])):
-            time.sleep(float(seconds))
+            self.watch_neighbours(None, float(seconds), math.inf)
             if how == "whole" and float(seconds) > 10 and len(others) > len(few):
                 self.expect_status_to_name(few[0].name, others)
 
@@ -319,9 +366,17 @@ class Operator:
         """A wrong network policy cuts one pod off from the cache or from the database, but not from gossip."""
         bad = self.pod(position)
         with bad.firewall(f"tcp dport {PORTS[kind]} drop", f"tcp sport {PORTS[kind]} drop"):
-            time.sleep(15)
+            self.watch_neighbours(bad, 15, math.inf)
             if kind == "database" or self.size > 2:
                 self.expect_status_to_name("lease store" if kind == "database" else "without caching", self.world.ready())
+
+    @step(POD, excuses=FAULT)
+    def lose_large_packets(self, position):
+        """A tunnel has the wrong MTU. Probes and pings pass, but pages of the cache and long lists of leases don't."""
+        bad = self.pod(position)
+        with bad.firewall("meta length > 1400 drop"):
+            self.watch_neighbours(bad, 15, math.inf)
+            self.expect_status_to_name(bad.name, [pod for pod in self.world.ready() if pod is not bad])
 
     @step(POD, excuses=FAULT)
     def restart_sidecar(self, position):
@@ -361,18 +416,41 @@ class Operator:
             self.expect_status_to_name("lease store", self.world.ready())
         self.world.database.start()
 
-    @step([0.1, 0.5], excuses={"requests"})
-    def slow_database(self, seconds):
-        """Each write takes that long."""
-        tables = "lifering_leases", "tenants", "items"
-        self.world.database.query(
-            f"CREATE OR REPLACE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep({seconds}); "
-            "RETURN NULL; END'")
-        for table in tables:
-            self.world.database.query(f"CREATE TRIGGER slow BEFORE UPDATE ON {table} EXECUTE FUNCTION slow()")
-        time.sleep(15)
-        for table in tables:
-            self.world.database.query(f"DROP TRIGGER slow ON {table}")
+    @step(["all"] * 3 + [0, 1], [0.5, 1.3], excuses={"requests"})
+    def slow_store(self, who, seconds):
+        """ownership.hpp: "Only a store that suddenly takes more than half a lease makes the lease run out"."""
+        began = now()
+        with self.spoiling("leases", seconds, None if who == "all" else self.pod(who)):
+            self.watch_neighbours(None, 15, 0)
+        self.violations += [(at, f"{pod} {text}, although the store takes only {seconds} s")
+                            for at, pod, text in list(self.world.timeline)
+                            if self.is_alone and at > began and text.startswith("pauses")]
+        self.long_leases_until = now() + 30
+
+    @step(excuses={"requests"})
+    def very_slow_store(self):
+        """The leases run out once, no key is lost, and then the service goes on."""
+        with self.spoiling("leases", 3):
+            self.watch_neighbours(None, 30)
+        self.long_leases_until = now() + 60
+
+    @step(POD, [3, "standby", "down"], excuses=FAULT)
+    def spoil_store_for(self, position, how):
+        """One pod's path to the store is congested, leads to a standby, or is refused."""
+        bad = self.pod(position)
+        with self.spoiling("leases", how, bad):
+            self.watch_neighbours(bad, 15 if how == "3" else 18)
+        self.long_leases_until = now() + 60
+
+    @step(["down", 0.1], excuses={"requests"})
+    def join_with_spoiled_tenants(self, how):
+        """The store is well, but the tenants' database is not. No state may be given up for a move that can wait."""
+        with self.spoiling("tenants", how):
+            self.size += 1
+            self.wait_until_ready(self.fill())
+            time.sleep(12)
+            if how == "down":
+                self.expect_status_to_name("release fails for", self.world.ready())
 
     @step(excuses={"requests"})
     def demote_database(self):
@@ -392,13 +470,8 @@ class Operator:
     def lock_lease(self, record):
         """Somebody's open transaction locks the head of the lease store, or the record of one member."""
         comparison = "=" if record == "head" else "<>"
-        self.world.database.query(f"SELECT key FROM lifering_leases WHERE key {comparison} 'head' LIMIT 1 FOR UPDATE; "
+        self.world.database.query(f"SELECT key FROM leases WHERE key {comparison} 'head' LIMIT 1 FOR UPDATE; "
                                   "SELECT pg_sleep(15)")
-
-    @step(["on", "on", "off"])
-    def streams(self, state):
-        self.clients.streams = state == "on"
-        time.sleep(1)
 
     # The runbook.
 
@@ -409,6 +482,17 @@ class Operator:
             self.run_command(position, "drain --wait")
             time.sleep(4)
             pod.command("ready")
+
+    @step(POD)
+    def drain_repeatedly(self, position):
+        pod, heaps = self.pod(position), []
+        for _ in range(4 if len(self.world.ready()) > 1 else 0):
+            self.run_command(position, "drain --wait --timeout 120")
+            if self.is_only_step:
+                heaps.append((now(), pod.heap()))
+            self.run_command(position, "ready --wait --timeout 120")
+        self.world.note(pod.name, f"had these KiB when it was drained: {[size for _, size in heaps]}")
+        self.violations += checks.leaks_in_moves(pod.name, heaps)
 
     @step(POD)
     def pin(self, position):
@@ -449,13 +533,22 @@ STEPS = {name.replace("_", "-"): method for name, method in vars(Operator).items
 KINDS = [{"roll-deployment", "roll-stateful-set", "roll-half-and-back", "scale", "scale-to-zero-and-back", "spoil-dns",
           "hang-at-exit", "lose-zone", "lose-host-and-forget", "crash-at-start", "rotate-key", "drain", "kill-all",
           "scale-out-and-back", "start-with-wrong-role", "start-with-stale-key", "force-delete",
-          "terminate-without-network"},
-         {"stop-database", "slow-database", "demote-database", "lose-standby", "lock-lease"}]
+          "terminate-without-network", "start-with-copied-store", "start-apart", "join-with-spoiled-tenants",
+          "drain-repeatedly"},
+         {"stop-database", "demote-database", "lose-standby", "lock-lease", "slow-store", "very-slow-store",
+          "spoil-store-for", "join-with-spoiled-tenants", "start-with-copied-store"}]
+
+
+def random_start(random):
+    settings = [f"{name}={random.choice(values)}" for name, values in {**CIRCUMSTANCES, **SETTINGS}.items()]
+    return " ".join(["start", str(random.choice([2, 3, 3, 4, 5, 5])), *settings])
 
 
 def random_line(random):
-    """One step, or two at once, joined by `&`."""
-    names = random.sample(sorted(STEPS), random.choice([1, 1, 2]))
+    """One step, or two that overlap. Planned steps are more likely, since they check every promise."""
+    weights = [1 if method.excuses else 3 for method in STEPS.values()]
+    names = list(dict.fromkeys(random.choices(list(STEPS), weights, k=random.choice([1, 1, 2]))))
     if any(len(kind.intersection(names)) > 1 for kind in KINDS):
         names.pop()
-    return " & ".join(" ".join([name, *(str(random.choice(values)) for values in STEPS[name].arguments)]) for name in names)
+    parts = [" ".join([name, *(str(random.choice(values)) for values in STEPS[name].arguments)]) for name in names]
+    return f" & +{random.choice([0, 0, 1, 4.5, 8])} ".join(parts)
