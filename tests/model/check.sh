@@ -21,8 +21,8 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 cd "$work"
 spin "$@" -a "$model" >spin.txt 2>&1 || { cat spin.txt; exit 1; }
-# A counterexample is found sooner than the verifier is optimized.
-[[ $expected == holds ]] && level=-O2 || level=-O0
+# A counterexample is found sooner than the verifier is fully optimized.
+[[ $expected == holds ]] && level=-O2 || level=-O1
 cc $level -w -DSAFETY -DCOLLAPSE -DVECTORSZ=2048 -o pan pan.c
 ./pan -m1000000 -w24 >pan.txt 2>&1 || { cat pan.txt; exit 1; }
 

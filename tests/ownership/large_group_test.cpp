@@ -234,6 +234,7 @@ TEST_CASE("no key has two holders under random faults in a rollout among bystand
 }
 
 TEST_CASE("no key has two holders under random faults in a rollout of 130", "[long]") {
+  if (is_sanitized) return;  // It would take minutes, and the smaller group runs the same code.
   with_seeds(1, [](simulator& world) { shake_a_rollout(world, 130, {.shard_bits = 10}); });
 }
 

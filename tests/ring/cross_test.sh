@@ -67,4 +67,5 @@ build tests -Og "${tests[@]/*\/balance_test.cpp/cstdint}"  # Statistics are the 
 build main -O0 "$root"/tests/support/catch_main.cpp
 "$compiler" -static -o "$work/ring_test" "$work"/{layer,tests,main}.o -lpthread
 
-"$emulator" "$work/ring_test"
+# That case takes half of the time, and has nothing that depends on the processor.
+"$emulator" "$work/ring_test" "~5000 nodes whose points all collide*"

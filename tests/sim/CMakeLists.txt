@@ -171,8 +171,8 @@ set(scenarios
   zone-restarts)
 if(LIFERING_SANITIZE)
   # These check measurements; other scenarios cover the same code.
-  list(REMOVE_ITEM scenarios crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled lossy-senders one-change-1000
-    vanish-after-mass-start)
+  list(REMOVE_ITEM scenarios blocked crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled loss-20 lossy-receiver
+    lossy-senders one-change-1000 partition-half partition-three vanish-after-mass-start)
 endif()
 set(long_scenarios
   blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled lossy-receiver lossy-senders loss-20 one-change-1000
