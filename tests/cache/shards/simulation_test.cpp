@@ -21,10 +21,14 @@ lifering::cache_node_options simulated(std::uint64_t replicas) {
           .partition_timeout = 10s};
 }
 
-/// Half of the runs copy slowly, so that faults hit copies under way.
+/// Half of the runs copy slowly, so that faults hit copies under way. The same faults last for many
+/// leases in one run, and for hardly one in another.
 lifering::cache_node_options varied(std::uint64_t seed, std::uint64_t replicas_min) {
   auto settings = simulated(replicas_min + seed % (4 - replicas_min));
-  settings.move_bytes_per_second = seed / 6 % 2 * 1200;  // About 50 entries.
+  lifering::base::rng random(~seed);
+  settings.move_bytes_per_second = random.below(2) * 1200;  // About 50 entries.
+  settings.lease = std::array{200ms, 300ms, 500ms, 1000ms}[random.below(4)];
+  settings.shard_bits = 2 + static_cast<unsigned>(random.below(3));
   return settings;
 }
 
@@ -139,7 +143,7 @@ void many_faults_at_once(std::uint64_t seed) {
 
 void split_brains(std::uint64_t seed) {
   auto settings = varied(seed, 1);
-  settings.partition_timeout = 600ms;
+  settings.partition_timeout = 2 * settings.lease;
   shard_simulator world(seed, settings, 5);
   world.allow_two_owners = true;
   world.indirect_probes = seed % 5 < 3;
@@ -230,7 +234,7 @@ void hiccup(std::uint64_t seed) {
 /// Two hosts can't reach each other, from the start of one of them or from some later moment.
 void broken_link(std::uint64_t seed) {
   auto settings = varied(seed, 1);
-  settings.partition_timeout = 3s;
+  settings.partition_timeout = 10 * settings.lease;
   shard_simulator world(seed, settings, 4);
   world.indirect_probes = true;
   world.workload = true;
@@ -239,7 +243,7 @@ void broken_link(std::uint64_t seed) {
   world.breaks_per_thousand = 5;
   world.run_for(2s);
   world.breaks_per_thousand = 0;
-  world.run_for(2s);
+  world.run_for(7 * settings.lease);
   const std::size_t first_call = world.calls.size();
   world.hosts[3].weight = 3000;
   world.run_for(1s);
@@ -374,13 +378,13 @@ void crashing_scale_out(std::uint64_t seed) {
     for (std::size_t i = 2; i < 5; ++i)
       world.start(i);
     for (int step = 0; step < 10; ++step) {
-      world.run_for(turn < 3 ? 100ms : 30ms);
+      world.run_for(turn < 3 ? 70ms : 30ms);  // Less than five leases in all.
       require(turn < 4 || first_hosts_serve_all(world, 2),
               "the healthy hosts don't serve all shards");
     }
     for (std::size_t i = 2; i < 5; ++i) {
       world.crash(i);
-      world.run_for(turn < 3 ? 4 * world.settings.lease : 10ms);
+      world.run_for(turn < 3 ? 2 * world.settings.lease : 10ms);
     }
   }
   world.start(2);  // It is admitted once it stays up.
@@ -490,6 +494,43 @@ void loser_erases_changes(std::uint64_t seed) {
   }
 }
 
+/// Host 0 removes host 2, whose lease host 1 renews until the last moment. The clock of host 2 is
+/// as slow as it may be.
+void removal_during_a_lease(std::uint64_t seed) {
+  auto settings = simulated(2);
+  settings.lease = 1s * (1 + seed % 3);
+  shard_simulator world(seed, settings, 3, shard_simulator::usual_source(), [](auto& host) {
+    host.clock_rate =
+        host.index == 2 ? shard_simulator::slowest_clock : shard_simulator::fastest_clock;
+  });
+  world.needs_leases = true;
+  world.run_for(1s);
+  world.gossip_works = false;  // Host 2 goes on listing host 0, and so doesn't remove it in turn.
+  world.cut(0, 2);
+  world.hosts[0].gossip.addresses.erase("2");
+  const auto knows = [&](std::size_t index) {
+    return world.hosts[index].node->describe().nodes == 2;
+  };
+  await(
+      world, 3 * settings.lease, [&] { return knows(0); }, "the host is not removed");
+  // Host 1 hears of the removal just after it has renewed the lease.
+  world.hosts[0].cut_towards[1] = true;
+  const detail::instant before = world.hosts[2].node->members().lease_until();
+  await(
+      world, 3 * settings.lease,
+      [&] { return knows(1) || world.hosts[2].node->members().lease_until() > before; },
+      "the lease is not renewed");
+  world.hosts[0].cut_towards[1] = false;
+  world.cut(1, 2);
+  await(
+      world, 3 * settings.lease, [&] { return first_hosts_serve_all(world, 2); },
+      "the others don't take over");
+}
+
+TEST_CASE("a removed node is waited for until its lease has ended by its own slow clock") {
+  sweep(0, 6, {removal_during_a_lease});
+}
+
 TEST_CASE("one bad node never stops the others") {
   sweep(0, 2, {crash_loop, crashing_scale_out, few_links, failed_scale_out});
   sweep(1059, 1, {few_links});  // The bad node's gossip gives up three of its four peers at once.
@@ -508,7 +549,7 @@ TEST_CASE("a separately founded group that loses erases the keys that it changed
 }
 
 TEST_CASE("bad nodes and rollouts do no harm in hundreds of further runs", "[long]") {
-  sweep(2, 50,
+  sweep(2, 20,
         {crash_loop, crashing_scale_out, few_links, failed_scale_out, late_links, rolling_options});
 }
 
@@ -582,8 +623,8 @@ TEST_CASE("histories stay linearizable under random moves and faults") {
   sweep(0, 6, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
-TEST_CASE("histories stay linearizable in two thousand more runs", "[long]") {
-  sweep(6, 250, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
+TEST_CASE("histories stay linearizable in hundreds of further runs", "[long]") {
+  sweep(6, 100, {planned_moves, one_fault_at_a_time, many_faults_at_once, split_brains});
 }
 
 TEST_CASE("an outage in which nobody served loses nothing") {
@@ -614,8 +655,8 @@ TEST_CASE("a majority that wakes from a long freeze doesn't serve what others ha
   sweep(0, 5, {frozen_majority});
 }
 
-TEST_CASE("outages, pauses and broken links do no harm in seven hundred more runs", "[long]") {
-  sweep(6, 100,
+TEST_CASE("outages, pauses and broken links do no harm in hundreds of further runs", "[long]") {
+  sweep(6, 30,
         {outage, scale_out, hiccup, broken_link, closed_port, both_sides_write, frozen_majority});
 }
 

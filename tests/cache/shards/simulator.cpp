@@ -72,6 +72,10 @@ shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_option
     hosts[i].world = this;
     hosts[i].index = i;
     hosts[i].settings = settings;
+    if (hosts_differ) {
+      hosts[i].clock_rate = std::array{slowest_clock, 1000, fastest_clock}[random.below(3)];
+      hosts[i].settings.lease -= settings.lease * static_cast<int>(random.below(3)) / 6;
+    }
     if (prepare) prepare(hosts[i]);
     if (i < running) start(i);
   }
@@ -95,7 +99,7 @@ void shard_simulator::new_session(host& at, detail::inheritance before) {
   const std::string name = std::to_string(at.index);
   at.has_joined = false;
   at.node.emplace(
-      detail::context{at.settings, *at.store, at, at.counters, now, small_group_max, source},
+      detail::context{at.settings, *at.store, at, at.counters, at.clock(), small_group_max, source},
       detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
       std::move(before));
 }
@@ -134,7 +138,7 @@ const shard_simulator::call& shard_simulator::submit(std::size_t index, std::str
   if (value) ++at.pending_writes[key];
   calls.push_back({key, value.has_value(), at.has_joined, {.began = ++events_, .wrote = value}});
   const auto shard = detail::shard_of(key, settings);
-  at.node->set_time(now);
+  at.node->set_time(at.clock());
   if (auto answer = value ? std::nullopt : at.node->try_read(shard, key, {})) {
     at.complete(id, answer->result, answer->body);
   } else {
@@ -154,7 +158,7 @@ void shard_simulator::submit_many(std::size_t index, const std::vector<std::stri
     calls.push_back({key, false, at.has_joined, {.began = ++events_}});
     reads.emplace_back(key, "");
   }
-  at.node->set_time(now);
+  at.node->set_time(at.clock());
   at.node->submit_many(id, std::move(reads),
                        static_cast<std::uint32_t>(settings.request_timeout.count()));
   at.has_input = true;
@@ -165,7 +169,7 @@ void shard_simulator::submit_with(std::size_t index, detail::request asked, resp
   asked.id = next_unrecorded_id_++;
   if (!asked.key.empty()) asked.shard = detail::shard_of(asked.key, settings);
   at.handlers.emplace(asked.id, std::move(done));
-  at.node->set_time(now);
+  at.node->set_time(at.clock());
   at.node->submit(std::move(asked));
   at.has_input = true;
 }
@@ -174,7 +178,7 @@ void shard_simulator::submit_with(std::size_t index, detail::read_list reads,
                                   responses_handler done) {
   host& at = hosts[index];
   at.multi_handlers.emplace(next_unrecorded_id_, std::move(done));
-  at.node->set_time(now);
+  at.node->set_time(at.clock());
   at.node->submit_many(next_unrecorded_id_++, std::move(reads),
                        static_cast<std::uint32_t>(settings.request_timeout.count()));
   at.has_input = true;
@@ -296,7 +300,7 @@ void shard_simulator::dial(host& from, host& to) {
   const bool is_cut = from.cut_towards[to.index] || to.cut_towards[from.index];
   detail::group& members = from.node->members();
   const std::string address = std::to_string(to.index);
-  if (is_cut ? cuts_reject : !to.node) members.refused(address, now);
+  if (is_cut ? cuts_reject : !to.node) members.refused(address, from.clock());
   if (!is_cut && runs(to) && members.addresses().contains(address)) {
     connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
     members.connected(session_of(to));
@@ -317,7 +321,7 @@ void shard_simulator::run_node(host& at) {
   if (work) work(at);
   if (needs_leases) at.node->members().need_lease();
   tell_gossip(at);
-  if (!std::exchange(at.has_input, false) && now < at.node->next_deadline()) return;
+  if (!std::exchange(at.has_input, false) && at.clock() < at.node->next_deadline()) return;
   at.node->advance();
   at.has_joined = at.has_joined || at.node->members().has_lease();
   if (at.node->has_left()) {
@@ -342,7 +346,7 @@ void shard_simulator::check_single_owner() {
 void shard_simulator::step() {
   now += step_time;
   for (host& each : hosts) {
-    if (each.node) each.node->set_time(now);
+    if (each.node) each.node->set_time(each.clock());
   }
   while (workload && now >= idle_until && random.chance(3, 5))
     submit_random();

@@ -32,6 +32,10 @@ class shard_simulator {
 
   static constexpr detail::duration seed_timeout = std::chrono::seconds{10};
 
+  /// In thousandths. The rates may differ by less than 6 %.
+  static constexpr int slowest_clock = 971;
+  static constexpr int fastest_clock = 1029;
+
   using responses_handler = std::function<void(std::vector<detail::response>)>;
   using response_handler = std::function<void(detail::outcome, std::string)>;
 
@@ -42,9 +46,11 @@ class shard_simulator {
     void send_back(detail::session_id, const detail::response& answer) override {
       sent_back.push_back(answer);
     }
+    detail::instant clock() const { return world->now * clock_rate / 1000; }
 
     shard_simulator* world = nullptr;
     std::size_t index = 0;
+    int clock_rate = 1000;  ///< It must not change once the host has started.
     register_store entries{bytes_max};
     detail::store* store = &entries;        ///< What the next session uses.
     lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
@@ -81,6 +87,9 @@ class shard_simulator {
   /// A sweep sets this to run its stories by the rules of large groups too, in which nodes rest and
   /// borrow leases.
   static inline std::size_t small_group_max = host_count;
+  /// A sweep sets this too. Each host then has a clock rate of its own, and a lease between two
+  /// thirds of the given one and all of it.
+  static inline bool hosts_differ = false;
 
   /// That of lifering-cache, or that of the embedded cache if LIFERING_EMBEDDED is set.
   static detail::entry_source usual_source();

@@ -16,6 +16,12 @@ struct large_group_rules {
   ~large_group_rules() { shard_simulator::small_group_max = shard_simulator::host_count; }
 };
 
+/// While this exists, hosts differ in their clock rates and leases.
+struct differing_hosts {
+  differing_hosts() { shard_simulator::hosts_differ = true; }
+  ~differing_hosts() { shard_simulator::hosts_differ = false; }
+};
+
 inline void sweep(std::uint64_t first, std::uint64_t runs,
                   std::initializer_list<void (*)(std::uint64_t)> kinds) {
   if (is_sanitized) runs = 1 + runs / 200;
@@ -24,6 +30,7 @@ inline void sweep(std::uint64_t first, std::uint64_t runs,
     first = std::stoull(given);
     runs = 1;
   }
+  const differing_hosts variety;
   for (std::uint64_t seed = first; seed < first + runs; ++seed) {
     INFO("LIFERING_SEED=" << seed);
     for (const auto run : kinds) {
