@@ -21,6 +21,7 @@ endfunction()
 
 lifering_benchmark(bench_wire wire swim base)
 lifering_benchmark(bench_ring ring base)
+lifering_benchmark(bench_cache_group cache_shards ring wire swim base)
 lifering_benchmark(bench_balancer sim_balancing balancer_machine sim wire swim ring base)
 lifering_benchmark(bench_crowd sim wire swim ring base)
 
