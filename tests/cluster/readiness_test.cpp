@@ -133,6 +133,27 @@ TEST_CASE("a leave ends with one event, which says what was not handed over", "[
   CHECK_THAT(ends[0].outcome.message, ContainsSubstring("had not handed everything over"));
 }
 
+TEST_CASE("a listener that comes after the end is told of it, unless the member has joined again",
+          "[readiness]") {
+  const bool has_left = GENERATE(true, false);
+  const bool joins_again = GENERATE(true, false) && has_left;
+  event_memory late, later;
+  cluster first(member_options("a"));
+  cluster second(member_options(has_left ? "b" : "a"));
+  CHECK(bool(second.start().join(seeds_of(first.start()))) == has_left);
+  if (has_left) CHECK(second.leave());
+  if (joins_again) CHECK(second.join(seeds_of(first)));
+  second.stop();  // All events have been delivered now, to nobody.
+  late.attach(second);
+  later.attach(second);
+  second.stop();
+  for (event_memory* each : {&late, &later}) {
+    const auto ends = each->all_of<end_event>();
+    REQUIRE(ends.size() == (joins_again ? 0 : 1));
+    if (!joins_again) CHECK(ends[0].cause == (has_left ? end_cause::left : end_cause::superseded));
+  }
+}
+
 TEST_CASE("a member whose name is taken gets the same event, and stop() causes none",
           "[readiness]") {
   event_memory seen_by_first, seen_by_second;

@@ -24,6 +24,7 @@ listener_id dispatcher::add(listeners<Value> dispatcher::*to,
   const base::unique_lock lock(mutex_);
   const listener_id id{++last_listener_};
   if (listener) (this->*to).emplace(id, std::make_shared<decltype(listener)>(std::move(listener)));
+  schedule();
   return id;
 }
 
@@ -71,9 +72,17 @@ void dispatcher::push(std::vector<member_change> members, std::vector<ring_event
 
 void dispatcher::push(own_event change) {
   const base::unique_lock lock(mutex_);
-  if (closed_ || event_listeners_.empty()) return;
+  const bool is_end = std::holds_alternative<end_event>(change);
+  if (closed_ || (event_listeners_.empty() && !is_end)) return;
+  has_ended_ = has_ended_ || is_end;
   events_.push(std::move(change));
   schedule();
+}
+
+void dispatcher::forget_end() {
+  const base::unique_lock lock(mutex_);
+  has_ended_ = false;
+  delivered_end_.reset();
 }
 
 void dispatcher::push(message value) {
@@ -116,12 +125,18 @@ bool dispatcher::fits(std::size_t payload) const noexcept {
          counts_.message_bytes + payload + message_overhead <= message_bytes_max_;
 }
 
+/// Whether a listener was added too late for the end_event.
+bool dispatcher::owes_end() const noexcept {
+  return delivered_end_ &&
+         event_listeners_.upper_bound(last_told_of_end_) != event_listeners_.end();
+}
+
 bool dispatcher::is_calling_elsewhere() const noexcept {
   return calling_thread_ != std::thread::id() && calling_thread_ != std::this_thread::get_id();
 }
 
 void dispatcher::schedule() {
-  const bool has_work = !closed_ && (events_.size() > 0 || !messages_.empty());
+  const bool has_work = !closed_ && (events_.size() > 0 || !messages_.empty() || owes_end());
   if (!has_work || std::exchange(scheduled_, true)) return;
   asio::post(strand_, [self = shared_from_this()] { self->deliver_some(); });
 }
@@ -132,7 +147,10 @@ void dispatcher::deliver_some() {
   base::unique_lock lock(mutex_);
   for (int i = 0; i < deliveries_max && !closed_; ++i) {
     const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
-    if (!messages_.empty() && (prefers_message || events_.size() == 0)) {
+    if (owes_end()) {
+      const listener_id told = std::exchange(last_told_of_end_, listener_id{last_listener_});
+      deliver(lock, event_listeners_, event(*delivered_end_), told);
+    } else if (!messages_.empty() && (prefers_message || events_.size() == 0)) {
       const message first = std::move(messages_.front());
       messages_.pop_front();
       counts_.message_bytes -= first.payload.size() + message_overhead;
@@ -140,6 +158,10 @@ void dispatcher::deliver_some() {
       deliver(lock, message_listeners_, first);
     } else if (const auto first = events_.pop()) {
       ++counts_.delivered;
+      if (has_ended_ && std::holds_alternative<end_event>(*first)) {
+        delivered_end_ = first;
+        last_told_of_end_ = listener_id{last_listener_};
+      }
       const auto* ring = std::get_if<ring_event>(&*first);
       if (ring == nullptr || ring->service.empty()) deliver(lock, event_listeners_, *first);
       if (ring != nullptr) deliver(lock, ring_listeners_, *ring);
@@ -154,11 +176,12 @@ void dispatcher::deliver_some() {
 }
 
 template <class Value>
-void dispatcher::deliver(unique_lock& lock, const listeners<Value>& to, const Value& value) {
+void dispatcher::deliver(unique_lock& lock, const listeners<Value>& to, const Value& value,
+                         listener_id after) {
   // A listener may add or remove listeners, which invalidates iterators. So the next listener is
   // looked up by its id after each call. Listeners that are added meanwhile are not called.
   const listener_id last{last_listener_};
-  for (auto next = to.begin(); next != to.end() && next->first <= last;) {
+  for (auto next = to.upper_bound(after); next != to.end() && next->first <= last;) {
     const auto id = next->first;
     auto listener = next->second;
     call_unlocked(lock, id, [&] { (*std::exchange(listener, nullptr))(value); });

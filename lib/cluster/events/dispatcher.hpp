@@ -38,6 +38,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   dispatcher(asio::any_io_executor executor, const limit_options& limits,
              std::function<void(const std::string&)> on_exception);
 
+  /// If the member has ended already, the new listener is first called with that end_event.
   listener_id on_event(std::function<void(const event&)> listener);
   /// These listeners get the events of all rings. Those of on_event() get only the main ring's.
   listener_id on_ring(std::function<void(const ring_event&)> listener);
@@ -49,6 +50,8 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
   void push(own_event change);
+  /// The member joins again, so later listeners must not be told of its end.
+  void forget_end();
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
@@ -98,12 +101,13 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void deliver_some();
 
   template <class Value>
-  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value)
-      LIFERING_REQUIRES(mutex_);
+  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value,
+               listener_id after = {}) LIFERING_REQUIRES(mutex_);
   void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function)
       LIFERING_REQUIRES(mutex_);
   void schedule() LIFERING_REQUIRES(mutex_);
   bool fits(std::size_t payload) const noexcept LIFERING_REQUIRES(mutex_);
+  bool owes_end() const noexcept LIFERING_REQUIRES(mutex_);
   bool is_calling_elsewhere() const noexcept LIFERING_REQUIRES(mutex_);
 
   const asio::strand<asio::any_io_executor> strand_;
@@ -118,6 +122,9 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   listeners<incoming_query> query_listeners_ LIFERING_GUARDED_BY(mutex_);
   std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
   event_queue events_ LIFERING_GUARDED_BY(mutex_);
+  bool has_ended_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::optional<event> delivered_end_ LIFERING_GUARDED_BY(mutex_);
+  listener_id last_told_of_end_ LIFERING_GUARDED_BY(mutex_){};  ///< Later ones have missed it.
   std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);
   bool message_is_next_ LIFERING_GUARDED_BY(mutex_) = false;
   bool scheduled_ LIFERING_GUARDED_BY(mutex_) = false;  ///< deliver_some() is posted or running.
