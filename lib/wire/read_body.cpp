@@ -9,277 +9,236 @@
 namespace lifering::wire {
 namespace {
 
-/// Makes the body a T, keeping its storage if it is one already.
-template <class T>
-T& hold(swim::body& body) {
-  if (auto* held = std::get_if<T>(&body)) return *held;
-  return body.emplace<T>();
-}
+/// Reads one packet, and remembers the first thing that is wrong with it. It assigns to the fields
+/// of a packet instead of replacing them, so that they keep their memory.
+class body_reader {
+ public:
+  explicit body_reader(swim::packet& to) : packet_(to) {}
 
-decode_error read_sender(const pb::Sender& from, swim::sender& to) {
-  if (from.name().empty()) return decode_error::bad_field;
-  if (from.name().size() > swim::name_max) return decode_error::over_limit;
-  to.name = from.name();
-  to.epoch = from.epoch();
-  to.ring_incarnation = from.ring_incarnation();
-  to.placement = from.placement();
-  to.view_digest = from.view_digest();
-  to.ring_fingerprint = from.ring_fingerprint();
-  to.known_members = from.known_members();
-  to.addressee = from.addressee();
-  return decode_error::none;
-}
-
-/// An alive update must have a record and no name; all other kinds a name and no record.
-decode_error read_update(const pb::Update& from, swim::update& to) {
-  if (!pb::State_IsValid(from.kind())) return decode_error::bad_field;
-  to.kind = static_cast<swim::update_kind>(from.kind());
-  const bool is_alive = to.kind == swim::update_kind::alive;
-  if (is_alive != from.has_record() || is_alive != from.name().empty()) {
-    return decode_error::bad_field;
+  decode_error read(const pb::Packet& from) {
+    const int items = from.updates_size() + from.broadcasts_size() + from.view_rows().rows_size() +
+                      from.view_delta().rows_size();
+    if (std::cmp_greater(items, items_max)) return decode_error::over_limit;
+    read(from.sender(), packet_.from);
+    read_one_of(from);
+    read_list(from.updates(), packet_.updates);
+    read_list(from.broadcasts(), packet_.broadcasts);
+    return error_;
   }
-  if (from.name().size() > swim::name_max || from.accuser().size() > swim::name_max) {
-    return decode_error::over_limit;
+
+ private:
+  void note(decode_error found) {
+    if (error_ == decode_error::none) error_ = found;
   }
-  // `to` is reused, so the fields that an alive update doesn't have must be reset.
-  to.name = from.name();
-  if (is_alive) {
-    to.accuser.clear();
-    to.epoch = to.accuser_epoch = 0;
-    to.refused = to.unreachable = false;
-    to.witnesses = to.failures = 0;
-    const auto error = read_record(from.record(), to.subject);
-    if (error == decode_error::none) to.incarnation = to.subject->incarnation;
-    return error;
+
+  void require(bool is_possible) {
+    if (!is_possible) note(decode_error::bad_field);
   }
-  to.subject.reset();
-  to.epoch = from.epoch();
-  to.incarnation = from.incarnation();
-  to.accuser = from.accuser();
-  to.accuser_epoch = from.accuser_epoch();
-  to.refused = from.refused();
-  to.unreachable = from.unreachable();
-  to.witnesses = from.witnesses();
-  to.failures = from.failures();
-  return decode_error::none;
-}
 
-decode_error read_broadcast(const pb::Broadcast& from, swim::broadcast& to) {
-  if (from.origin().empty()) return decode_error::bad_field;
-  if (from.origin().size() > swim::name_max || from.payload().size() > swim::user_payload_max) {
-    return decode_error::over_limit;
+  void limit(auto size, std::size_t max) {
+    if (std::cmp_greater(size, max)) note(decode_error::over_limit);
   }
-  to.origin = from.origin();
-  to.origin_epoch = from.origin_epoch();
-  to.sequence = from.sequence();
-  to.payload = from.payload();
-  return decode_error::none;
-}
 
-decode_error read_row(const pb::ViewRow& from, swim::view_row& to) {
-  if (!pb::State_IsValid(from.state())) return decode_error::bad_field;
-  to.incarnation = from.incarnation();
-  to.state = static_cast<member_state>(from.state());
-  to.failures = from.failures();
-  to.age_seconds = from.age_seconds();
-  return read_record(from.subject(), to.subject);
-}
-
-/// Reads a list, reusing the elements of `to`. We don't resize `to` in advance, but add one element
-/// at a time after the previous one was found valid. An empty element takes two bytes in a packet
-/// and a hundred in memory, so a small invalid packet could otherwise cause a large allocation.
-template <class From, class To, class ReadOne>
-decode_error read_list(const From& from, To& to, ReadOne read_one) {
-  const auto size = static_cast<std::size_t>(from.size());
-  if (to.size() > size) to.resize(size);
-  for (std::size_t i = 0; i < size; ++i) {
-    if (i == to.size()) to.emplace_back();
-    const auto error = read_one(from[static_cast<int>(i)], to[i]);
-    if (error != decode_error::none) return error;
+  std::string_view text(std::string_view from, std::size_t size_max = swim::name_max) {
+    limit(from.size(), size_max);
+    return from.substr(0, size_max);
   }
-  return decode_error::none;
-}
 
-int count_bodies(const pb::Packet& packet) {
-  return packet.has_ping() + packet.has_ping_request() + packet.has_ack() + packet.has_nack() +
-         packet.has_sync_request() + packet.has_sync_reply() + packet.has_view_rows() +
-         packet.has_refusal() + packet.has_user_message() + packet.has_view_compare() +
-         packet.has_view_summary() + packet.has_view_delta() + packet.has_broadcast_pull() +
-         packet.has_query_request() + packet.has_query_reply() + packet.has_inspect_request() +
-         packet.has_inspect_reply();
-}
-
-std::size_t count_items(const pb::Packet& packet) {
-  return static_cast<std::size_t>(packet.updates_size()) +
-         static_cast<std::size_t>(packet.broadcasts_size()) +
-         static_cast<std::size_t>(packet.view_rows().rows_size()) +
-         static_cast<std::size_t>(packet.view_delta().rows_size());
-}
-
-template <class List, class Number>
-void read_packed(const List& from, std::vector<Number>& to) {
-  to.assign(from.begin(), from.end());
-}
-
-bool is_bucket_count(std::size_t count, std::size_t max) {
-  return count <= max && std::has_single_bit(count);
-}
-
-decode_error read_compare(const pb::ViewCompare& from, swim::view_compare& to) {
-  if (!is_bucket_count(static_cast<std::size_t>(from.buckets_size()), swim::view_buckets_max)) {
-    return decode_error::bad_field;
+  std::string_view name(std::string_view from) {
+    require(!from.empty());
+    return text(from);
   }
-  read_packed(from.buckets(), to.buckets);
-  return decode_error::none;
-}
 
-decode_error read_summary(const pb::ViewSummary& from, swim::view_summary& to) {
-  const std::uint32_t count = from.bucket_count();
-  if (!is_bucket_count(count, swim::summary_buckets_max) ||
-      from.names_size() != from.digests_size()) {
-    return decode_error::bad_field;
+  void read_list(const auto& from, auto& to) {
+    const auto size = static_cast<std::size_t>(from.size());
+    if (to.size() > size) to.resize(size);
+    for (std::size_t i = 0; i < size && error_ == decode_error::none; ++i) {
+      if (i == to.size()) to.emplace_back();
+      read(from[static_cast<int>(i)], to[i]);
+    }
   }
-  if (static_cast<std::size_t>(from.names_size()) > items_max ||
-      static_cast<std::size_t>(from.buckets_size()) > count) {
-    return decode_error::over_limit;
+
+  void read_one_of(const pb::Packet& from) {
+    // The memory of a ping's target name is reused, which saves an allocation per packet.
+    swim::body& body = packet_.body;
+    if (auto* ping = std::get_if<swim::ping>(&body)) packet_.spare = std::move(ping->target);
+    if (auto* ping = std::get_if<swim::ping_request>(&body))
+      packet_.spare = std::move(ping->target);
+    read_if<swim::ping>(from.has_ping(), from.ping());
+    read_if<swim::ping_request>(from.has_ping_request(), from.ping_request());
+    read_if<swim::ack>(from.has_ack(), from.ack());
+    read_if<swim::nack>(from.has_nack(), from.nack());
+    read_if<swim::sync_request>(from.has_sync_request(), from.sync_request());
+    read_if<swim::sync_reply>(from.has_sync_reply(), from.sync_reply());
+    read_if<swim::view_rows>(from.has_view_rows(), from.view_rows());
+    read_if<swim::refusal>(from.has_refusal(), from.refusal());
+    read_if<swim::user_message>(from.has_user_message(), from.user_message());
+    read_if<swim::view_compare>(from.has_view_compare(), from.view_compare());
+    read_if<swim::view_summary>(from.has_view_summary(), from.view_summary());
+    read_if<swim::view_delta>(from.has_view_delta(), from.view_delta());
+    read_if<swim::broadcast_pull>(from.has_broadcast_pull(), from.broadcast_pull());
+    read_if<swim::query_request>(from.has_query_request(), from.query_request());
+    read_if<swim::query_reply>(from.has_query_reply(), from.query_reply());
+    read_if<swim::inspect_request>(from.has_inspect_request(), from.inspect_request());
+    read_if<swim::inspect_reply>(from.has_inspect_reply(), from.inspect_reply());
+    if (!has_body_) body = std::monostate{};
   }
-  to.bucket_count = count;
-  read_packed(from.buckets(), to.buckets);
-  read_packed(from.names(), to.names);
-  read_packed(from.digests(), to.digests);
-  const bool in_range = std::all_of(to.buckets.begin(), to.buckets.end(),
-                                    [count](std::uint32_t bucket) { return bucket < count; });
-  return in_range ? decode_error::none : decode_error::bad_field;
-}
 
-decode_error read_view(const pb::ViewRows& from, swim::view_rows& to) {
-  to.last = from.last();
-  return read_list(from.rows(), to.rows, read_row);
-}
-
-decode_error read_pull(const pb::BroadcastPull& from, swim::broadcast_pull& to) {
-  if (from.origin().empty()) return decode_error::bad_field;
-  if (from.origin().size() > swim::name_max) return decode_error::over_limit;
-  to.origin = from.origin();
-  to.epoch = from.epoch();
-  to.after = from.after();
-  return decode_error::none;
-}
-
-decode_error read_delta(const pb::ViewDelta& from, swim::view_delta& to) {
-  if (static_cast<std::size_t>(from.wanted_size()) > items_max) return decode_error::over_limit;
-  read_packed(from.wanted(), to.wanted);
-  return read_list(from.rows(), to.rows, read_row);
-}
-
-decode_error read_refusal(const pb::Refusal& from, swim::refusal& to) {
-  if (!pb::RefusalReason_IsValid(from.reason())) return decode_error::bad_field;
-  if (from.detail().size() > swim::name_max) return decode_error::over_limit;
-  to.reason = static_cast<swim::refusal_reason>(from.reason());
-  to.detail = from.detail();
-  return decode_error::none;
-}
-
-decode_error read_user_message(const pb::UserMessage& from, swim::user_message& to) {
-  if (from.payload().size() > swim::user_payload_max) return decode_error::over_limit;
-  to.sequence = from.sequence();
-  to.payload = from.payload();
-  return decode_error::none;
-}
-
-decode_error read_query_request(const pb::QueryRequest& from, swim::query_request& to) {
-  if (from.topic().size() + from.payload().size() > swim::query_payload_max)
-    return decode_error::over_limit;
-  to = {from.sequence(), from.target(), from.topic(), from.payload()};
-  return decode_error::none;
-}
-
-decode_error read_query_reply(const pb::QueryReply& from, swim::query_reply& to) {
-  if (from.payload().size() > swim::query_payload_max) return decode_error::over_limit;
-  to = {from.sequence(), from.declined(), from.payload()};
-  return decode_error::none;
-}
-
-decode_error read_inspect_reply(const pb::InspectReply& from, swim::inspect_reply& to) {
-  if (from.placement().size() > swim::name_max || from.join_problem().size() > swim::name_max)
-    return decode_error::over_limit;
-  to = {from.sequence(), {}, from.heard_datagram(), from.placement(), from.join_problem()};
-  return read_endpoint(from.advertised(), to.advertised);
-}
-
-/// Reads the fields that ping and ping_request share.
-template <class From, class To>
-decode_error read_ping(const From& from, std::string& target, To& to) {
-  if (from.target().size() > swim::name_max) return decode_error::over_limit;
-  to.sequence = from.sequence();
-  target = from.target();
-  to.target = std::move(target);
-  to.target_epoch = from.target_epoch();
-  return decode_error::none;
-}
-
-/// Reads the body. `spare` is a string whose memory is reused for the target name of a ping, which
-/// saves an allocation per packet.
-decode_error read_one_of(const pb::Packet& from, std::string& spare, swim::body& to) {
-  if (auto* ping = std::get_if<swim::ping>(&to)) spare = std::move(ping->target);
-  if (auto* request = std::get_if<swim::ping_request>(&to)) spare = std::move(request->target);
-  if (from.has_ping()) return read_ping(from.ping(), spare, hold<swim::ping>(to));
-  if (from.has_ping_request()) {
-    const auto& request = from.ping_request();
-    auto& out = hold<swim::ping_request>(to);
-    out.timeout_ms = request.timeout_ms();
-    const auto error = read_endpoint(request.target_address(), out.target_address);
-    return error != decode_error::none ? error : read_ping(request, spare, out);
+  template <class Body>
+  void read_if(bool is_present, const auto& from) {
+    if (!is_present) return;
+    require(!std::exchange(has_body_, true));
+    Body* const held = std::get_if<Body>(&packet_.body);
+    read(from, held != nullptr ? *held : packet_.body.emplace<Body>());
   }
-  if (from.has_ack()) {
-    hold<swim::ack>(to) = {from.ack().sequence(), from.ack().not_a_member()};
-  } else if (from.has_nack()) {
-    hold<swim::nack>(to).sequence = from.nack().sequence();
-  } else if (from.has_sync_request()) {
-    to = swim::sync_request{from.sync_request().join(), from.sync_request().fresh()};
-  } else if (from.has_sync_reply()) {
-    to = swim::sync_reply{from.sync_reply().remembered_epoch()};
-  } else if (from.has_view_rows()) {
-    return read_view(from.view_rows(), hold<swim::view_rows>(to));
-  } else if (from.has_refusal()) {
-    return read_refusal(from.refusal(), hold<swim::refusal>(to));
-  } else if (from.has_user_message()) {
-    return read_user_message(from.user_message(), hold<swim::user_message>(to));
-  } else if (from.has_view_compare()) {
-    return read_compare(from.view_compare(), hold<swim::view_compare>(to));
-  } else if (from.has_view_summary()) {
-    return read_summary(from.view_summary(), hold<swim::view_summary>(to));
-  } else if (from.has_view_delta()) {
-    return read_delta(from.view_delta(), hold<swim::view_delta>(to));
-  } else if (from.has_broadcast_pull()) {
-    return read_pull(from.broadcast_pull(), hold<swim::broadcast_pull>(to));
-  } else if (from.has_query_request()) {
-    return read_query_request(from.query_request(), hold<swim::query_request>(to));
-  } else if (from.has_query_reply()) {
-    return read_query_reply(from.query_reply(), hold<swim::query_reply>(to));
-  } else if (from.has_inspect_reply()) {
-    return read_inspect_reply(from.inspect_reply(), hold<swim::inspect_reply>(to));
-  } else if (from.has_inspect_request()) {
-    to = swim::inspect_request{from.inspect_request().sequence(),
-                               from.inspect_request().padding().size()};
-  } else {
-    to = std::monostate{};
+
+  void read(const pb::Sender& from, swim::sender& to) {
+    to.name = name(from.name());
+    to.epoch = from.epoch();
+    to.ring_incarnation = from.ring_incarnation();
+    to.placement = from.placement();
+    to.view_digest = from.view_digest();
+    to.ring_fingerprint = from.ring_fingerprint();
+    to.known_members = from.known_members();
+    to.addressee = from.addressee();
   }
-  return decode_error::none;
-}
+
+  void read(const pb::Update& from, swim::update& to) {
+    const bool is_alive = from.kind() == pb::STATE_ALIVE;
+    require(pb::State_IsValid(from.kind()));
+    require(is_alive == from.has_record() && is_alive == from.name().empty());
+    limit(from.accuser().size(), swim::name_max);
+    // Apart from its record, an update that says "alive" has only default values.
+    const pb::Update& given = is_alive ? pb::Update::default_instance() : from;
+    to.kind = static_cast<swim::update_kind>(from.kind());
+    to.name = text(from.name());
+    to.epoch = given.epoch();
+    to.incarnation = given.incarnation();
+    to.accuser = text(given.accuser());
+    to.accuser_epoch = given.accuser_epoch();
+    to.refused = given.refused();
+    to.unreachable = given.unreachable();
+    to.witnesses = given.witnesses();
+    to.failures = given.failures();
+    to.subject.reset();
+    if (is_alive) note(read_record(from.record(), to.subject));
+    if (to.subject) to.incarnation = to.subject->incarnation;
+  }
+
+  void read(const pb::Broadcast& from, swim::broadcast& to) {
+    to.origin = name(from.origin());
+    to.origin_epoch = from.origin_epoch();
+    to.sequence = from.sequence();
+    to.payload = text(from.payload(), swim::user_payload_max);
+  }
+
+  void read(const pb::ViewRow& from, swim::view_row& to) {
+    require(pb::State_IsValid(from.state()));
+    to.incarnation = from.incarnation();
+    to.state = static_cast<member_state>(from.state());
+    to.failures = from.failures();
+    to.age_seconds = from.age_seconds();
+    note(read_record(from.subject(), to.subject));
+  }
+
+  /// Reads the fields that ping and ping_request share.
+  void read_ping(const auto& from, auto& to) {
+    to.sequence = from.sequence();
+    to.target = std::move(packet_.spare.assign(text(from.target())));
+    to.target_epoch = from.target_epoch();
+  }
+
+  void read(const pb::Ping& from, swim::ping& to) { read_ping(from, to); }
+
+  void read(const pb::PingRequest& from, swim::ping_request& to) {
+    to.timeout_ms = from.timeout_ms();
+    note(read_endpoint(from.target_address(), to.target_address));
+    read_ping(from, to);
+  }
+
+  void read(const pb::Answer& from, swim::ack& to) { to = {from.sequence(), from.not_a_member()}; }
+  void read(const pb::Answer& from, swim::nack& to) { to = {from.sequence()}; }
+  void read(const pb::SyncRequest& from, swim::sync_request& to) {
+    to = {from.join(), from.fresh()};
+  }
+  void read(const pb::SyncReply& from, swim::sync_reply& to) { to = {from.remembered_epoch()}; }
+
+  void read(const pb::ViewRows& from, swim::view_rows& to) {
+    to.last = from.last();
+    read_list(from.rows(), to.rows);
+  }
+
+  void read(const pb::ViewCompare& from, swim::view_compare& to) {
+    to.buckets.assign(from.buckets().begin(), from.buckets().end());
+    require(to.buckets.size() <= swim::view_buckets_max && std::has_single_bit(to.buckets.size()));
+  }
+
+  void read(const pb::ViewSummary& from, swim::view_summary& to) {
+    const std::uint32_t count = to.bucket_count = from.bucket_count();
+    require(count <= swim::summary_buckets_max && std::has_single_bit(count));
+    require(from.names_size() == from.digests_size());
+    limit(from.names_size(), items_max);
+    limit(from.buckets_size(), count);
+    to.buckets.assign(from.buckets().begin(), from.buckets().end());
+    to.names.assign(from.names().begin(), from.names().end());
+    to.digests.assign(from.digests().begin(), from.digests().end());
+    require(std::ranges::all_of(to.buckets, [count](auto bucket) { return bucket < count; }));
+  }
+
+  void read(const pb::ViewDelta& from, swim::view_delta& to) {
+    limit(from.wanted_size(), items_max);
+    to.wanted.assign(from.wanted().begin(), from.wanted().end());
+    read_list(from.rows(), to.rows);
+  }
+
+  void read(const pb::BroadcastPull& from, swim::broadcast_pull& to) {
+    to.origin = name(from.origin());
+    to.epoch = from.epoch();
+    to.after = from.after();
+  }
+
+  void read(const pb::Refusal& from, swim::refusal& to) {
+    require(pb::RefusalReason_IsValid(from.reason()));
+    to.reason = static_cast<swim::refusal_reason>(from.reason());
+    to.detail = text(from.detail());
+  }
+
+  void read(const pb::UserMessage& from, swim::user_message& to) {
+    to.sequence = from.sequence();
+    to.payload = text(from.payload(), swim::user_payload_max);
+  }
+
+  void read(const pb::QueryRequest& from, swim::query_request& to) {
+    limit(from.topic().size() + from.payload().size(), swim::query_payload_max);
+    to = {from.sequence(), from.target(), from.topic(), from.payload()};
+  }
+
+  void read(const pb::QueryReply& from, swim::query_reply& to) {
+    limit(from.payload().size(), swim::query_payload_max);
+    to = {from.sequence(), from.declined(), from.payload()};
+  }
+
+  void read(const pb::InspectRequest& from, swim::inspect_request& to) {
+    to = {from.sequence(), from.padding().size()};
+  }
+
+  void read(const pb::InspectReply& from, swim::inspect_reply& to) {
+    to.sequence = from.sequence();
+    to.heard_datagram = from.heard_datagram();
+    to.placement = text(from.placement());
+    to.join_problem = text(from.join_problem());
+    note(read_endpoint(from.advertised(), to.advertised));
+  }
+
+  swim::packet& packet_;
+  bool has_body_ = false;
+  decode_error error_ = decode_error::none;
+};
 
 }  // namespace
 
 decode_error read_body(const pb::Packet& from, swim::packet& to) {
-  if (count_bodies(from) > 1) return decode_error::bad_field;
-  if (count_items(from) > items_max) return decode_error::over_limit;
-  auto error = read_sender(from.sender(), to.from);
-  if (error == decode_error::none) error = read_one_of(from, to.spare, to.body);
-  if (error == decode_error::none) error = read_list(from.updates(), to.updates, read_update);
-  if (error == decode_error::none) {
-    error = read_list(from.broadcasts(), to.broadcasts, read_broadcast);
-  }
-  return error;
+  return body_reader(to).read(from);
 }
 
 }  // namespace lifering::wire

@@ -37,11 +37,6 @@ void write_row(const swim::view_row& from, pb::ViewRow& to) {
   to.set_age_seconds(from.age_seconds);
 }
 
-template <class Number, class List>
-void write_packed(const std::vector<Number>& from, List& to) {
-  to.Add(from.begin(), from.end());
-}
-
 struct body_writer {
   pb::Packet& to;
 
@@ -129,23 +124,23 @@ struct body_writer {
 
   void operator()(const swim::view_compare& value) const {
     LIFERING_CHECK(value.buckets.size() <= swim::view_buckets_max);
-    write_packed(value.buckets, *to.mutable_view_compare()->mutable_buckets());
+    to.mutable_view_compare()->mutable_buckets()->Add(value.buckets.begin(), value.buckets.end());
   }
 
   void operator()(const swim::view_summary& value) const {
     LIFERING_CHECK(value.names.size() == value.digests.size());
     auto& out = *to.mutable_view_summary();
     out.set_bucket_count(value.bucket_count);
-    write_packed(value.buckets, *out.mutable_buckets());
-    write_packed(value.names, *out.mutable_names());
-    write_packed(value.digests, *out.mutable_digests());
+    out.mutable_buckets()->Add(value.buckets.begin(), value.buckets.end());
+    out.mutable_names()->Add(value.names.begin(), value.names.end());
+    out.mutable_digests()->Add(value.digests.begin(), value.digests.end());
   }
 
   void operator()(const swim::view_delta& value) const {
     auto& out = *to.mutable_view_delta();
     for (const auto& row : value.rows)
       write_row(row, *out.add_rows());
-    write_packed(value.wanted, *out.mutable_wanted());
+    out.mutable_wanted()->Add(value.wanted.begin(), value.wanted.end());
   }
 
   void operator()(const swim::refusal& value) const {

@@ -7,18 +7,6 @@
 #include "base/check.hpp"
 
 namespace lifering::wire {
-namespace {
-
-void append_number(crypto_generichash_state& to, std::uint64_t value) {
-  std::array<std::uint8_t, 8> bytes{};
-  for (auto& byte : bytes) {
-    byte = static_cast<std::uint8_t>(value);
-    value >>= 8;
-  }
-  crypto_generichash_update(&to, bytes.data(), bytes.size());
-}
-
-}  // namespace
 
 challenger::challenger() {
   LIFERING_CHECK(sodium_init() >= 0);
@@ -34,9 +22,9 @@ std::uint64_t challenger::number_for(std::string_view name, std::uint64_t epoch,
   crypto_generichash_state state;
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   crypto_generichash_init(&state, secret_.data(), secret_.size(), hash.size());
-  append_number(state, period);
-  append_number(state, epoch);
-  append_number(state, at.port | std::uint64_t{at.scope} << 16);
+  // Only this process computes the number, so the order of the bytes doesn't matter.
+  const std::uint64_t numbers[] = {period, epoch, at.port, at.scope};
+  crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(numbers), sizeof numbers);
   crypto_generichash_update(&state, at.bytes.data(), at.bytes.size());
   // The name comes last, because it is the only part of variable length.
   crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(name.data()),

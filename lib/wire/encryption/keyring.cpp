@@ -1,6 +1,7 @@
 #include <sodium.h>
 
 #include <algorithm>
+#include <array>
 #include <filesystem>
 #include <lifering/cluster/keyring.hpp>
 #include <system_error>
@@ -52,15 +53,9 @@ void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more
 }  // namespace
 
 std::string_view to_string(encryption_mode mode) noexcept {
-  switch (mode) {
-    case encryption_mode::off:
-      return "off";
-    case encryption_mode::accept:
-      return "accept";
-    case encryption_mode::require:
-      return "require";
-  }
-  return "unknown";
+  constexpr std::array names{"off", "accept", "require"};
+  const auto index = static_cast<std::size_t>(mode);
+  return index < names.size() ? names[index] : "unknown";
 }
 
 std::optional<encryption_mode> parse_encryption_mode(std::string_view text) noexcept {
