@@ -127,7 +127,7 @@ swim::record_ptr publisher::record_in_rings(std::string_view name) const {
 }
 
 void publisher::advance() {
-  if (disconnected_ || handed_over_ || !pending_) return;
+  if (is_closed_ || handed_over_ || !pending_) return;
   if (pending_->ring_changes > 0) {
     if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
     const ring_snapshot current = ring_.view().keep();
@@ -142,7 +142,7 @@ void publisher::advance() {
 }
 
 void publisher::publish_now(batch next) {
-  LIFERING_CHECK(!handed_over_ || disconnected_);
+  LIFERING_CHECK(!handed_over_ || is_closed_);
   build_began_ = environment_->now();
   publish(next);
   conclude(next);
@@ -173,7 +173,7 @@ bool publisher::hand_to_builder() try {
 void publisher::build_pending(std::shared_ptr<publisher> self) {
   auto& me = *self;
   base::unique_lock lock(me.mutex_);
-  if (me.disconnected_) return;
+  if (me.is_closed_) return;
   LIFERING_CHECK(me.pending_ && !me.building_);
   batch work = *std::exchange(me.pending_, std::nullopt);
   me.building_ = work.members;
@@ -246,15 +246,11 @@ void publisher::conclude(const batch& done) {
 }
 
 void publisher::close() {
-  const bool has_readers = !disconnected_;
-  disconnect();
-  if (has_readers && pending_) publish_now(*std::exchange(pending_, std::nullopt));
-}
-
-void publisher::disconnect() {
   base::unique_lock lock(mutex_);
-  disconnected_ = true;
+  is_closed_ = true;
   build_ended_.wait(lock, [this]() LIFERING_REQUIRES(mutex_) { return !building_; });
+  lock.unlock();
+  if (pending_) publish_now(*std::exchange(pending_, std::nullopt));
 }
 
 }  // namespace lifering::cluster_detail

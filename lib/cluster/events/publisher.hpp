@@ -106,13 +106,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// discovers cause only one ring build.
   void expect_join();
 
-  /// Calls disconnect(), and then publishes the batch that is still gathered. If disconnect() was
-  /// called earlier, nobody reads any more, and the batch is dropped.
+  /// Waits for a running build, publishes the batch that is still gathered, and starts no further
+  /// build. Afterwards the strand's context may be destroyed.
   void close();
-
-  /// Waits for a running build, and starts no further one. Afterwards the
-  /// strand's context may be destroyed. Safe from any thread.
-  void disconnect();
 
  private:
   const published_ring* kept(std::string_view service) const noexcept {
@@ -143,7 +139,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::optional<batch> pending_;
   /// The members of the batch that the builder's thread is publishing, and otherwise null.
   present_members::list building_ LIFERING_GUARDED_BY(mutex_);
-  std::atomic<bool> disconnected_{false};
+  std::atomic<bool> is_closed_{false};
   counts counts_ LIFERING_GUARDED_BY(mutex_);
 
   // Used on the strand only.

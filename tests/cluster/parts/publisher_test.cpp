@@ -422,7 +422,7 @@ TEST_CASE("closing completes what waits for a build", "[publisher]") {
   on.run();
 }
 
-TEST_CASE("a disconnected publisher's builder has done its work and leaves the executor alone",
+TEST_CASE("a closed publisher's builder has done its work and leaves the executor alone",
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
@@ -433,16 +433,14 @@ TEST_CASE("a disconnected publisher's builder has done its work and leaves the e
   on.published->submit(std::move(next));
   while (on.published->count().long_builds == 0)
     std::this_thread::yield();
-  on.published->disconnect();
+  on.published->close();
   CHECK(on.published->ring().size() == 2);
-  on.close();
   on.run();
   CHECK(completed == 1);
 }
 
-TEST_CASE("a publisher whose build waits for its turn is disconnected at once, and builds nothing",
+TEST_CASE("a publisher whose build waits for its turn closes at once, and builds the ring itself",
           "[publisher]") {
-  const bool closes = GENERATE(true, false);
   auto placement = placement_options::slots();
   placement.segments = 20;
   publishing on(placement);
@@ -455,13 +453,14 @@ TEST_CASE("a publisher whose build waits for its turn is disconnected at once, a
   };
   on.published->submit(completing({"a", "b"}));
   on.published->submit(completing({"c"}));
-  on.published->disconnect();  // Returns, although the other build is under way.
-  if (closes) on.close();
-  CHECK(completed == 0);  // The engine cancels these operations.
+  on.published->close();  // Returns, although the other build is under way.
+  CHECK(completed == 2);
+  CHECK(on.published->ring().size() == 3);
+  on.run();  // Delivers the events, whose listener reads the publisher.
   on.published.reset();
   other_build.set_value();
   on.run();
-  CHECK(on.story.empty());
+  CHECK(completed == 2);
 }
 
 TEST_CASE("an owner that the ring names is found with its addresses", "[publisher]") {
