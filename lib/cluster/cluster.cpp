@@ -33,7 +33,7 @@ request<result<>> phase_request(engine& on, member_phase phase) {
 }
 
 request<result<>> update_request(engine& on, member_update change) {
-  if (!is_running(on)) return ended_request({errc::stopped});
+  if (!is_running(on)) return ended_request(on, {errc::stopped});
   auto changed = swim::fields_of(*on.state().self);
   throw_if(apply_update(on.options(), change, changed));
   return make_request(
@@ -78,43 +78,40 @@ cluster& cluster::start(std::string_view towards) {
 }
 
 result<std::size_t> cluster::join(std::vector<std::string> seeds, milliseconds timeout) {
-  return run_and_wait(*engine_, cluster_detail::join_request(*engine_, std::move(seeds), timeout));
+  return cluster_detail::join_request(*engine_, std::move(seeds), timeout).wait();
 }
 
 pending_call cluster::join(std::vector<std::string> seeds, callback<result<std::size_t>> done) {
-  return run_and_call(
-      *engine_, cluster_detail::join_request(*engine_, std::move(seeds), default_timeout), done);
+  return cluster_detail::join_request(*engine_, std::move(seeds), default_timeout).then(done);
 }
 
 pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
                            callback<result<std::size_t>> done) {
-  return run_and_call(*engine_, cluster_detail::join_request(*engine_, std::move(seeds), timeout),
-                      done);
+  return cluster_detail::join_request(*engine_, std::move(seeds), timeout).then(done);
 }
 
 result<leave_report> cluster::leave(milliseconds timeout) {
-  return run_and_wait(*engine_, cluster_detail::leave_request(*engine_, timeout));
+  return cluster_detail::leave_request(*engine_, timeout).wait();
 }
 
 pending_call cluster::leave(callback<result<leave_report>> done) {
-  return run_and_call(*engine_, cluster_detail::leave_request(*engine_, default_leave_timeout),
-                      done);
+  return cluster_detail::leave_request(*engine_, default_leave_timeout).then(done);
 }
 
 pending_call cluster::leave(milliseconds timeout, callback<result<leave_report>> done) {
-  return run_and_call(*engine_, cluster_detail::leave_request(*engine_, timeout), done);
+  return cluster_detail::leave_request(*engine_, timeout).then(done);
 }
 
 result<member_names> cluster::agreed(milliseconds timeout) {
-  return run_and_wait(*engine_, cluster_detail::agreed_request(*engine_, timeout));
+  return cluster_detail::agreed_request(*engine_, timeout).wait();
 }
 
 pending_call cluster::agreed(callback<result<member_names>> done) {
-  return run_and_call(*engine_, cluster_detail::agreed_request(*engine_, default_timeout), done);
+  return cluster_detail::agreed_request(*engine_, default_timeout).then(done);
 }
 
 pending_call cluster::agreed(milliseconds timeout, callback<result<member_names>> done) {
-  return run_and_call(*engine_, cluster_detail::agreed_request(*engine_, timeout), done);
+  return cluster_detail::agreed_request(*engine_, timeout).then(done);
 }
 
 void cluster::stop() {
@@ -158,35 +155,30 @@ readiness cluster::readiness() const {
 }
 
 void cluster::update(member_update change) {
-  const auto ended =
-      run_and_wait(*engine_, cluster_detail::update_request(*engine_, std::move(change)));
+  const auto ended = cluster_detail::update_request(*engine_, std::move(change)).wait();
   if (ended.error != errc::stopped && ended.error != errc::canceled) ended.or_throw();
 }
 
 pending_call cluster::update(member_update change, callback<result<>> done) {
-  return run_and_call(*engine_, cluster_detail::update_request(*engine_, std::move(change)), done);
+  return cluster_detail::update_request(*engine_, std::move(change)).then(done);
 }
 
 // These fail only if the member has stopped, and then has no phase.
 
 void cluster::serve() {
-  static_cast<void>(
-      run_and_wait(*engine_, cluster_detail::phase_request(*engine_, member_phase::serving)));
+  static_cast<void>(cluster_detail::phase_request(*engine_, member_phase::serving).wait());
 }
 
 pending_call cluster::serve(callback<result<>> done) {
-  return run_and_call(*engine_, cluster_detail::phase_request(*engine_, member_phase::serving),
-                      done);
+  return cluster_detail::phase_request(*engine_, member_phase::serving).then(done);
 }
 
 void cluster::drain() {
-  static_cast<void>(
-      run_and_wait(*engine_, cluster_detail::phase_request(*engine_, member_phase::draining)));
+  static_cast<void>(cluster_detail::phase_request(*engine_, member_phase::draining).wait());
 }
 
 pending_call cluster::drain(callback<result<>> done) {
-  return run_and_call(*engine_, cluster_detail::phase_request(*engine_, member_phase::draining),
-                      done);
+  return cluster_detail::phase_request(*engine_, member_phase::draining).then(done);
 }
 
 }  // namespace lifering

@@ -45,7 +45,7 @@ result<> change_own_claims(engine& on, cluster_detail::claim_change change) {
   const auto step = [change = std::move(change)](engine& e, swim::command_id id) {
     e.change_claims(change, [&e, id](cluster_detail::outcome done) { e.complete(id, done); });
   };
-  result<> changed = run_and_wait(on, make_request(on, step));
+  result<> changed = make_request(on, step).wait();
   const bool is_returned = changed.error == errc::too_many_claims ||
                            changed.error == errc::stopped || changed.error == errc::canceled;
   if (!is_returned) changed.or_throw();
@@ -83,18 +83,16 @@ const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexc
 }
 
 void extension::tell(question asked, std::chrono::milliseconds timeout) const {
-  query_request(engine::of(*cluster_), std::move(asked), timeout)(nullptr);
+  query_request(engine::of(*cluster_), std::move(asked), timeout).begin(nullptr);
 }
 
 result<member_names> extension::confirmed(std::chrono::milliseconds timeout) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, agreed_request(on, timeout, swim::confirmation::own_record));
+  return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).wait();
 }
 
 pending_call extension::confirmed(std::chrono::milliseconds timeout,
                                   callback<result<member_names>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, agreed_request(on, timeout, swim::confirmation::own_record), done);
+  return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).then(done);
 }
 
 std::string extension::reason_out_of_touch() const {

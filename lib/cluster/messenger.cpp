@@ -25,13 +25,14 @@ result<> send_detached(engine& on, std::optional<std::string_view> to, std::stri
   const auto state = on.state();
   require_fits("message", payload.size(),
                to ? state.direct_payload_max : state.broadcast_payload_max);
-  make_request(on, send_step(std::string(to.value_or("")), false, std::move(payload)))(nullptr);
+  make_request(on, send_step(std::string(to.value_or("")), false, std::move(payload)))
+      .begin(nullptr);
   return {};
 }
 
 request<result<>> reliable_request(engine& on, std::string_view to, std::string payload) {
   require_fits("message", payload.size(), swim::user_payload_max);
-  if (auto check = check_peer(on, to); check.error) return ended_request(std::move(check));
+  if (auto check = check_peer(on, to); check.error) return ended_request(on, std::move(check));
   return make_request(on, send_step(std::string(to), true, std::move(payload)));
 }
 
@@ -76,30 +77,25 @@ result<> messenger::broadcast(std::string payload) const {
 }
 
 result<> messenger::send_reliably(std::string_view to, std::string payload) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, cluster_detail::reliable_request(on, to, std::move(payload)));
+  return cluster_detail::reliable_request(engine::of(*cluster_), to, std::move(payload)).wait();
 }
 
 pending_call messenger::send_reliably(std::string_view to, std::string payload,
                                       callback<result<>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, cluster_detail::reliable_request(on, to, std::move(payload)), done);
+  return cluster_detail::reliable_request(engine::of(*cluster_), to, std::move(payload)).then(done);
 }
 
 result<query_result> messenger::query(question asked, milliseconds timeout) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, query_request(on, std::move(asked), timeout));
+  return query_request(engine::of(*cluster_), std::move(asked), timeout).wait();
 }
 
 pending_call messenger::query(question asked, callback<result<query_result>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, query_request(on, std::move(asked), default_timeout), done);
+  return query_request(engine::of(*cluster_), std::move(asked), default_timeout).then(done);
 }
 
 pending_call messenger::query(question asked, milliseconds timeout,
                               callback<result<query_result>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, query_request(on, std::move(asked), timeout), done);
+  return query_request(engine::of(*cluster_), std::move(asked), timeout).then(done);
 }
 
 }  // namespace lifering

@@ -19,7 +19,27 @@ namespace lifering::cluster_detail {
 
 using std::chrono::milliseconds;
 
-using async_detail::request;
+/// An operation that has not begun yet, with its two forms.
+template <class Result>
+struct request {
+  /// The blocking form.
+  Result wait() const {
+    if (on.is_protocol_thread()) {
+      throw_if(problem{errc::would_deadlock,
+                       "this call waits for the protocol's thread, but it was made on that thread, "
+                       "as from a transport; use its form with a callback"});
+    }
+    return base::wait_for_result(begin);
+  }
+
+  /// The callback form.
+  pending_call then(callback<Result>& done) const {
+    return base::answer_later(on.callbacks(), done, begin);
+  }
+
+  const engine& on;
+  async_detail::request<Result> begin;
+};
 
 /// Turns the outcome of an operation into its public result, and passes that on if anybody waits.
 template <class Value>
@@ -56,16 +76,15 @@ inline bool is_running(const engine& on) {
 template <class Value = void>
 request<result<Value>> make_request(engine& on, engine::first_step step) {
   is_running(on);
-  return [&on, step = std::move(step)](typename public_operation<Value>::receiver done) mutable {
-    on.begin(std::make_shared<public_operation<Value>>(std::move(done)), std::move(step));
-  };
+  using operation = public_operation<Value>;
+  return {on, [&on, step = std::move(step)](typename operation::receiver done) mutable {
+            on.begin(std::make_shared<operation>(std::move(done)), std::move(step));
+          }};
 }
 
 /// The request for an operation whose outcome is known already.
-template <class Value = void>
-request<result<Value>> ended_request(outcome ended) {
-  return
-      [ended = std::move(ended)](const auto& done) { done->complete(outcome(ended).as<Value>()); };
+inline request<result<>> ended_request(const engine& on, outcome ended) {
+  return {on, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
 }
 
 inline request<result<member_names>> agreed_request(
@@ -84,23 +103,6 @@ inline outcome check_peer(const engine& on, std::optional<std::string_view> peer
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
   if (!peer || (*peer != on.options().name && find_member(*state.members, *peer))) return {};
   return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
-}
-
-/// The blocking form of an operation.
-template <class Result>
-Result run_and_wait(const engine& on, const request<Result>& begin) {
-  if (on.is_protocol_thread()) {
-    throw_if(problem{errc::would_deadlock,
-                     "this call waits for the protocol's thread, but it was made on that thread, "
-                     "as from a transport; use its form with a callback"});
-  }
-  return base::wait_for_result(begin);
-}
-
-/// The callback form of an operation.
-template <class Result>
-pending_call run_and_call(const engine& on, const request<Result>& begin, callback<Result>& done) {
-  return base::answer_later(on.callbacks(), done, begin);
 }
 
 /// The public handle of a listener. It doesn't keep the dispatcher alive.

@@ -21,7 +21,7 @@ struct advertise_text {
   static std::optional<advertise_text> parse(std::string_view text);
 };
 
-/// Finds the address to advertise. For a host name this blocks, for up to 10 s, and then chooses
+/// Finds the address to advertise. For a host name this blocks, for up to 60 s, and then chooses
 /// among the host's addresses that a socket bound to `bind` can use.
 std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
                                        const std::optional<endpoint>& name_server, endpoint& out);

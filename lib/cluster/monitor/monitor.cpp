@@ -9,10 +9,10 @@ namespace {
 
 request<bool> size_request(engine& on, std::size_t n, milliseconds timeout) {
   is_running(on);
-  return [&on, n, timeout](const std::shared_ptr<async_detail::completion<bool>>& done) {
-    const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
-    on.await_members(has_enough, steady_now() + bounded(timeout, {}), done);
-  };
+  const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
+  return {on, [=, &on](const auto& done) {
+            on.await_members(has_enough, steady_now() + bounded(timeout, {}), done);
+          }};
 }
 
 request<result<>> forget_request(engine& on, std::string_view name) {
@@ -77,14 +77,12 @@ void monitor::set_log_level(log_level level) const noexcept {
 }
 
 bool monitor::wait_for(std::size_t n, milliseconds timeout) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, cluster_detail::size_request(on, n, timeout));
+  return cluster_detail::size_request(engine::of(*cluster_), n, timeout).wait();
 }
 
 pending_call monitor::wait_for(std::size_t n, milliseconds timeout, callback<bool> done) const {
-  engine& on = engine::of(*cluster_);
-  return base::answer_later(on.callbacks(), done, cluster_detail::size_request(on, n, timeout),
-                            false);
+  const auto asked = cluster_detail::size_request(engine::of(*cluster_), n, timeout);
+  return base::answer_later(asked.on.callbacks(), done, asked.begin, false);
 }
 
 std::vector<member> monitor::tombstones() const {
@@ -118,23 +116,19 @@ result<> monitor::suspect(std::string_view name) const {
 }
 
 result<> monitor::forget(std::string_view name) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, cluster_detail::forget_request(on, name));
+  return cluster_detail::forget_request(engine::of(*cluster_), name).wait();
 }
 
 pending_call monitor::forget(std::string_view name, callback<result<>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, cluster_detail::forget_request(on, name), done);
+  return cluster_detail::forget_request(engine::of(*cluster_), name).then(done);
 }
 
 result<inspection> monitor::inspect(const endpoint& address) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_wait(on, cluster_detail::inspect_request(on, address));
+  return cluster_detail::inspect_request(engine::of(*cluster_), address).wait();
 }
 
 pending_call monitor::inspect(const endpoint& address, callback<result<inspection>> done) const {
-  engine& on = engine::of(*cluster_);
-  return run_and_call(on, cluster_detail::inspect_request(on, address), done);
+  return cluster_detail::inspect_request(engine::of(*cluster_), address).then(done);
 }
 
 std::vector<rejection> monitor::rejections() const {
