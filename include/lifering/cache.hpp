@@ -210,6 +210,9 @@ class LIFERING_API cache {
   /// Removes a key from the cache; call it after you have changed the data that the loader reads.
   /// It waits for up to `cache_node_options::request_timeout` for the key's holders. After
   /// errc::unreachable, timed_out, busy or stopped, the old value may still be there.
+  ///
+  /// A member that answers pings but no requests keeps its keys until it is mended or stopped.
+  /// Meanwhile this fails for those keys, and entries may not move.
   result<> remove(std::string_view key);
   pending_call remove(std::string_view key, callback<result<>> done);
 

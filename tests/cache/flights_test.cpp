@@ -236,12 +236,15 @@ TEST_CASE("only the first gets wait for an owner that answers only pings, and it
   CHECK(!report().degraded);
   world.run_for(200ms);
   CHECK(first->got.value());
+  world.breaks_per_thousand = GENERATE(0U, 10U);  // A blocked connection times out in the end.
   for (int i = 0; i < 20; ++i) {
     const auto later = cache.get(1, key);
     world.run_for(250ms);
     CHECK(later->got.value());
     CHECK(later->took < 50ms);
   }
+  world.breaks_per_thousand = 0;
+  world.run_for(100ms);
   CHECK(report().degraded);
   CHECK_THAT(report().summary, Catch::Matchers::EndsWith(", no answer from \"0\""));
 
@@ -252,6 +255,28 @@ TEST_CASE("only the first gets wait for an owner that answers only pings, and it
   cache.get(1, key);
   world.run_for(100ms);
   CHECK(cache.loads == loads);
+}
+
+TEST_CASE("a copy to a newcomer that answers only pings doesn't hold up the shard's changes") {
+  simulated_cache cache(1, with_replicas(1), 1, {.near_time = 0ms});
+  shard_simulator& world = cache.world;
+  const auto keys = numbered_keys(16);
+  cache.value_size = 2000;
+  cache.get_many(0, keys);
+  world.run_for(100ms);
+  world.start(1);
+  world.hosts[1].loses_large_packets = true;
+  world.run_for(1s);
+  cache.value_size = 100'000;
+  for (int round = 0; round < 30; ++round) {  // More than a channel's backlog piles up.
+    for (const std::string& key : keys)
+      cache.change(0, key);
+    world.run_for(50ms);
+    cache.get_many(0, keys);
+    world.run_for(100ms);
+    REQUIRE(all_have_values(cache));
+    REQUIRE(std::stoi(cache.calls.back()->got->value) == round + 1);
+  }
 }
 
 TEST_CASE("an idle large group takes none of its members for unresponsive") {

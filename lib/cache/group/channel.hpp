@@ -16,12 +16,13 @@ class channel {
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
-  /// Starts transmitting, with everything that is unacknowledged.
+  /// Starts transmitting, with everything that is unacknowledged. The ack comes last, or each new
+  /// connection would make a peer wait for us again whom our large responses don't reach.
   void open() {
     open_ = true;
-    send_ack();
     for (const message& each : unacknowledged_)
       transmit_(each);
+    send_ack();
   }
   void close() { open_ = false; }
   bool is_open() const { return open_; }

@@ -295,9 +295,13 @@ bool group::silent(session_id id) const {
 }
 
 bool group::unresponsive(session_id id) const {
-  const auto found = peers_.find(id);
-  return silent(id) ||
-         (found != peers_.end() && found->second.stalled_for(shared_.stall_time(), shared_.now));
+  const auto is_stalled = [&](const auto& each) {
+    return each.second.stalled_for(shared_.stall_time(), shared_.now);
+  };
+  if (silent(id)) return true;
+  if (const auto found = peers_.find(id); found != peers_.end()) return is_stalled(*found);
+  // A removed session is not replaced until every member has reported.
+  return id != self() && std::ranges::any_of(peers_, is_stalled);
 }
 
 std::vector<std::string> group::unresponsive_names() const {

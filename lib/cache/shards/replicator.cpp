@@ -225,7 +225,7 @@ bool replicator::step(shard_id id) {
   const auto next = next_holders(id);
   if (!next) return true;
   if (*next == table_[id].holders) return !state.writes.empty();
-  if (std::ranges::any_of(*next, [&](auto holder) { return group_.silent(holder); })) return true;
+  if (std::ranges::any_of(*next, [&](auto each) { return group_.unresponsive(each); })) return true;
 
   state.paused = true;
   const auto& job = state.outgoing;
@@ -239,7 +239,7 @@ bool replicator::step(shard_id id) {
 // A copy survives a pause of its receiver, unless so much has piled up that writes have to wait.
 bool replicator::is_pointless(shard_id id, const copy& job) const {
   return !has(shards_[id].targets, job.to) || !group_.contains(job.to) ||
-         (group_.silent(job.to) && group_.congested(job.to));
+         (group_.unresponsive(job.to) && group_.congested(job.to));
 }
 
 // The holders after the next step towards the targets, or nothing while a copy is under way.
@@ -268,7 +268,7 @@ bool replicator::copy_to(shard_id id, session_id to) {
   };
   auto& job = shards_[id].outgoing;
   if (!job) {
-    if (copies_ == copies_max || group_.silent(to) || !may_send()) return false;
+    if (copies_ == copies_max || group_.unresponsive(to) || !may_send()) return false;
     job = copy{to, shared_.entries.keys(id), group_.send(to, begin_copy{table_[id]})};
     ++copies_;
   }
