@@ -11,9 +11,9 @@
 //     loads the key by itself, and takes the first answer. So allow twice as long as a load takes.
 //     It doesn't wait for an owner that has stopped answering, nor get another member's error.
 //   - If many callers on many members ask for a missing key at once, one member loads it, once. A
-//     load that takes more than half of their timeout may run on every member. What a member has
-//     loaded by itself is not stored: only callers that begin within `near_time` after that load
-//     has begun share it.
+//     load may run on every member if it takes more than half of the callers' timeout, or if they
+//     take up more than half of `requests_max`. What a member has loaded by itself is not stored:
+//     only callers that begin within `near_time` after that load has begun share it.
 //   - Once remove() has succeeded, a later get() on any member returns only values whose loading
 //     began after remove() was called. set() and clear() are as strong. Neither a refresh nor
 //     `stale_if_error` brings a removed value back.
@@ -183,8 +183,8 @@ class LIFERING_API cache {
 
   /// Returns the key's value, and loads it if it is not in the cache. The timeout is at most an
   /// hour, and `cache_options::load_timeout` if none is given. With 0, only a value in this
-  /// member's memory is returned; a missing one is loaded for later, and counts as no miss. A load
-  /// also goes on after its callers have timed out or have been canceled.
+  /// member's memory is returned; a missing one is loaded for later, and counts as no miss. If all
+  /// callers of a key time out or are canceled, its load goes on only if it has begun.
   ///
   /// Fails with errc::not_found, the loader's error, std::errc::value_too_large, errc::timed_out,
   /// errc::busy (more than `cache_node_options::requests_max` callers wait) or errc::stopped.

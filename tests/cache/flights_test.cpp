@@ -102,38 +102,161 @@ void changes_and_faults(std::uint64_t seed) {
   }
 }
 
-/// Host 0 is unwell in one of six ways, while all hosts ask for popular keys that keep expiring.
-void one_sick_member(std::uint64_t seed) {
-  const auto extra = seed / 6 % 2 == 0 ? 0ms : 300ms;
-  simulated_cache cache(seed, with_replicas(1 + seed / 12 % 2), 4,
-                        {.expiry = 800ms, .refresh_ahead = extra, .load_timeout = 3s});
+enum class illness : std::uint8_t {
+  loader_fails,
+  loader_hangs,
+  loader_is_slow,
+  loader_flaps,
+  thread_is_starved,
+  link_flaps,
+  // These last without a pause, and gets can tell. So only the first ones may wait.
+  large_packets_are_lost,
+  port_is_closed,
+  sends_nothing,
+  receives_nothing,
+  count
+};
+
+/// Call it for each step of 10 ms.
+void suffer(simulated_cache& cache, std::size_t index, illness kind, std::uint64_t step) {
+  shard_simulator::host& sick = cache.world.hosts[index];
+  loader_fault& loader = cache.loader_faults[index];
+  const bool is_down = step / 40 % 2 == 0;
+  if (kind == illness::loader_fails) loader = loader_fault::fails;
+  if (kind == illness::loader_hangs) loader = loader_fault::hangs;
+  if (kind == illness::loader_is_slow) loader = loader_fault::is_slow;
+  if (kind == illness::loader_flaps) loader = is_down ? loader_fault::hangs : loader_fault::none;
+  if (kind == illness::thread_is_starved) sick.frozen = step % 16 != 0;
+  if (kind == illness::large_packets_are_lost) sick.loses_large_packets = true;
+  if (kind == illness::port_is_closed) sick.firewalled = true;
+  for (shard_simulator::host& other : cache.world.hosts) {
+    if (other.index == index) continue;
+    if (kind == illness::link_flaps)
+      sick.cut_towards[other.index] = other.cut_towards[index] = is_down;
+    if (kind == illness::sends_nothing) sick.cut_towards[other.index] = true;
+    if (kind == illness::receives_nothing) other.cut_towards[index] = true;
+  }
+}
+
+/// Hosts 1 to 3 read, remove and clear popular keys that keep expiring. After a second, host 4 may
+/// leave or crash, or host 5 may join. Host 0 is unwell all the time, or the one that moves becomes
+/// so on its way, or two hosts are.
+void sick_members(std::uint64_t seed) {
+  constexpr auto illnesses = static_cast<std::uint64_t>(illness::count);
+  enum : std::uint64_t { nothing, leaves, crashes, joins, leaves_ill, joins_ill, two_ill, events };
+  const auto event = seed % events;
+  const auto extra = seed / 3 % 2 == 0 ? 0ms : 300ms;
+  auto node = with_replicas(1 + seed / 11 % 2);
+  node.shard_bits = 5;
+  simulated_cache cache(
+      seed, node, 5,
+      {.expiry = 800ms, .refresh_ahead = extra, .stale_if_error = extra, .load_timeout = 3s});
   shard_simulator& world = cache.world;
   cache.value_size = 2000;
-  if (seed % 6 == 0) cache.loader_faults[0] = loader_fault::fails;
-  if (seed % 6 == 1) cache.loader_faults[0] = loader_fault::hangs;
-  if (seed % 6 == 2) world.hosts[0].loses_large_packets = true;
-  if (seed % 6 == 3) world.hosts[0].firewalled = true;
+
+  std::map<std::size_t, illness> sick;
+  sick[event == leaves_ill  ? 4
+       : event == joins_ill ? 5
+                            : 0] = static_cast<illness>(seed % illnesses);
+  if (event == two_ill) sick[4] = static_cast<illness>(world.random.below(illnesses));
+  const std::uint64_t onset = 100 + world.random.below(20);
+
   std::vector<std::shared_ptr<simulated_cache::call>> healthy;
-  for (int step = 0; step < 400; ++step) {
-    if (seed % 6 == 4) world.hosts[0].frozen = step % 16 != 0;  // Its thread is starved.
-    if (seed % 6 == 5 && step % 40 == 0) world.partition(step % 80 == 0 ? 1 : 0);
-    const std::string key = std::to_string(world.random.below(8));
-    if (!world.hosts[0].frozen) cache.get(0, key);
-    healthy.push_back(cache.get(1 + world.random.below(3), key, step % 2 == 0 ? 300ms : 3s));
+  for (std::uint64_t step = 0; step < 600; ++step) {
+    const std::string key = std::to_string(world.random.below(12));
+    if (step == 100 && (event == leaves || event == leaves_ill)) world.hosts[4].leaving = true;
+    if (step == 100 && (event == joins || event == joins_ill)) world.start(5);
+    if (step == 100 && event == crashes) cache.crash(4);
+    for (const auto& [index, kind] : sick) {
+      const shard_simulator::host& host = world.hosts[index];
+      if (index == 0 || step >= onset) suffer(cache, index, kind, step);
+      if (host.node && !host.frozen && !host.leaving) cache.get(index, key);
+    }
+    const std::size_t index = 1 + world.random.below(3);
+    const auto timeout = step % 2 == 0 ? 300ms : 3s;
+    const auto before = std::ssize(cache.calls);
+    const auto action = world.random.below(20);
+    if (action == 0) cache.change(index, key);
+    if (action == 1) cache.change_all(index, detail::shard_of(key, world.settings), "");
+    if (action == 2) cache.get_many(index, numbered_keys(12), timeout);
+    if (action > 2) cache.get(index, key, timeout);
+    healthy.insert(healthy.end(), cache.calls.begin() + before, cache.calls.end());
     world.run_for(10ms);
   }
+  const bool is_evident = std::ranges::all_of(
+      sick, [](const auto& each) { return each.second >= illness::large_packets_are_lost; });
+  const detail::instant known_since = world.now - 1500ms;
   world.run_for(3s);
+  cache.verify();
   for (const auto& each : healthy) {
     if (!each->got.value()) throw std::logic_error("a healthy member: " + each->got->message);
+    if (is_evident && each->began >= known_since && each->took > 500ms)
+      throw std::logic_error("gets still wait for a member that is known to be unwell");
   }
 }
 
-TEST_CASE("no get fails on a healthy member, however another one is unwell") {
-  sweep(0, 6, {one_sick_member});
+TEST_CASE("no get fails on a healthy member, however others are unwell") {
+  sweep(0, 5, {sick_members});
 }
 
-TEST_CASE("no get fails on a healthy member in two hundred more runs", "[long]") {
-  sweep(6, 100, {one_sick_member});
+TEST_CASE("no get fails on a healthy member in four hundred more runs", "[long]") {
+  sweep(5, 205, {sick_members});
+}
+
+TEST_CASE("callers that wait for another member's load don't use up the places for callers") {
+  auto node = with_replicas(1);
+  node.requests_max = 200;
+  simulated_cache cache(1, node, 2, {});
+  cache.loader_faults[0] = loader_fault::hangs;
+  cache.get(0, "key");
+  cache.world.run_for(100ms);
+  for (int step = 0; step < 400; ++step) {
+    cache.get(1, "key");
+    cache.world.run_for(5ms);
+    if (step == 100) CHECK(cache.loads == 1);
+    REQUIRE(std::ranges::count_if(cache.calls, [](auto& each) { return !each->got; }) < 200);
+  }
+}
+
+TEST_CASE("a member whose loader fails doesn't keep the others on an old value") {
+  simulated_cache cache(
+      1, with_replicas(1), 2,
+      {.expiry = 2s, .refresh_ahead = 1s, .stale_if_error = 1h, .load_timeout = 1s});
+  const std::string key = key_of(cache.world, 0);  // So host 0 is the first to see that it is due.
+  cache.get(0, key);
+  cache.world.run_for(100ms);
+  cache.loader_faults[0] = GENERATE(loader_fault::fails, loader_fault::hangs);
+  for (int step = 0; step < 1600; ++step) {
+    cache.get(0, key);
+    if (step % 20 == 0) cache.get(1, key);
+    cache.world.run_for(5ms);
+  }
+  CHECK(cache.loads_at[0] == 2);
+  CHECK(cache.loads_at[1] >= 4);
+}
+
+TEST_CASE("loads whose callers have gone before their turn hold up nobody") {
+  simulated_cache cache(1, with_replicas(1), 2, {.loaders = 2});
+  cache.load_time = 500ms;
+  const bool is_cut_off = GENERATE(false, true);  // Then the loads have no tokens.
+  if (is_cut_off) cache.world.partition(1);
+  cache.world.run_for(1s);
+  cache.get(0, "a");
+  cache.get(0, "b");
+  cache.world.run_for(100ms);
+  const bool is_canceled = GENERATE(false, true);
+  for (const std::string& key : numbered_keys(8)) {
+    cache.get(0, key, is_canceled ? 10s : 60ms);
+    cache.world.run_for(40ms);
+    if (is_canceled) cache.cancel_latest(0, key);
+  }
+  const auto here = cache.get(0, "wanted");
+  const auto there = cache.get(1, "7");
+  cache.world.run_for(800ms);
+  CHECK(here->got.value());
+  CHECK(there->got.value());
+  cache.world.run_for(5s);
+  CHECK(cache.loads_at[0] == 3);
 }
 
 TEST_CASE("a get waits for another member's load for half of its time") {

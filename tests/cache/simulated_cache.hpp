@@ -33,7 +33,7 @@ class simulated_cache {
   };
 
   /// What is wrong with one member's way to the database.
-  enum class loader_fault { none, fails, hangs };
+  enum class loader_fault { none, fails, hangs, is_slow };
 
   simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
                   const lifering::cache_options& given)
@@ -58,6 +58,11 @@ class simulated_cache {
     const flights::batch_id batch = member_at(index).machine.new_batch();
     for (const std::string& key : keys)
       get_in(batch, index, key, timeout);
+  }
+
+  /// Cancels the latest get, which must be that host's for that key.
+  void cancel_latest(std::size_t index, const std::string& key) {
+    member_at(index).machine.cancel(key, calls.size());
   }
 
   /// Changes the row, and then does what cache::remove() does.
@@ -104,7 +109,10 @@ class simulated_cache {
  private:
   struct member final : flights::effects {
     member(simulated_cache& of, std::size_t at)
-        : all(of), index(at), machine(all.settings, 10'000, all.world.random.next() >> 1, *this) {}
+        : all(of),
+          index(at),
+          machine(all.settings, all.world.settings.requests_max, all.world.random.next() >> 1,
+                  *this) {}
 
     void submit(detail::request asked, std::optional<milliseconds> timeout,
                 flights::continuation then) override {
@@ -135,8 +143,9 @@ class simulated_cache {
 
     void call_loader(lifering::cache_detail::loader_call next) override {
       const loader_fault fault = all.loader_faults[index];
-      const milliseconds time =
-          fault == loader_fault::hangs ? std::chrono::hours{1} : all.load_time;
+      milliseconds time = all.load_time;
+      if (fault == loader_fault::is_slow) time = all.settings.load_timeout * 9 / 10;
+      if (fault == loader_fault::hangs) time = std::chrono::hours{1};
       ++all.loader_calls;
       for (const auto& each : next.loads) {
         ++all.loads;
@@ -153,6 +162,7 @@ class simulated_cache {
     void answer(flights::caller_id to, outcome found, bool) override {
       call& answered = *all.calls.at(to - 1);
       if (answered.got) throw std::logic_error("a get was answered twice");
+      --callers;
       answered.got = std::move(found);
       answered.took = all.world.now - answered.began;
     }
@@ -164,6 +174,7 @@ class simulated_cache {
     void keep_near(const std::string& key, const lifering::cache_detail::record& copy) override {
       near[key] = {copy.version, copy.to_result()};
     }
+    std::size_t waiting_callers() override { return callers; }
     detail::session_id session() override { return node().members().self(); }
     bool was_removed(detail::session_id id) override { return node().members().was_removed(id); }
     detail::session_id owner_of(const std::string& key) override {
@@ -184,6 +195,7 @@ class simulated_cache {
     simulated_cache& all;
     const std::size_t index;
     flights machine;
+    std::size_t callers = 0;
     std::multimap<detail::instant, std::function<void()>> inputs;
     std::map<std::string, std::pair<load_id, outcome>> near;
   };
@@ -194,6 +206,7 @@ class simulated_cache {
     made->began = world.now;
     made->oldest_allowed = removed_[key];
     flights& machine = member_at(index).machine;
+    ++member_at(index).callers;
     machine.set_time(world.now);
     machine.get(key, world.now, world.now + timeout.value_or(settings.load_timeout), calls.size(),
                 batch);

@@ -72,7 +72,9 @@ struct LIFERING_API cache_node_options {
   std::uint64_t move_bytes_per_second = 256 << 20;
 
   /// The limit for the gets that wait on this member, and separately for the requests of other
-  /// nodes that wait here. Further ones fail with errc::busy. 1 to 10,000,000.
+  /// nodes that wait here. Further ones fail with errc::busy. So that another member's load can't
+  /// cause that, gets stop waiting for it once popular keys have taken half of the places, and this
+  /// member loads those keys too. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
   /// The first option that is out of range, if any.

@@ -12,6 +12,9 @@ namespace {
 constexpr duration pause_max = milliseconds{64};
 /// Allows for the requests by which a waiting member takes a token.
 constexpr duration yield_margin = milliseconds{10};
+/// After a failed load, we leave each refresh to the other members for this long. Otherwise the
+/// member with the most requests could keep all on an old value, although only its loader fails.
+constexpr duration refresh_delay = milliseconds{250};
 /// After so many loads in a row have exceeded `load_timeout`, our loader is taken to hang.
 constexpr unsigned overdue_in_a_row_max = 3;
 /// Each look at a flight's deadlines goes through all its callers, so close ones share a look.
@@ -40,15 +43,16 @@ void flights::get(const std::string& key, instant began, instant deadline, calle
   }
   const auto [found, is_new] = flights_.try_emplace(key);
   flight& ours = found->second;
+  ours.key = &found->first;
+  ours.loads_anyway = ours.loads_anyway || who == 0;
   if (who != 0) {
     const instant patient_until = began + (deadline - began) / 2;
     ours.callers.push_back({began, deadline, patient_until, who});
     ours.next_caller_at = std::min(ours.next_caller_at, patient_until);
-    set_alarm(key, ours);
+    set_alarm(ours);
     check_stale(key, ours);
   }
   if (!is_new) return;
-  ours.loads_anyway = who == 0;
   ours.batch = with;
   begin_attempt(key, ours);
 }
@@ -192,11 +196,14 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
   if (stopped_ || (ours.callers.empty() && (waits || !ours.loads_anyway)))
     return land(key, now_, {});
   if (waits) {
+    // The callers of popular keys must not fill all places while another member's load hangs.
+    const bool is_crowded = out_.waiting_callers() > flights_.size() + flights_max_ / 2;
+    if (is_crowded && ours.lone_load == 0) load_alone(key, ours);
     // All keys with the same pause look at the same moments, so that they share their requests.
     ours.has_waited = true;
     ours.look_again_at = (now_ / ours.pause + 1) * ours.pause;
     ours.pause = std::min(2 * ours.pause, pause_max);
-    return set_alarm(key, ours);
+    return set_alarm(ours);
   }
   // While our loader hangs, a token would only make others wait. But an old answer is served only
   // once the owner knows of a failure.
@@ -230,6 +237,7 @@ std::optional<result<std::string>> flights::answer_in(const record& seen, const 
 
 void flights::refresh(const std::string& key, batch_id with) {
   if (stopped_ || refreshes_.size() >= flights_max_ || !refreshes_.insert(key).second) return;
+  if (latest_load_failed_) return postponed_refreshes_.push_back({now_ + refresh_delay, key, with});
   acquire(key, out_.near_version(key), 0, true, with);
 }
 
@@ -269,7 +277,7 @@ void flights::on_acquired(load next, batch_id with, const result<std::string>& r
 
 // The cluster has nothing more to offer to this attempt.
 void flights::go_on_alone(const std::string& key, flight& ours) {
-  if (ours.callers.empty() && !ours.loads_anyway) return land(key, now_, {});
+  if (!ours.is_wanted()) return land(key, now_, {});
   ours.awaits = step::lone_load;
   if (ours.lone_load == 0) load_alone(key, ours);
 }
@@ -288,6 +296,28 @@ void flights::begin_load(const load& next, batch_id with) {
   if (batches_[with].undecided == 0) due_batches_.push_back(with);
 }
 
+void flights::call_loader(loader_call next) {
+  std::erase_if(next.loads, [this](const load& each) { return drop_if_unwanted(each); });
+  next.loads.empty() ? loads_.end_call(next.id) : out_.call_loader(std::move(next));
+}
+
+// A load whose callers have gone while it waited for its turn would only hold up those who are
+// still there.
+bool flights::drop_if_unwanted(const load& queued) {
+  if (queued.is_refresh) return false;
+  if (queued.has_token) {
+    if (flights_.at(queued.key).is_wanted()) return false;
+    insist_on(queued.key, queued.id, {}, queued.began + settings_.load_timeout);
+    land(queued.key, now_, {});
+  } else {
+    const auto found = flights_.find(queued.key);  // It may have got its answer elsewhere.
+    if (found != flights_.end() && found->second.is_wanted()) return false;
+    on_loaded_alone(queued, now_, {});
+  }
+  loads_.take(queued.id);
+  return true;
+}
+
 void flights::on_loaded(load ended, result<std::string> outcome,
                         std::optional<milliseconds> expiry) {
   const bool failed = is_failure(outcome);
@@ -297,6 +327,7 @@ void flights::on_loaded(load ended, result<std::string> outcome,
     return;
   }
   overdue_in_a_row_ = 0;
+  latest_load_failed_ = failed;
   if (failed && stopped_) return give_up(std::move(ended));
   if (failed) out_.count_failed_load();
   if (ended.has_token) return fill({std::move(ended), std::move(outcome), expiry});
@@ -344,7 +375,7 @@ void flights::fill(finished_load finished) {
       each.patient_until = may_share(ended.began, each) ? now_ : now_ + (each.deadline - now_) / 2;
       ours.next_caller_at = std::min(ours.next_caller_at, each.patient_until);
     }
-    set_alarm(ended.key, ours);
+    set_alarm(ours);
   }
   const std::size_t size = next->outcome.value.size();
   if (size < windowed_size_min) return send_fill(next);
@@ -411,6 +442,7 @@ void flights::insist_on(const std::string& key, load_id token, std::string body,
 void flights::give_up(load overdue) {
   if (!stopped_) out_.count_failed_load();
   ++overdue_in_a_row_;
+  latest_load_failed_ = true;
   if (!overdue.has_token) return on_loaded_alone(overdue, -forever, {});
   if (!stopped_ && (overdue.is_refresh || flights_.at(overdue.key).stale))
     return fill(
@@ -429,7 +461,7 @@ void flights::land(const std::string& key, instant current_at, result<std::strin
   answer_callers(ours, current_at, std::move(outcome), is_hit);
   ours.loads_anyway = false;
   if (!ours.callers.empty()) return begin_attempt(key, ours);
-  alarms_.erase({ours.wake_at, key});
+  if (ours.alarm) alarms_.erase(*ours.alarm);
   flights_.erase(found);
 }
 
@@ -459,11 +491,11 @@ void flights::keep_near(const std::string& key, const result<std::string>& outco
   out_.keep_near(key, copy);
 }
 
-void flights::set_alarm(const std::string& key, flight& ours) {
+void flights::set_alarm(flight& ours) {
   const instant at = std::min(ours.next_caller_at, ours.look_again_at);
-  if (at == ours.wake_at) return;
-  alarms_.erase({std::exchange(ours.wake_at, at), key});
-  if (at != forever) alarms_.emplace(at, key);
+  if (ours.alarm && (*ours.alarm)->first == at) return;
+  if (const auto earlier = std::exchange(ours.alarm, std::nullopt)) alarms_.erase(*earlier);
+  if (at != forever) ours.alarm = alarms_.emplace_hint(alarms_.end(), at, ours.key);
 }
 
 void flights::check_callers(const std::string& key, flight& ours) {
@@ -503,7 +535,7 @@ void flights::wake(const std::string& key) {
     ours.look_again_at = forever;
     unsent_look_ups_.push_back(key);
   }
-  set_alarm(key, ours);
+  set_alarm(ours);
 }
 
 void flights::stop() {
@@ -523,9 +555,14 @@ void flights::advance() {
   while (std::optional<load> overdue = loads_.take_overdue(now_))
     give_up(*std::move(overdue));
   while (!alarms_.empty() && alarms_.begin()->first <= now_)
-    wake(std::string(alarms_.begin()->second));
+    wake(*alarms_.begin()->second);
   while (!yielded_.empty() && yielded_.begin()->second <= now_)
     yielded_.erase(yielded_.begin());
+  while (!postponed_refreshes_.empty() && postponed_refreshes_.front().at <= now_) {
+    const postponed_refresh& next = postponed_refreshes_.front();
+    if (!stopped_) acquire(next.key, out_.near_version(next.key), 0, true, next.with);
+    postponed_refreshes_.pop_front();
+  }
   send_look_ups();
   call_for_batches();
   while (!tokens_to_return_.empty() && tokens_to_return_.front().at <= now_) {
@@ -539,13 +576,14 @@ void flights::advance() {
   }
   const bool may_call = !stopped_ && (unsent_bytes_ < unsent_bytes_max || now_ < hurry_until_);
   while (std::optional<loader_call> next = loads_.begin_call(now_, may_call))
-    out_.call_loader(*std::move(next));
+    call_loader(*std::move(next));
 }
 
 instant flights::next_deadline() const {
   instant next = stopped_ ? forever : loads_.next_deadline();
   if (!alarms_.empty()) next = std::min(next, alarms_.begin()->first);
   if (!tokens_to_return_.empty()) next = std::min(next, tokens_to_return_.front().at);
+  if (!postponed_refreshes_.empty()) next = std::min(next, postponed_refreshes_.front().at);
   return next;
 }
 

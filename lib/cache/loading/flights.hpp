@@ -63,6 +63,9 @@ class flights {
                                                          load_id version) = 0;
     virtual void keep_near(const std::string& key, const record& copy) = 0;
 
+    /// The callers of all caches of this member, since they share one limit.
+    virtual std::size_t waiting_callers() = 0;
+    /// 0 once this member has left. Then it can't use submit_many(), nor get a token.
     virtual session_id session() = 0;
     virtual bool was_removed(session_id id) = 0;
     virtual session_id owner_of(const std::string& key) = 0;
@@ -81,7 +84,7 @@ class flights {
   /// For the caller 0, the key is loaded although nobody waits for it.
   void get(const std::string& key, instant began, instant deadline, caller_id who,
            batch_id with = 0);
-  /// Answers the caller with errc::canceled, if it still waits. Its key's load goes on.
+  /// Answers the caller with errc::canceled, if it still waits. A load that has begun goes on.
   void cancel(const std::string& key, caller_id who);
   /// Loads a key whose record wants_refresh(), unless somebody else does.
   void refresh(const std::string& key, batch_id with = 0);
@@ -145,20 +148,32 @@ class flights {
     duration pause = milliseconds{1};
   };
 
+  /// When to wake which flight. The keys are those in `flights_`.
+  using alarm_list = std::multimap<instant, const std::string*>;
+
   struct flight : attempt {
+    bool is_wanted() const { return !callers.empty() || loads_anyway; }
+
+    const std::string* key = nullptr;  ///< In `flights_`.
     std::vector<caller> callers{};
     batch_id batch = 0;
-    bool loads_anyway = false;  ///< It began without a caller, and so doesn't end with its last.
+    bool loads_anyway = false;  ///< The key is wanted for later, so it needs no caller.
     load_id lone_load = 0;      ///< The latest, while it runs.
     instant lone_load_began{};
     instant look_again_at = forever;
     instant next_caller_at = forever;  ///< The first deadline or end of a caller's patience.
-    instant wake_at = forever;         ///< Its entry in `alarms_`.
+    std::optional<alarm_list::iterator> alarm{};
   };
 
   struct batch {
     std::size_t undecided = 0;  ///< Requests whose responses may add a load.
     std::vector<load_id> loads{};
+  };
+
+  struct postponed_refresh {
+    instant at;
+    std::string key;
+    batch_id with;
   };
 
   struct token_to_return {
@@ -182,6 +197,8 @@ class flights {
   void go_on_alone(const std::string& key, flight& ours);
   void load_alone(const std::string& key, flight& ours);
   void begin_load(const load& next, batch_id with);
+  void call_loader(loader_call next);
+  bool drop_if_unwanted(const load& queued);
   void on_loaded_alone(const load& ended, instant current_at, result<std::string> outcome);
   void fill(finished_load finished);
   void send_fill(const finished_ptr& finished);
@@ -208,7 +225,7 @@ class flights {
   void release_batch(batch_id id);
   void call_for_batches();
   void wake(const std::string& key);
-  void set_alarm(const std::string& key, flight& ours);
+  void set_alarm(flight& ours);
 
   const cache_options settings_;
   const std::size_t flights_max_;
@@ -218,8 +235,9 @@ class flights {
   bool stopped_ = false;
 
   std::unordered_map<std::string, flight, key_hash> flights_;
-  std::set<std::pair<instant, std::string>> alarms_;
+  alarm_list alarms_;
   std::set<std::string> refreshes_;
+  std::deque<postponed_refresh> postponed_refreshes_;
   std::vector<std::string> unsent_look_ups_;
   std::map<batch_id, batch> batches_;
   std::vector<batch_id> due_batches_;
@@ -227,6 +245,7 @@ class flights {
   /// Our failed loads, with the time until which we leave their keys to those who wait for them.
   std::map<load_id, instant> yielded_;
   unsigned overdue_in_a_row_ = 0;
+  bool latest_load_failed_ = false;
   instant hurry_until_{};  ///< The last deadline of a caller whose patience has ended.
   std::deque<finished_ptr> unsent_fills_;
   std::size_t unsent_bytes_ = 0;

@@ -335,6 +335,7 @@ void cache_shell::count_passed_value([[maybe_unused]] std::size_t size) {
 }
 
 load_id cache_shell::near_version(const std::string& key) {
+  if (!has_kept_large_copy_) return 0;
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near.find_record(shard_of(key), key);
   return copy.value.size() >= revalidated_size_min ? copy.version : 0;
@@ -348,6 +349,7 @@ std::optional<result<std::string>> cache_shell::near_copy(const std::string& key
 
 void cache_shell::keep_near(const std::string& key, const record& copy) {
   const bool is_large = copy.value.size() >= revalidated_size_min;
+  has_kept_large_copy_ = has_kept_large_copy_ || is_large;
   const base::unique_lock lock(host_.mutex);
   host_.near.put_record(shard_of(key), key, copy,
                         copy.served_until + (is_large ? revalidation_time : duration{}));

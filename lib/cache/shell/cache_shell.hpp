@@ -129,6 +129,7 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   load_id near_version(const std::string& key) override;
   std::optional<result<std::string>> near_copy(const std::string& key, load_id version) override;
   void keep_near(const std::string& key, const record& copy) override;
+  std::size_t waiting_callers() override { return host_.callers; }
   session_id session() override { return node().session(); }
   bool was_removed(session_id id) override { return node().was_removed(id); }
   session_id owner_of(const std::string& key) override { return node().owner_of(key); }
@@ -174,6 +175,7 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   std::optional<asio::steady_timer> timer_{std::in_place, node().io()};  ///< Empty after stop().
   instant timer_at_ = forever;
   bool is_feeding_ = false;
+  bool has_kept_large_copy_ = false;  ///< Until then, near_version() need not look.
   std::optional<asio::steady_timer> trim_timer_{std::in_place,
                                                 node().io()};  ///< Empty after stop().
   std::size_t untrimmed_bytes_ = 0;
