@@ -143,8 +143,8 @@ struct batch_loader {
 /// fails, this member's callers get its error, and the next get() loads again. If other members
 /// have been waiting for that load, one of them makes the next.
 ///
-/// Soon after cluster::leave() has begun, get() only loads. But set(), remove() and clear() still
-/// work while a member that this one knew is running, so that requests can be finished.
+/// After cluster::leave(), all calls still work while a member that this one knew is running, so
+/// that requests can be finished. But what this member then loads is not stored.
 ///
 /// Every function may be called from any thread, and <lifering/callback.hpp> describes the forms
 /// with a callback. A bad key is returned as an error, and never thrown: errc::empty_key, or

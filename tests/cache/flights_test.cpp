@@ -487,9 +487,14 @@ struct departed_host final : detail::effects {
   /// Writes the value, or erases the key if it is empty. Calls `then` once the request is sent.
   detail::outcome change(
       const std::string& value, const std::function<void()>& then = [] {}) {
+    return ask(value.empty() ? detail::operation::clear : detail::operation::write, value, then);
+  }
+
+  detail::outcome ask(
+      detail::operation kind, const std::string& value = {},
+      const std::function<void()>& then = [] {}) {
     ended.reset();
     changes.set_time(world.now);
-    const auto kind = value.empty() ? detail::operation::clear : detail::operation::write;
     changes.submit(
         {++last_id, kind, detail::shard_of("key", world.settings), 0, 1000, "key", value, true});
     for (then(); !ended; changes.advance()) {
@@ -518,7 +523,7 @@ struct departed_host final : detail::effects {
   std::optional<detail::outcome> ended;
 };
 
-TEST_CASE("a node that has left makes its changes through any member that still answers") {
+TEST_CASE("a node that has left makes its requests through any member that still answers") {
   using detail::outcome;
   departed_host left;
   CHECK(left.change("first") == outcome::done);
@@ -537,6 +542,17 @@ TEST_CASE("a node that has left makes its changes through any member that still 
       is_gone ? left.changes.disconnected(left.members[0]) : void();
     }) == outcome::unknown);
     CHECK(left.stored() == "first");
+    CHECK(left.change("second") == outcome::done);
+  }
+  SECTION("a read doesn't wait for a silent member, and only the first waits for silent members") {
+    left.ignores[0] = true;
+    CHECK(left.ask(detail::operation::read) == outcome::done);
+    left.ignores = {true, true, true};
+    const detail::instant began = left.world.now;
+    CHECK(left.ask(detail::operation::read) == outcome::unknown);
+    CHECK(left.ask(detail::operation::read) == outcome::unavailable);
+    CHECK(left.world.now == began + 400ms);
+    left.ignores = {};
     CHECK(left.change("second") == outcome::done);
   }
   SECTION("all members have gone") {

@@ -15,7 +15,9 @@ namespace {
 
 /// Two members whose loader returns how often it has been called, and waits while `held`.
 struct two_caches {
-  explicit two_caches(lifering::cache_options settings = {}) {
+  explicit two_caches(lifering::cache_options settings = {},
+                      const lifering::cache_node_options& shared = generous())
+      : node_a(first, shared), node_b(second, shared) {
     settings.load_timeout = patience;
     settings.loaders = 2;
     const auto load = [this](const std::string& key) {
@@ -37,8 +39,8 @@ struct two_caches {
   std::atomic<bool> held = false;
   joined_member first{"a", nullptr};
   joined_member second{"b", &first};
-  lifering::cache_node node_a{first, generous()};
-  lifering::cache_node node_b{second, generous()};
+  lifering::cache_node node_a;
+  lifering::cache_node node_b;
   std::optional<lifering::cache> a;
   std::optional<lifering::cache> b;
 };
@@ -133,6 +135,38 @@ TEST_CASE("a member that leaves can change keys all the while, and afterwards") 
     REQUIRE(both.b->get("key").or_throw() != old);
   }
   CHECK(left.get());
+}
+
+TEST_CASE("a member can change keys after a leave that has run out of time") {
+  auto slow = generous();
+  slow.move_bytes_per_second = 1;
+  two_caches both({.near_time = {}}, slow);
+  for (int i = 0; i < 100; ++i)
+    both.b->set(std::to_string(i), std::string(10'000, 'x')).or_throw();
+  static_cast<void>(both.first.leave(std::chrono::milliseconds{200}));
+  CHECK(both.node_b.stats().entries < 100);
+  const auto change_to = [&](const std::string& value) {
+    both.a->set("key", value).or_throw();
+    CHECK(both.b->get("key").or_throw() == value);
+  };
+  change_to("while its entries still move");
+  both.first.stop();
+  REQUIRE(eventually([&] { return both.node_a.stats().nodes == 0; }));
+  change_to("without them");
+}
+
+TEST_CASE("a member that has left still gets the others' values, and loads the missing ones") {
+  two_caches both({.near_time = {}});
+  both.b->get_many({"1", "2", "3"});
+  both.first.leave(patience).or_throw();
+  CHECK(both.a->get("1").or_throw() == both.b->get("1").or_throw());
+  for (const auto& each : both.a->get_many({"2", "3"}))
+    CHECK(each);
+  CHECK(both.loads == 3);
+  both.b->remove("1").or_throw();
+  CHECK(both.a->get("1").or_throw() == "4");
+  both.second.stop();
+  CHECK(eventually([&] { return both.a->get("2").or_throw() == "5"; }));
 }
 
 TEST_CASE("clear() empties one cache on all members, with its near copies and its running loads") {

@@ -130,12 +130,14 @@ void flights::send_look_ups() {
   const auto request_for = [this](const std::string& key) {
     return cache_store::look_up(flights_.at(key).held);
   };
-  if (unsent_look_ups_.size() == 1) {
-    const std::string& key = unsent_look_ups_.front();
-    out_.submit({.key = key, .body = request_for(key)}, {},
-                [this, key, asked = now_](const result<std::string>& response) {
-                  on_looked_up(key, response, asked);
-                });
+  if (unsent_look_ups_.empty()) return;
+  if (unsent_look_ups_.size() == 1 || out_.session() == 0) {
+    for (const std::string& key : unsent_look_ups_) {
+      out_.submit({.key = key, .body = request_for(key)}, {},
+                  [this, key, asked = now_](const result<std::string>& response) {
+                    on_looked_up(key, response, asked);
+                  });
+    }
     return unsent_look_ups_.clear();
   }
   std::map<session_id, std::vector<std::string>> by_owner;
@@ -175,7 +177,8 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
       if (!ours.has_waited) hold_batch(ours.batch);
       return unsent_look_ups_.push_back(key);
     }
-    if (seen.is_servable(asked) && out_.owner_of(key) != out_.session())
+    const session_id self = out_.session();
+    if (seen.is_servable(asked) && (self == 0 || out_.owner_of(key) != self))
       keep_near(key, *outcome, seen.version, asked + settings_.near_time);
     if (seen.wants_refresh(asked)) refresh(key, ours.batch);
     return land(key, asked, *std::move(outcome), !ours.missed && ours.lone_load == 0);

@@ -7,12 +7,16 @@ namespace lifering::cache_detail {
 void forwarder::submit(request asked) {
   const call_id id = asked.id;
   if (calls_.size() >= settings_.requests_max) return out_.complete(id, outcome::busy, {});
-  const instant deadline = now_ + std::chrono::milliseconds{asked.timeout_ms};
+  instant deadline = now_ + std::chrono::milliseconds{asked.timeout_ms};
+  if (asked.kind == operation::read) {
+    if (!takes_reads_) return out_.complete(id, outcome::unavailable, {});
+    deadline = std::min<instant>(deadline, now_ + 2 * settings_.peer_timeout);
+  }
   ask_next(calls_.emplace(id, call{std::move(asked), deadline}).first->second);
 }
 
 void forwarder::ask_next(call& pending) {
-  const bool is_repeatable = pending.asked.kind == operation::clear;
+  const bool is_repeatable = pending.asked.kind != operation::write;
   const auto next = std::ranges::find_if(
       members_, [&](session_id id) { return std::ranges::count(pending.tried, id) == 0; });
   pending.ask_next_at = pending.deadline;
@@ -57,6 +61,7 @@ void forwarder::advance() {
       std::stable_partition(members_.begin(), members_.end(), [&](session_id id) {
         return std::ranges::count(pending.awaited, id) == 0;
       });
+      if (pending.asked.kind == operation::read) takes_reads_ = false;
       fail(pending);
     } else if (now_ >= pending.ask_next_at) {
       ask_next(pending);

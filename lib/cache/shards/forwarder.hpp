@@ -1,11 +1,12 @@
-// Carries the changes of a node that has handed its shards over and left, since its process still
-// finishes requests. It knows no socket, clock or thread.
+// Carries the reads and changes of a node that has left, since its process still finishes requests.
+// It knows no socket, clock or thread.
 //
-// It asks a member to make the change as a request of its own. For that it keeps the connections
+// It asks a member to make each as a request of its own. For that it keeps the connections
 // that it had dialed, on which the members have already confirmed who it is. It opens no others.
 //
 // Invariant: a write is executed at most once. It goes to a second member only if the first has
-// refused it. An erasure does no harm twice, so it also goes on when a member is slow or has gone.
+// refused it. A read or an erasure does no harm twice, so it also goes on when a member is slow or
+// has gone.
 #pragma once
 
 #include <map>
@@ -48,6 +49,8 @@ class forwarder {
   effects& out_;
   session_list members_;  ///< Those that have answered lately come first.
   std::map<call_id, call> calls_;
+  /// Until one has had no answer in time. A get can load instead, so only the first may wait.
+  bool takes_reads_ = true;
   instant now_{};
 };
 

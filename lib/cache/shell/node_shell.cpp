@@ -255,7 +255,7 @@ void node_shell::submit_many(read_list reads, std::optional<std::chrono::millise
                              multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
-  if (const auto refused = refusal(operation::read)) {
+  if (const auto refused = forwarder_ ? has_stopped() : refusal(operation::read)) {
     counters_.failed += reads.size();
     lock.unlock();
     return done(read_results(reads.size(), *refused));
@@ -278,7 +278,8 @@ std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> gi
 
 /// The error for a new request, if we can't take one.
 std::optional<result<std::string>> node_shell::refusal(operation kind) const {
-  const bool forwards = forwarder_ && (kind == operation::write || kind == operation::clear);
+  // Others would wait for a load whose token we hold, and we may exit at any moment.
+  const bool forwards = forwarder_ && kind != operation::fill;
   if (!forwards && (!machine_ || machine_->is_closed())) return has_stopped();
   if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
   return result_of(outcome::busy, {});
@@ -322,7 +323,7 @@ session_id node_shell::owner_of(std::string_view key) {
 
 session_id node_shell::session() {
   const base::unique_lock lock(mutex_);
-  return machine_ ? machine_->members().self() : 0;
+  return machine_ && !machine_->is_closed() ? machine_->members().self() : 0;
 }
 
 bool node_shell::was_removed(session_id id) {
@@ -484,6 +485,8 @@ void node_shell::turn() {
   check_waiters(now);
 
   const bool stops = stopping_;
+  // The process also finishes its requests after a leave that has run out of time.
+  if (stops && asked_to_leave_) start_forwarder();
   const bool forwards = forwarder_.has_value();
   std::set<std::string> addresses;
   std::map<session_id, std::uint64_t> fingerprints;
@@ -608,13 +611,16 @@ void node_shell::advance_machine(instant now) {
   }
   multi_inbox_.clear();
   machine_->advance();
-  if (machine_->is_closed() && !forwarder_ && source_ == entry_source::loader) start_forwarder();
+  if (machine_->is_closed()) start_forwarder();
 }
 
 void node_shell::start_forwarder() {
+  if (forwarder_ || source_ != entry_source::loader) return;
+  const group& known = machine_->members();
   session_list members;
-  for (const participant& each : machine_->members().current().members) {
-    if (network_.has_dialed(each.id)) members.push_back(each.id);
+  for (const participant& each : known.current().members) {
+    if (!network_.has_dialed(each.id)) continue;
+    members.insert(known.unresponsive(each.id) ? members.end() : members.begin(), each.id);
   }
   forwarder_.emplace(settings(), static_cast<effects&>(*this), std::move(members));
 }

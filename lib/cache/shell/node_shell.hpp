@@ -64,7 +64,7 @@ class node_shell final : effects, part, network::listener {
   /// 0 if there is none.
   session_id owner_of(std::string_view key);
   std::optional<std::string> owner(std::string_view key);
-  /// 0 once we have stopped.
+  /// 0 once we have handed our shards over for a leave, or have stopped.
   session_id session();
   bool was_removed(session_id id);
   cache_node_stats stats();
@@ -170,7 +170,7 @@ class node_shell final : effects, part, network::listener {
   read_gate* gate_ LIFERING_GUARDED_BY(mutex_) = nullptr;
   /// Empty once stopped. Only our thread makes it cause effects.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
-  /// Takes the embedded cache's changes once the machine is closed, and outlasts it.
+  /// Takes the embedded cache's requests once a leave has closed or ended the machine.
   std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiting_reads> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
