@@ -17,23 +17,13 @@
 //   - Once remove() has succeeded, a later get() on any member returns only values whose loading
 //     began after remove() was called. set() and clear() are as strong. Neither a refresh nor
 //     `stale_if_error` brings a removed value back.
-//   - Members that join, leave or drain lose no entry. A rolling restart can change the options,
-//     except for `name` and `shard_bits`; see also `near_time`. Members with other
-//     `shard_bits` only load until the rest are gone.
+//   - Members that join, leave or drain lose no entry; one that crashes does, unless there are
+//     `replicas`. A rolling restart can change the options, except for `name` and `shard_bits`.
 //   - Memory, waiting callers and threads are bounded, even while the loader hangs.
 //
-// Limits:
-//   - A minority that is cut off only loads at first, and its set() and remove() fail. After
-//     `partition_timeout`, 30 s, it starts an empty cache of its own, and changes reach only their
-//     own side. Once the network has healed, the losing side erases the keys that it has changed,
-//     and is balanced when that is done. It misses those whose owner has stopped or been removed.
-//   - The same holds for members that start while no seed answers or refuses for 10 s, and behind
-//     a firewall that rejects connections. If such groups differ in `shard_bits`, the smaller one
-//     stops caching but erases nothing; if they can't read each other's version, both go on.
-//   - A value that exceeds its owner's `memory` is loaded by each member that wants it.
-//   - With one replica, a member that crashes takes its share of the entries with it, each time.
-//   - If a virtual machine was paused until its member was removed, a hit in the first milliseconds
-//     afterwards may return a replaced value, because hits check the lease by a coarse clock.
+// The cache needs no store, and prefers to stay available. So after a network partition has lasted
+// for `partition_timeout`, 30 s, each side has a cache of its own, which the other side's changes
+// don't reach. <lifering/cache/options.hpp> describes that, and the limits of the other options.
 #pragma once
 
 #include <chrono>

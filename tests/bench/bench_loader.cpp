@@ -9,9 +9,9 @@
 //   shuffle                             puts the keys into a random order
 //   get PASSES THREADS                  gets each key once in each pass; answers the seconds
 //   many SIZE                           gets the keys with get_many(), so many at a time
-//   failures MILLISECONDS               gets all keys at once, each by itself; answers how many
-//   fail loader MILLISECONDS                 makes each load take so long, or fail at once if that
-//   is -1 ask MILLISECONDS                    begins a get of each key, and doesn't wait for it
+//   failures MILLISECONDS               gets all keys at once, one by one; answers how many fail
+//   ask MILLISECONDS                    begins a get of each key, and doesn't wait for it
+//   loader MILLISECONDS                 makes each load take so long, or with -1 fail at once
 //   loads                               answers how often the loader has been called
 #include <algorithm>
 #include <atomic>

@@ -17,7 +17,8 @@ struct LIFERING_API cache_node_options {
   /// The limit for the entries of all caches that this member holds as owner or backup, in bytes;
   /// at least 64 KiB. Local copies of other members' values (see `cache_options::near_time`) may
   /// take an eighth of this in addition. After a burst of values of 128 KiB or more, the cache
-  /// calls glibc's malloc_trim(), so that the process shrinks again.
+  /// calls glibc's malloc_trim(), so that the process shrinks again. A value that exceeds its
+  /// owner's limit is loaded by each member that wants it.
   std::size_t memory = std::size_t{64} << 20;
 
   /// The node publishes its address under this name in member::services, which is how the nodes
@@ -39,7 +40,8 @@ struct LIFERING_API cache_node_options {
   std::string advertise{};
 
   /// How many members hold each entry, the owner included; 1 to 8. set() and remove() wait for all
-  /// of them. While nodes differ in this option, the greatest value applies.
+  /// of them. While nodes differ in this option, the greatest value applies. With 1, a member that
+  /// crashes takes its share of the entries with it, each time.
   unsigned replicas = 1;
 
   /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
@@ -59,11 +61,21 @@ struct LIFERING_API cache_node_options {
   /// The others wait equally long before they take over from it while it may still be running, so
   /// that a shard never has two owners. A lease is renewed four times in this period; with more
   /// than five nodes, only while it is needed. 100 ms to 1 min, and at least four round-trip times.
+  ///
+  /// Hits check the lease by a coarse clock. So if a virtual machine was paused until its member
+  /// was removed, a hit in the first milliseconds afterwards may return a replaced value.
   std::chrono::milliseconds lease{1000};
 
-  /// How long nodes that can't reach a majority refuse requests. Afterwards they serve again, as a
-  /// group of their own whose data diverges from that of the others. From twice `lease` to ten
-  /// years.
+  /// For this long, nodes that can't reach a majority only load, and their set() and remove() fail.
+  /// Then they start an empty cache of their own, and changes reach only their own side. From twice
+  /// `lease` to ten years.
+  ///
+  /// Once the network has healed, the losing side erases the keys that it has changed, and is
+  /// balanced when that is done. It misses those whose owner has stopped or been removed.
+  ///
+  /// Separate caches also form if members start while no seed answers or refuses for 10 s, and
+  /// behind a firewall that rejects connections. If they differ in `shard_bits`, the smaller one
+  /// stops caching but erases nothing; if they can't read each other's version, both go on.
   std::chrono::milliseconds partition_timeout{30000};
 
   /// The rate limit for copying entries to new holders. It applies to the whole cluster, and so
