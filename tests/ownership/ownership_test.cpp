@@ -74,6 +74,7 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   SECTION("by leave()") {
     CHECK(a.member.leave(patience));
     CHECK(a.keys->enter("key", patience).error == errc::stopped);
+    CHECK(a.keys->wait_balanced(patience).error == errc::stopped);
   }
   SECTION("by stop()") {
     a.member.stop();

@@ -2,6 +2,8 @@
 
     python3 servers_test.py STORE_CLIENT FOLDER_FOR_SERVERS CASE...
 """
+import base64
+import collections
 import contextlib
 import http.server
 import json
@@ -29,7 +31,8 @@ class StoreTest(unittest.TestCase):
 
     def connect(self, store, **environment):
         """Returns a function that gives the client a command, and returns its answer."""
-        client = servers.start(self.cleanup, [PROGRAM, store], env={**os.environ, **environment},
+        proxy = {"all_proxy": "http://127.0.0.1:1", "no_proxy": "", "NO_PROXY": ""}  # No store may use it.
+        client = servers.start(self.cleanup, [PROGRAM, store], env={**os.environ, **proxy, **environment},
                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
         def ask(command, freeze=lambda is_frozen: None):
@@ -104,6 +107,16 @@ class Postgres(StoreTest):
         servers.wait_until(lambda: self.ask("write") != "ok", "the connection is read-only")
         self.assert_once(lambda: self.ask("write") == "ok")
 
+    def test_passes_a_read_only_server_over_and_uses_the_given_table(self):
+        standby = servers.Postgres(self.cleanup, "--default_transaction_read_only=on")
+        self.server.query("CREATE SCHEMA shop")
+        both = "postgres:" + self.server.address_in(f"{standby.folder},{self.server.folder}")
+        ask = self.connect(both, STORE_TABLE="shop.leases")
+        self.assert_once(lambda: ask("write") == "ok")
+        self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
+        for table in "", "1st", "a.b.c", "shop.", "leases; DROP TABLE users":
+            self.assertIn("use a name such as", self.connect(both, STORE_TABLE=table)("write"))
+
     def test_silent_host_costs_at_most_one_call(self):
         first, second = self.relay(), self.relay()
         ports = f"{first.port},{second.port}"
@@ -156,38 +169,56 @@ class Postgres(StoreTest):
         self.assertNotIn("secrets", answer)
 
 
-class ApiServerDouble(http.server.ThreadingHTTPServer):
-    """Accepts every write unless it has a refusal, and notes when it was asked. A real server takes long to restart or overload."""
+class Double(http.server.ThreadingHTTPServer):
+    """Gives every request the `answer` that is set, and notes it. A real server can't be made to fail in each way."""
+
+    Request = collections.namedtuple("Request", "path body port time")
+    SUCCESS = 200, {"succeeded": True, "responses": [], "metadata": {"uid": "1", "resourceVersion": "1"}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
-            self.server.asked_at.append(time.monotonic())
-            refusal = self.server.refusal
-            self.send_response(429 if refusal else 201)
+            asked = self.rfile.read(int(self.headers["Content-Length"] or 0))
+            (status, body), self.close_connection = self.server.answer, not self.server.keeps_connections
+            self.server.requests.append(Double.Request(self.path, asked, self.client_address[1], time.monotonic()))
+            body = (body if isinstance(body, str) else json.dumps(body)).encode()
+            self.send_response(status)
             self.send_header("Retry-After", str(self.server.retry_after))
-            body = (refusal or json.dumps({"metadata": {"uid": "1", "resourceVersion": "1"}})).encode()
             self.send_header("Content-Length", str(len(body)))
+            if self.close_connection:
+                self.send_header("Connection", "close")
             self.end_headers()
             self.wfile.write(body)
+
+        do_GET = do_POST
 
         def log_message(self, *_):
             pass
 
     def __init__(self, cleanup):
         super().__init__(("127.0.0.1", 0), self.Handler)
-        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
-        self.asked_at, self.refusal, self.retry_after = [], None, 0
-        self.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.server_port)}
-        for name in "token", "namespace":
-            (self.folder / name).write_text("test")
-        self.rotate_authority()
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests, self.answer, self.retry_after, self.keeps_connections = [], self.SUCCESS, 0, False
+        threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
         cleanup.callback(self.shutdown)
 
-    def rotate_authority(self):
-        servers.certify(self.folder, "ca", f"/CN={len(self.asked_at)}")
-        servers.certify(self.folder, "server", "/CN=api", "ca", ["127.0.0.1"])
+    def handle_error(self, *_):
+        pass  # A client may go away at any time.
+
+
+class ApiServerDouble(Double):
+    def __init__(self, cleanup):
+        super().__init__(cleanup)
+        self.folder = pathlib.Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        self.environment = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(self.server_port)}
+        for name in "token", "namespace":
+            (self.folder / name).write_text("test\n")
+        self.rotate_authority()
+
+    def rotate_authority(self, ip="127.0.0.1"):
+        servers.certify(self.folder, "ca", f"/CN={len(self.requests)}")
+        servers.certify(self.folder, "server", "/CN=api", "ca", [ip])
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.folder / "server.crt", self.folder / "server.key")
 
@@ -197,26 +228,69 @@ class ApiServerDouble(http.server.ThreadingHTTPServer):
 
 
 class Kubernetes(StoreTest):
-    def test_follows_a_rotation_of_the_authority(self):
+    def connect_to_double(self, **more):
         server = ApiServerDouble(self.cleanup)
-        ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
+        return server, self.connect(f"kubernetes:{server.folder}", **{**server.environment, **more})
+
+    def test_follows_a_rotation_of_the_authority_and_believes_no_other_host(self):
+        server, ask = self.connect_to_double()
         self.await_answer(ask, "ok")
         server.rotate_authority()
         self.await_answer(ask, "ok")
+        server.rotate_authority("192.0.2.1")
+        self.await_answer(ask, "subject name")
 
     def test_waits_as_long_as_a_busy_server_asks_but_not_for_one_that_shuts_down(self):
-        server = ApiServerDouble(self.cleanup)
-        ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
-        server.refusal, server.retry_after = "The apiserver is shutting down, please try again later.", 30
+        server, ask = self.connect_to_double()
+        server.answer, server.retry_after = (429, "The apiserver is shutting down, please try again later."), 30
         self.await_answer(ask, "is shutting down")
-        server.refusal = None
+        server.answer = server.SUCCESS
         self.assert_once(lambda: ask("write") == "ok")
 
-        server.refusal, server.retry_after = "Too many requests, please try again later.\n", 3
-        self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
-        server.refusal, refused = None, len(server.asked_at) - 1
+        for server.retry_after, pause in (3, 3), (0, 1):
+            server.answer = 429, "Too many requests, please try again later.\n"
+            self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
+            server.answer, refused = server.SUCCESS, len(server.requests) - 1
+            self.await_answer(ask, "ok")
+            self.assertGreaterEqual(server.requests[refused + 1].time - server.requests[refused].time, pause)
+
+    def test_only_a_verdict_about_the_lease_is_a_refusal(self):
+        """A refusal tells a member that it has been revoked, so it gives all of its keys up."""
+        server, ask = self.connect_to_double()
+        about = lambda kind: {"message": "because", "details": {"kind": kind}}
+        for server.answer, expected in [
+                ((404, about("leases")), "refused"), ((409, about("Lease")), "refused"),
+                ((404, about("namespaces")), "status 404, because"), ((500, about("leases")), "status 500, because"),
+                ((404, "<html>"), 'status 404, "<html>"'), ((409, []), "status 409"),
+                ((200, "<html>"), "unreadable"), ((200, {}), "unreadable")]:
+            self.assert_once(lambda: expected in ask("write"))
+        server.answer = 404, about("leases")
+        self.assert_once(lambda: "no Lease objects" in ask("count"))
+
+    def test_keeps_its_connection_until_the_server_fails(self):
+        server, ask = self.connect_to_double()
+        server.keeps_connections = True
+
+        def attempt():
+            server.requests.clear()
+            for server.answer in server.SUCCESS, (503, ""), server.SUCCESS:
+                ask("write")
+            ports = [each.port for each in server.requests]
+            return len(ports) == 3 and ports[0] == ports[1] != ports[2]
+        self.assert_once(attempt)
+
+    def test_takes_its_options_or_else_the_settings_of_its_pod(self):
+        server, ask = self.connect_to_double()
         self.await_answer(ask, "ok")
-        self.assertGreaterEqual(server.asked_at[refused + 1] - server.asked_at[refused], 3)
+        self.assertIn("/namespaces/test/", server.requests[-1].path)
+        given = self.connect(f"kubernetes:{server.folder}", STORE_SERVER=server.url.replace("http", "https"), STORE_NAMESPACE="shop")
+        self.await_answer(given, "ok")
+        self.assertIn("/namespaces/shop/", server.requests[-1].path)
+        self.assertIn("https://[::1]:1", self.connect_to_double(KUBERNETES_SERVICE_HOST="::1", KUBERNETES_SERVICE_PORT="1")[1]("write"))
+        self.assertIn("https://HOST:PORT", self.connect_to_double(STORE_SERVER=server.url)[1]("write"))
+        (server.folder / "token").unlink()
+        self.assertIn("automountServiceAccountToken", ask("write"))
+        self.assertIn("there is no namespace", self.connect("kubernetes:/", **server.environment)("write"))
 
     def test_conforms_and_follows_its_service_account(self):
         server = servers.Kubernetes(self.cleanup, SERVER_PROGRAMS)
@@ -272,24 +346,26 @@ class Etcd(StoreTest):
         self.assert_once(attempt)
 
     def test_leaves_a_server_that_answers_with_errors(self):
-        class Gateway(http.server.BaseHTTPRequestHandler):
-            def do_POST(self):
-                self.rfile.read(int(self.headers["Content-Length"]))
-                self.send_response(self.server.status)
-                self.end_headers()
-                self.wfile.write(b'{"succeeded": true}')
-
-            def log_message(self, *_):
-                pass
-
-        gateways = [self.cleanup.enter_context(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Gateway)) for _ in range(2)]
-        ask = self.connect_to(f"http://127.0.0.1:{each.server_port}" for each in gateways)
-        for each in gateways:
-            threading.Thread(target=each.serve_forever, daemon=True).start()
-            self.cleanup.callback(each.shutdown)
-        for statuses in (200, 503), (503, 200), (200, 404):
-            gateways[0].status, gateways[1].status = statuses
+        gateways = Double(self.cleanup), Double(self.cleanup)
+        ask = self.connect_to(each.url for each in gateways)
+        good = Double.SUCCESS
+        for gateways[0].answer, gateways[1].answer in (good, (503, "")), ((503, ""), good), (good, (404, "")):
             self.assert_once(lambda: ask("write") == "ok")
+
+    def test_repeats_only_a_read_after_an_error_and_says_what_to_do(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url + "/"], STORE_PREFIX="shop/")
+        self.await_answer(ask, "ok")
+        self.assertEqual(gateway.requests[-1].path, "/v3/kv/txn")
+        self.assertRegex(base64.b64decode(json.loads(gateway.requests[-1].body)["compare"][0]["key"]), rb"^shop/test/\d+$")
+
+        def requests_for(command):
+            gateway.requests.clear()
+            return "status 503" in ask(command) and len(gateway.requests)
+        gateway.answer = 503, "etcdserver: request timed out"
+        self.assert_once(lambda: (requests_for("write"), requests_for("count")) == (1, 2))
+        for gateway.answer, advice in ((404, ""), "enable-grpc-gateway"), ((429, "database space exceeded"), "defragment"):
+            self.assert_once(lambda: advice in ask("write"))
 
     def test_server_without_a_majority_gives_no_old_records(self):
         etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
@@ -352,6 +428,8 @@ class Etcd(StoreTest):
                 ([], {}, "endpoints is empty"),
                 (["etcd:2379"], {}, 'has "etcd:2379"; give each server as one http://HOST:PORT'),
                 (["http://shop:secret@etcd"], {}, "has a URL with a user; set user and password instead"),
+                (["http://one http://two"], {}, "give each server as one"),
+                (["http://etcd"], {"STORE_PREFIX": ""}, "prefix is empty"),
                 (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
                 (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
                 (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),

@@ -10,6 +10,7 @@
 #include "ownership/instance.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/thrown_by.hpp"
 
 namespace lifering_test::tenants::shell {
 namespace {
@@ -81,6 +82,44 @@ TEST_CASE("a key's state is destroyed and its stop is requested, however its ten
   CHECK(eventually([&] { return state.use_count() == 1; }));
   CHECK(ended_unstopped == 0);
   here.store->start();
+}
+
+TEST_CASE("an outage calls `pause` and its end `resume`, and either of them keeps the key") {
+  const lines given = GENERATE(lines{"pause", "resume"}, lines{"resume"});
+  world here;
+  const auto noting = [&](const char* what) {
+    return [&, what](const tenure&) { here.journal.sink()(0, what); };
+  };
+  lifering::ownership_handlers handlers{.lose = noting("lose"), .resume = noting("resume")};
+  if (given.size() == 2) handlers.pause = noting("pause");
+  instance a(here, "a", handlers, {.lease = 500ms}, false);
+  const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  here.store->stop();
+  CHECK(eventually([&] { return !a.keys->status().serving && !guard->valid(); }, patience));
+  here.store->start();
+  CHECK(eventually([&] { return guard->valid() && here.journal.says("resume"); }, patience));
+  lines called = here.journal.lines();
+  called.resize(given.size());  // A stall of the machine may have added a pause.
+  CHECK(called == given);
+}
+
+TEST_CASE("a handler's error reaches the caller with its code, however it is reported") {
+  world here;
+  const auto full = std::make_error_code(std::errc::no_space_on_device);
+  const auto acquire = [&](const tenure& held, lifering::key_handler::completion done) {
+    if (held.key() == "code") throw std::system_error(full);
+    if (held.key() == "no code") throw std::system_error(std::error_code());
+    if (held.key() == "number") throw 7;
+    if (held.key() == "result") done({full, "the first report counts"});
+    done();
+    if (held.key() == "late") throw std::system_error(full);
+  };
+  instance a(here, "a", {.acquire = acquire});
+  for (const char* key : {"code", "result", "late"})
+    CHECK(a.keys->enter(key, patience).error == full);
+  for (const char* key : {"no code", "number"})
+    CHECK(a.keys->enter(key, patience).error == std::errc::io_error);
+  CHECK(a.keys->status().acquired == 0);
 }
 
 TEST_CASE("`release` is not called if the lease has ended since that call was decided") {
@@ -264,6 +303,44 @@ TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
   });
   a.keys.reset();
   CHECK(has_returned);
+}
+
+TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
+  world here;
+  std::promise<void> unblock;
+  std::atomic<int> begun = 0, returned = 0;
+  const auto store = std::make_shared<watched_store>();
+  store->before = [&, blocker = unblock.get_future().share()](auto&&...) {
+    ++begun;
+    blocker.wait_for(patience);
+    ++returned;
+  };
+  here.store_of_next = store;
+  instance a(here, "a", {}, {.lease = 100ms});
+  REQUIRE(eventually([&] { return begun > 0; }));
+  a.keys.reset();
+  CHECK(returned == 0);
+  unblock.set_value();
+  CHECK(eventually([&] { return returned == 1 && store.use_count() == 2; }));
+  CHECK(begun == 1);
+}
+
+TEST_CASE("an object that is destroyed or can't be announced leaves nothing in its member") {
+  world here;
+  instance a(here, "a", {});
+  a.keys.reset();
+  const lifering::extension host(a.member);
+  CHECK(host.service_metrics().empty());
+  a.keys.emplace(a.member, here.store, lifering::ownership_handlers{});
+  a.keys.reset();
+  int name = 0;
+  for (const std::size_t size : {200U, 10U}) {
+    const std::string filler(size, 'x');
+    while (!thrown_by([&] { a.member.update({.services = {{std::to_string(++name), filler}}}); }))
+      REQUIRE(name < 1000);
+  }
+  CHECK(thrown_by([&] { return lifering::ownership(a.member, here.store, {}).status(); }));
+  CHECK(host.service_reports().empty());
 }
 
 TEST_CASE("the metrics are the counters of the status") {
