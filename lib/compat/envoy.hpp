@@ -3,6 +3,7 @@
 // that tests can look up the raw hashes that Envoy's own tests use.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <lifering/compat.hpp>
 #include <optional>
@@ -40,8 +41,8 @@ inline normal_weights normalise(const std::vector<server>& servers) {
   for (const server& each : servers) {
     const double part = static_cast<double>(each.weight) / sum;
     result.parts.push_back(part);
-    result.least = part < result.least ? part : result.least;
-    result.greatest = part > result.greatest ? part : result.greatest;
+    result.least = std::min(result.least, part);
+    result.greatest = std::max(result.greatest, part);
   }
   return result;
 }

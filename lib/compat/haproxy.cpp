@@ -4,7 +4,9 @@
 #include <functional>
 #include <lifering/cluster/endpoint.hpp>
 #include <lifering/ring/hash.hpp>
+#include <set>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 #include "base/text.hpp"
 #include "compat/hashes/haproxy_hash.hpp"
@@ -83,36 +85,24 @@ std::optional<std::uint32_t> read_number(std::string_view text) {
 std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<server>& servers) {
   const bool by_name = options.number == haproxy::numbers::name;
   std::vector<std::uint32_t> numbers(servers.size());
-  std::vector<std::uint32_t> taken;
-  const auto take = [&taken](std::uint32_t number) {
-    const auto at = std::lower_bound(taken.begin(), taken.end(), number);
-    const bool is_free = at == taken.end() || *at != number;
-    if (is_free) {
-      taken.insert(at, number);
-    }
-    return is_free;
-  };
+  std::set<std::uint32_t> taken;
   std::vector<std::size_t> rest;
   for (std::size_t i = 0; i < servers.size(); ++i) {
     if (const auto given = servers[i].has_id ? read_number(servers[i].id) : std::nullopt) {
       numbers[i] = *given;
-      take(*given);
+      taken.insert(*given);
     } else {
       rest.push_back(i);
     }
   }
   // If two names hash to the same number, the smaller name gets it, whatever the servers' order.
-  if (by_name) {
-    std::sort(rest.begin(), rest.end(), [&servers](std::size_t a, std::size_t b) {
-      return servers[a].node->name < servers[b].node->name;
-    });
-  }
+  if (by_name) std::ranges::sort(rest, {}, [&](std::size_t i) { return servers[i].owner; });
   std::uint32_t next = 1;
   for (const std::size_t i : rest) {
     if (by_name) {
       next = 1 + crc32(servers[i].node->name) % distinct_numbers;
     }
-    while (!take(next)) {
+    while (!taken.insert(next).second) {
       next = next < number_max ? next + 1 : 1;
     }
     numbers[i] = next;
@@ -123,6 +113,7 @@ std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<
 class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
  public:
   static constexpr std::string_view name = "haproxy";
+  using system_rule::options;
   using system_rule::system_rule;
 
   template <class Visitor>
@@ -156,26 +147,20 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   }
 
   void warn(node_span nodes, std::vector<std::string>& found) const override {
-    if (!uses_numbers()) {
-      return;
-    }
+    if (options().key != haproxy::keys::id) return;
     const auto all = servers(nodes);
     const auto numbers = numbers_of(options(), all);
-    std::vector<std::pair<std::uint32_t, const ring_node*>> folded;
+    using folded_number = std::pair<std::uint32_t, std::string_view>;
+    std::vector<folded_number> folded;
     for (std::size_t i = 0; i < all.size(); ++i) {
-      folded.emplace_back(numbers[i] & distinct_numbers, all[i].node);
+      folded.emplace_back(numbers[i] & distinct_numbers, all[i].node->name);
     }
-    std::sort(folded.begin(), folded.end(), [](const auto& a, const auto& b) {
-      return a.first != b.first ? a.first < b.first : a.second->name < b.second->name;
-    });
-    const auto twice =
-        std::adjacent_find(folded.begin(), folded.end(),
-                           [](const auto& a, const auto& b) { return a.first == b.first; });
-    if (options().key == haproxy::keys::id && twice != folded.end()) {
-      found.push_back("haproxy: the numbers of " + base::quoted(twice->second->name) + " and " +
-                      base::quoted(std::next(twice)->second->name) +
-                      " are equal modulo 2^20, so that they share all points; use other ids");
-    }
+    std::ranges::sort(folded);
+    const auto twice = std::ranges::adjacent_find(folded, {}, &folded_number::first);
+    if (twice == folded.end()) return;
+    found.push_back("haproxy: the numbers of " + base::quoted(twice->second) + " and " +
+                    base::quoted(std::next(twice)->second) +
+                    " are equal modulo 2^20, so that they share all points; use other ids");
   }
 
   std::uint64_t count_points(node_span nodes) const override {
@@ -201,10 +186,6 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
 
   std::vector<server> servers(node_span nodes) const {
     return servers_of(nodes, options().order, options().ids, options().unit);
-  }
-
-  std::vector<std::uint32_t> numbers(const std::vector<server>& all) const {
-    return numbers_of(options(), all);
   }
 
  private:
@@ -254,8 +235,8 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     const std::uint32_t port = options().key == haproxy::keys::addr_port ? address->port : 0;
     const auto& bytes = address->bytes;
     if (address->is_v4()) {
-      const std::uint32_t word = bytes[12] | std::uint32_t{bytes[13]} << 8 |
-                                 std::uint32_t{bytes[14]} << 16 | std::uint32_t{bytes[15]} << 24;
+      const auto word =
+          static_cast<std::uint32_t>(base::read_little_endian(std::span(bytes).last(4)));
       return haproxy_mix(port == 0 ? word : word + haproxy_mix(port));
     }
     return xxhash32({reinterpret_cast<const char*>(bytes.data()), bytes.size()},
@@ -298,7 +279,7 @@ std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
   const auto* rule = dynamic_cast<const haproxy_rule*>(placement.foreign.rule());
   LIFERING_CHECK(rule != nullptr);
   const auto servers = rule->servers(ring_detail::sorted_by_name(nodes));
-  const auto numbers = rule->numbers(servers);
+  const auto numbers = numbers_of(rule->options(), servers);
   std::vector<std::pair<std::string, std::uint32_t>> result;
   for (std::size_t i = 0; i < servers.size(); ++i) {
     result.emplace_back(servers[i].node->name, numbers[i]);

@@ -188,10 +188,9 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     auto all =
         with_positive_weight(servers_of(nodes, options().order, options().ids, options().unit));
     if (is_twemproxy()) {
-      std::stable_sort(all.begin(), all.end(), [this](const server& a, const server& b) {
-        const std::string first = label_of(options(), a);
-        const std::string second = label_of(options(), b);
-        return first.size() != second.size() ? first.size() < second.size() : first < second;
+      std::ranges::stable_sort(all, {}, [this](const server& each) {
+        const std::string label = label_of(options(), each);
+        return std::pair(label.size(), label);
       });
     }
     return all;

@@ -90,7 +90,7 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
 
   std::vector<server> servers(node_span nodes) const {
     auto all = with_positive_weight(servers_of(nodes, {}, options().ids, options().unit));
-    std::sort(all.begin(), all.end(), [](const server& a, const server& b) { return a.id < b.id; });
+    std::ranges::sort(all, {}, &server::id);
     return all;
   }
 

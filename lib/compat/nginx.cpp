@@ -25,8 +25,7 @@ std::string hashed_name(std::string_view id) {
   }
   const std::size_t colon = id.rfind(':');
   std::string name{id};
-  if (colon != id.npos && std::all_of(id.begin() + static_cast<std::ptrdiff_t>(colon) + 1, id.end(),
-                                      [](char c) { return c >= '0' && c <= '9'; })) {
+  if (colon != id.npos && id.find_first_not_of("0123456789", colon + 1) == id.npos) {
     name[colon] = '\0';
     return name;
   }

@@ -202,23 +202,17 @@ void option_checker::complain(std::string_view name, std::string_view value,
 
 void option_checker::order(const std::vector<std::string>& value) {
   std::vector<std::string> sorted = value;
-  std::sort(sorted.begin(), sorted.end());
-  const auto twice = std::adjacent_find(sorted.begin(), sorted.end());
-  if (twice != sorted.end()) {
+  std::ranges::sort(sorted);
+  if (const auto twice = std::ranges::adjacent_find(sorted); twice != sorted.end()) {
     complain("order", "a list with " + base::quoted(*twice) + " twice", "name each server once");
   }
 }
 
-void option_checker::ids(const std::vector<server_id>& value) {
-  std::vector<std::string> names;
-  for (const server_id& each : value) {
-    if (each.id.empty()) {
-      complain("ids", "a list with an empty id for " + base::quoted(each.name), "ids aren't empty");
-    }
-    names.push_back(each.name);
+void option_checker::ids(const std::vector<server_id>& value) {  // They are sorted by name.
+  if (const auto bad = std::ranges::find(value, "", &server_id::id); bad != value.end()) {
+    complain("ids", "a list with an empty id for " + base::quoted(bad->name), "ids aren't empty");
   }
-  std::sort(names.begin(), names.end());
-  if (std::adjacent_find(names.begin(), names.end()) != names.end()) {
+  if (std::ranges::adjacent_find(value, {}, &server_id::name) != value.end()) {
     complain("ids", "a list with a name twice", "give each server one id");
   }
 }

@@ -19,20 +19,13 @@ std::uint32_t slot_of(std::string_view key, bool tags) noexcept {
   return crc16(tags ? hash_tag_of(key, '{', '}') : key) % redis_slots::count;
 }
 
-/// Rounds like lround(), which we avoid because the ring doesn't use libm.
-std::int64_t nearest(float value) {
-  return value < 0 ? -static_cast<std::int64_t>(0.5 - static_cast<double>(value))
-                   : static_cast<std::int64_t>(static_cast<double>(value) + 0.5);
-}
-
 class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots> {
  public:
   static constexpr std::string_view name = "redis_slots";
   using system_rule::system_rule;
 
   static redis_slots canonical(redis_slots options) {
-    std::sort(options.ranges.begin(), options.ranges.end(),
-              [](const auto& a, const auto& b) { return a.first < b.first; });
+    std::ranges::sort(options.ranges, {}, &redis_slots::range::first);
     return options;
   }
 
@@ -96,7 +89,9 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
     float cursor = 0;
     for (std::size_t i = 0; i < all.size() && first < redis_slots::count; ++i) {
       const float end = cursor + each;
-      std::int64_t last = std::max(nearest(end - 1), first);
+      // This rounds like lround(), which we avoid because the ring doesn't use libm.
+      const auto nearest = static_cast<std::int64_t>(static_cast<double>(end - 1) + 0.5);
+      std::int64_t last = std::max(nearest, first);
       if (i + 1 == all.size() || last >= redis_slots::count) {
         last = redis_slots::count - 1;
       }

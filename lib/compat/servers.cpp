@@ -26,18 +26,14 @@ std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<s
   servers.reserve(nodes.size());
   const auto append = [&](std::size_t index) {
     const ring_node& node = *nodes[index];
-    const auto id = std::lower_bound(
-        ids.begin(), ids.end(), node.name,
-        [](const server_id& each, const std::string& name) { return each.name < name; });
+    const auto id = std::ranges::lower_bound(ids, node.name, {}, &server_id::name);
     const bool has_id = id != ids.end() && id->name == node.name;
     servers.push_back({&node, static_cast<std::uint32_t>(index + 1),
                        whole_weight(node.weight, unit), has_id ? id->id : node.name, has_id});
   };
   std::vector<bool> listed(nodes.size());
   for (const std::string& name : order) {
-    const auto at = std::lower_bound(
-        nodes.begin(), nodes.end(), name,
-        [](const ring_node* node, const std::string& wanted) { return node->name < wanted; });
+    const auto at = std::ranges::lower_bound(nodes, name, {}, &ring_node::name);
     const auto index = static_cast<std::size_t>(at - nodes.begin());
     if (at != nodes.end() && (*at)->name == name && !listed[index]) {
       listed[index] = true;

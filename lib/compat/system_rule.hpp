@@ -101,8 +101,7 @@ class system_rule : public compat_rule {
  private:
   static System normal(System options) {
     if constexpr (requires { options.ids; }) {
-      std::sort(options.ids.begin(), options.ids.end(),
-                [](const server_id& a, const server_id& b) { return a.name < b.name; });
+      std::ranges::sort(options.ids, {}, &server_id::name);
     }
     if constexpr (requires { Rule::canonical(options); }) {
       options = Rule::canonical(std::move(options));

@@ -3,12 +3,12 @@
 
 #include <algorithm>
 #include <bit>
+#include <numeric>
 
 namespace lifering::compat {
 
 wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::point>& points) {
-  std::stable_sort(wide.begin(), wide.end(),
-                   [](const wide_point& a, const wide_point& b) { return a.hash < b.hash; });
+  std::ranges::stable_sort(wide, {}, &wide_point::hash);
   wide.erase(std::unique(wide.begin(), wide.end(),
                          [](const wide_point& a, const wide_point& b) { return a.hash == b.hash; }),
              wide.end());
@@ -34,9 +34,7 @@ wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::
   for (const std::uint64_t hash : hashes_) {
     ++buckets_[(hash >> shift_) + 1];
   }
-  for (std::size_t bucket = 1; bucket < buckets_.size(); ++bucket) {
-    buckets_[bucket] += buckets_[bucket - 1];
-  }
+  std::partial_sum(buckets_.begin(), buckets_.end(), buckets_.begin());
 }
 
 std::uint32_t wide_circle::token(std::uint64_t hash) const noexcept {

@@ -2,6 +2,7 @@
 #include "compat/hashes/haproxy_hash.hpp"
 
 #include <bit>
+#include <charconv>
 #include <lifering/ring/hash.hpp>
 #include <limits>
 
@@ -9,20 +10,12 @@ namespace lifering::compat {
 
 namespace {
 
-/// sdbm: hash * 65599 + byte.
-std::uint32_t sdbm(std::string_view key) noexcept {
-  std::uint32_t hash = 0;
+/// hash * factor + byte. sdbm and Bernstein's djb2 differ only in these two numbers.
+template <std::uint32_t Start, std::uint32_t Factor>
+std::uint32_t multiplicative(std::string_view key) noexcept {
+  std::uint32_t hash = Start;
   for (const char c : key) {
-    hash = static_cast<unsigned char>(c) + hash * 65599U;
-  }
-  return hash;
-}
-
-/// Bernstein's: hash * 33 + byte, from 5381.
-std::uint32_t djb2(std::string_view key) noexcept {
-  std::uint32_t hash = 5381;
-  for (const char c : key) {
-    hash = hash * 33 + static_cast<unsigned char>(c);
+    hash = hash * Factor + static_cast<unsigned char>(c);
   }
   return hash;
 }
@@ -50,24 +43,13 @@ std::uint32_t wt6(std::string_view key) noexcept {
 /// Reads an optional sign and the leading digits of the key, as HAProxy's read_int64() does. A
 /// number that overflows becomes the largest or the smallest value.
 std::uint32_t number(std::string_view key) noexcept {
-  constexpr std::uint64_t largest = std::numeric_limits<std::int64_t>::max();
-  const bool negative = key.starts_with('-');
-  if (negative || key.starts_with('+')) {
-    key.remove_prefix(1);
-  }
-  std::uint64_t value = 0;
-  for (const char c : key) {
-    if (c < '0' || c > '9') {
-      break;
-    }
-    const auto digit = static_cast<std::uint64_t>(c - '0');
-    if (value > (largest - digit) / 10) {
-      value = negative ? largest + 1 : largest;
-      break;
-    }
-    value = value * 10 + digit;
-  }
-  return static_cast<std::uint32_t>(negative ? 0 - value : value);
+  using limits = std::numeric_limits<std::int64_t>;
+  if (key.starts_with('+') && !key.starts_with("+-")) key.remove_prefix(1);
+  std::int64_t value = 0;
+  const auto read = std::from_chars(key.data(), key.data() + key.size(), value);
+  if (read.ec == std::errc::result_out_of_range)
+    value = key.starts_with('-') ? limits::min() : limits::max();
+  return static_cast<std::uint32_t>(value);
 }
 
 }  // namespace
@@ -75,9 +57,9 @@ std::uint32_t number(std::string_view key) noexcept {
 std::uint32_t haproxy_hash(haproxy::hashes hash, std::string_view key) noexcept {
   switch (hash) {
     case haproxy::hashes::sdbm:
-      return sdbm(key);
+      return multiplicative<0, 65599>(key);
     case haproxy::hashes::djb2:
-      return djb2(key);
+      return multiplicative<5381, 33>(key);
     case haproxy::hashes::wt6:
       return wt6(key);
     case haproxy::hashes::crc32:
