@@ -8,6 +8,8 @@ The yardsticks need golang-go, golang-github-golang-groupcache-dev, memcached an
 The two caches take turns, since the speed of a shared machine drifts.
 Each figure is a median, with the range beside it.
 """
+import contextlib
+import ctypes
 import itertools
 import os
 import statistics
@@ -68,8 +70,8 @@ def stop(*clusters):
 
 
 def report(title, values, digits=2):
-    print(f"{title:<72}{statistics.median(values):9.{digits}f}  ({min(values):.{digits}f} to {max(values):.{digits}f})",
-          flush=True)
+    spread = f"  ({min(values):.{digits}f} to {max(values):.{digits}f})" if len(values) > 1 else ""
+    print(f"{title:<72}{statistics.median(values):9.{digits}f}{spread}", flush=True)
 
 
 def compare(title, unit, ours, theirs):
@@ -95,7 +97,7 @@ def local(programs):
                 members[0].ask("shuffle")
         for _ in range(TURNS):
             for side, (member, _) in enumerate(clusters):
-                passes = int(2_000_000 // keys[side])
+                passes = int(1_000_000 // keys[side])
                 before = member.processor_seconds()
                 alone = member.ask("get", passes, 1)
                 nanoseconds[side].append((member.processor_seconds() - before) / (passes * keys[side]) * 1e9)
@@ -189,28 +191,47 @@ def ask_at_once(members, prefix, count, timeout, first=None):
     return sum(float(each.process.stdout.readline()) for each in members)
 
 
-def sick(program):
-    def failures(title, healthy, first=None):
-        for timeout in 1000, 10_000:
-            report(f"failed gets, {title}, timeout {timeout} ms", [ask_at_once(healthy, f"{title}{timeout}:".replace(" ", ""), 50, timeout, first)], 0)
-
-    def lose_large_packets():
-        subprocess.run(["nft", "add table ip sick; add chain ip sick out { type filter hook output priority 0; };"
-                        "add rule ip sick out tcp dport 8700 meta length > 300 drop"], check=True)
-
-    members = in_own_network(lambda: start_cluster(program, 4, joining=True))
-    failures("all are joining", members)
-    stop(members)
-
-    ill, *healthy = members = in_own_network(lambda: start_cluster(program, 4))
-    for title, load_time in ("one loader fails", -1), ("one loader hangs", 3_600_000):
-        ill.ask("loader", load_time)
-        failures(title, healthy, ill)
-    ill.ask("loader 0")
-    lose_large_packets()
-    failures("an owner gets no large packets", healthy)
+@contextlib.contextmanager
+def lost_large_packets(_):
+    subprocess.run(["nft", "add table ip sick; add chain ip sick out { type filter hook output priority 0; };"
+                    "add rule ip sick out tcp dport 8700 meta length > 200 drop"], check=True)
+    yield
     subprocess.run(["nft", "flush ruleset"], check=True)
+
+
+@contextlib.contextmanager
+def starved_thread(member):
+    """Stops only the cache's thread, so the member still answers gossip's pings."""
+    attach, detach, any_thread = 16, 17, 0x40000000
+    threads = Path(f"/proc/{member.process.pid}/task").iterdir()
+    thread = next(int(each.name) for each in threads if (each / "comm").read_text() == "lifering-shards\n")
+    ptrace = ctypes.CDLL(None).ptrace
+    ptrace(attach, thread, None, None)
+    os.waitpid(thread, any_thread)
+    yield
+    ptrace(detach, thread, None, None)
+
+
+def failed_gets(program, title, timeout, joining=False, load_time=0, illness=contextlib.nullcontext):
+    """Three healthy members ask for 50 keys. The cluster is new, so they don't know yet that the fourth is unwell."""
+    ill, *healthy = members = start_cluster(program, 4, joining=joining)
+    ill.ask("loader", load_time)
+    with illness(ill):
+        began = time.monotonic()
+        failed = ask_at_once(healthy, "key" * 100, 50, timeout, ill if load_time else None)
+        report(f"failed gets, {title}, timeout {timeout} ms", [failed], 0)
+        report("  seconds until the last answer", [time.monotonic() - began])
     stop(members)
+
+
+def sick(program):
+    circumstances = {"all are joining": {"joining": True},
+                     "one loader fails": {"load_time": -1},
+                     "one loader hangs": {"load_time": 3_600_000},
+                     "an owner gets no large packets": {"illness": lost_large_packets},
+                     "an owner's thread is starved": {"illness": starved_thread}}
+    for (title, settings), timeout in itertools.product(circumstances.items(), (1000, 10_000)):
+        in_own_network(lambda: failed_gets(program, title, timeout, **settings))
 
     ill, *healthy = members = in_own_network(lambda: start_cluster(program, 20))
     for each in members:
