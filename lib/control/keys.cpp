@@ -197,6 +197,9 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
 void require_whole_cluster(cluster& asker, bool without_left) {
   auto found = survey(asker, absence::any);
   found.has_owners = true;  // A rotation is safe even if all members are drained.
+  // So it is while data moves, which a balancer may cause at any time. But a degraded service may
+  // know of a member that gossip doesn't reach.
+  found.unsettled.clear();
   if (without_left) found.expected = 0;
   std::string explanation;
   for (const auto& problem : found.problems())

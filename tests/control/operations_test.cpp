@@ -5,6 +5,7 @@
 #include <future>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/control.hpp>
+#include <lifering/detail/extension.hpp>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -73,6 +74,7 @@ struct operated_trio {
         });
   }
 
+  lifering::part store;  ///< A service that a case may attach to a member.
   operated_member a{operated_options("a")};
   operated_member b{operated_options("b")};
   operated_member c{operated_options("c")};
@@ -145,6 +147,16 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   }
   CHECK_THAT(a.rotate().body, Catch::StartsWith(R"({"error":"\"c\": )"));
   check_keys(first_key);
+}
+
+TEST_CASE_METHOD(operated_trio, "a degraded service stops a rotation, but moving data doesn't",
+                 "[operations]") {
+  lifering::extension(c.member).attach(store, "store");
+  lifering::extension(c.member).report(store, {{.available = true, .degraded = true}});
+  CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded service"));
+  lifering::extension(c.member).report(store, {{.available = true}});
+  CHECK_THAT(a.status(), ContainsSubstring(R"("unsettled":["c"])"));
+  CHECK(a.rotate().status == 200);
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
