@@ -58,7 +58,7 @@ class Clients:
             self.waiting_since[line] = now()
             self.send(line, *(("proxy", PROXY) if uses_proxy else (pod.name, pod.ip) if pod else (None, None)))
             del self.waiting_since[line]
-            time.sleep(pause)
+            time.sleep(random.uniform(0, 2 * pause))  # At a fixed pace, a removal would never overtake a load.
 
     def send(self, line, name, ip):
         began, hops = now(), 0
