@@ -1,6 +1,7 @@
 #include "cluster/services.hpp"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "base/text.hpp"
@@ -27,7 +28,9 @@ void services::detach(const part& removed) {
 
 bool services::report(const part& of, std::optional<service_report> report) {
   const auto essence = [](const std::optional<service_report>& given) {
-    return given ? std::optional(std::pair(given->available, given->settled_in)) : std::nullopt;
+    return given
+               ? std::optional(std::tuple(given->available, given->settled_in, given->holds_lease))
+               : std::nullopt;
   };
   const base::unique_lock lock(mutex_);
   const auto found = std::ranges::find(entries_, &of, &entry::attached);
@@ -51,6 +54,12 @@ member_names services::unavailable() const {
   for (const auto& each : entries_)
     if (each->report && !each->report->available) names.push_back(each->name);
   return names;
+}
+
+bool services::any_holds_lease() const {
+  const base::unique_lock lock(mutex_);
+  return std::ranges::any_of(
+      entries_, [](const auto& each) { return each->report && each->report->holds_lease; });
 }
 
 void services::for_each(const std::function<void(part&)>& function) const {

@@ -34,6 +34,7 @@ class services {
 
   /// The names of the parts that can't answer requests.
   member_names unavailable() const;
+  bool any_holds_lease() const;
 
   /// Calls `function` for each attached part. detach() waits for such a call.
   void for_each(const std::function<void(part&)>& function) const;

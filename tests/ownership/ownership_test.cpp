@@ -105,6 +105,25 @@ TEST_CASE("an outage of the store pauses or loses the keys, and leaves the membe
   CHECK(guard->stop_token().stop_requested() == !can_pause);
 }
 
+TEST_CASE("the last survivor is ready while it has its lease, although it must not serve alone") {
+  world here;
+  auto options = here.network.options("a");
+  options.serve_alone = false;
+  lifering::cluster survivor(options);
+  survivor.start();
+  lifering::ownership keys(survivor, here.store, {}, {.lease = 500ms});
+  lifering::cluster other(here.network.options("b"));
+  other.start();
+  REQUIRE(eventually([&] { return survivor.readiness() && keys.status().shards > 0; }, patience));
+  other.stop();
+  REQUIRE(eventually([&] { return survivor.members().size() == 1; }, patience));
+  CHECK(eventually([&] { return survivor.readiness().ready; }));
+  here.store->stop();
+  CHECK(eventually([&] { return survivor.readiness().reason == "this member is alone"; }));
+  here.store->start();
+  CHECK(eventually([&] { return survivor.readiness().ready; }));
+}
+
 TEST_CASE("a handler may block, finish later or fail, without delaying other keys") {
   world here;
   std::promise<void> unblock;

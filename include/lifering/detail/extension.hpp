@@ -53,6 +53,10 @@ struct service_report {
   /// up neither readiness nor a drain, but `lifering status` is not well. Give the cause in
   /// `summary`.
   bool degraded = false;
+
+  /// The service holds keys by a lease, so no peer can be serving them. The member is then ready
+  /// although it is alone or isolated, whatever `options::serve_alone` says.
+  bool holds_lease = false;
 };
 
 /// One key that a service holds on this member, as `lifering held` shows it.

@@ -24,30 +24,32 @@ struct situation {
   bool awaits_seeds = false;
   bool misses_failed_members = false;
   member_names unavailable_services{};
+  bool holds_lease = false;  ///< See service_report::holds_lease.
 };
 
 /// Completes "this member is ..." with the reason why its view of the cluster can't be trusted, or
 /// returns an empty string. A member that must not serve alone doesn't trust its view while it is
 /// isolated, and `distrusts_isolation` asks for that anyway.
-inline std::string reason_out_of_touch(const situation& now, const options& given,
+inline std::string reason_out_of_touch(const situation& now, bool may_serve_alone,
                                        bool distrusts_isolation) {
   if (now.is_stuck) return "stuck: its protocol makes no progress";
   if (!now.is_running) return "not running";
   if (!now.phase) return "out of the cluster";
   if (now.connectivity == connectivity::refused) return "refused";
-  if (now.connectivity == connectivity::isolated && (distrusts_isolation || !given.serve_alone))
+  if (now.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
   if (now.connectivity != connectivity::alone) return {};
   // A member whose peers have all failed may be the one that is cut off, while the others go on
   // serving its keys. It waits for them for as long as they count as missing.
-  return !given.serve_alone && now.misses_failed_members ? "alone" : "";
+  return !may_serve_alone && now.misses_failed_members ? "alone" : "";
 }
 
 inline readiness readiness_in(const situation& now, const options& given) {
   const auto not_ready = [](const std::string& reason) {
     return readiness{false, "this member is " + reason};
   };
-  if (const auto reason = reason_out_of_touch(now, given, false); !reason.empty())
+  const bool may_serve_alone = given.serve_alone || now.holds_lease;
+  if (const auto reason = reason_out_of_touch(now, may_serve_alone, false); !reason.empty())
     return not_ready(reason);
   if (now.awaits_seeds && now.connectivity == connectivity::alone)
     return not_ready("joining: no seed has answered yet");

@@ -61,7 +61,8 @@ TEST_CASE("a member that must not serve alone is joining, then serves, then drai
   CHECK(ours.current().phase == member_phase::draining);
 }
 
-TEST_CASE("only a member that may serve alone is ready without its peers", "[own_role]") {
+TEST_CASE("without its peers a member is ready only if it may serve alone, or holds a lease",
+          "[own_role]") {
   const lifering::options given{.serve_alone = GENERATE(true, false)};
   situation now{.is_running = true, .phase = member_phase::serving};
   CHECK(readiness_in(now, given));
@@ -69,7 +70,9 @@ TEST_CASE("only a member that may serve alone is ready without its peers", "[own
   CHECK(readiness_in(now, given).ready == given.serve_alone);
   now.connectivity = connectivity::isolated;
   CHECK(readiness_in(now, given).ready == given.serve_alone);
-  CHECK(reason_out_of_touch(now, given, true) == "isolated");
+  now.holds_lease = true;
+  CHECK(readiness_in(now, given));
+  CHECK(reason_out_of_touch(now, given.serve_alone, true) == "isolated");
   now.connectivity = connectivity::refused;
   CHECK_FALSE(readiness_in(now, given));
 }
