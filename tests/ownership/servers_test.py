@@ -182,6 +182,7 @@ class Double(http.server.ThreadingHTTPServer):
             asked = self.rfile.read(int(self.headers["Content-Length"] or 0))
             (status, body), self.close_connection = self.server.answer, not self.server.keeps_connections
             self.server.requests.append(Double.Request(self.path, asked, self.client_address[1], time.monotonic()))
+            time.sleep(self.server.delay)
             body = (body if isinstance(body, str) else json.dumps(body)).encode()
             self.send_response(status)
             self.send_header("Retry-After", str(self.server.retry_after))
@@ -200,6 +201,7 @@ class Double(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), self.Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.answer, self.retry_after, self.keeps_connections = [], self.SUCCESS, 0, False
+        self.delay = 0  # Of an answer, and of a handshake.
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
         cleanup.callback(self.shutdown)
 
@@ -224,6 +226,7 @@ class ApiServerDouble(Double):
 
     def get_request(self):
         connection, address = super().get_request()
+        time.sleep(self.delay)
         return self.tls.wrap_socket(connection, server_side=True), address
 
 
@@ -239,6 +242,11 @@ class Kubernetes(StoreTest):
         self.await_answer(ask, "ok")
         server.rotate_authority("192.0.2.1")
         self.await_answer(ask, "subject name")
+
+    def test_handshake_on_a_slow_path_has_a_timeout_of_its_own(self):
+        server, ask = self.connect_to_double()
+        server.delay = 0.55
+        self.await_answer(ask, "ok")
 
     def test_waits_as_long_as_a_busy_server_asks_but_not_for_one_that_shuts_down(self):
         server, ask = self.connect_to_double()

@@ -59,10 +59,11 @@ struct etcd_options {
 /// is one linearizable transaction. etcd's own leases and watches are not used. It is thread-safe.
 ///
 /// The store keeps one connection. At first, and after each error, it asks all endpoints at once,
-/// and takes the first that can reach a majority. That may take one more timeout of the call. So a
-/// server that is dead, silent or cut off from the others costs one failed call. An election takes
-/// 1 to 2 s with etcd's default timing, which the default lease outlasts. A write that may have
-/// reached a server is never sent again. When etcd's token has expired, the store logs in again.
+/// and takes the first that can reach a majority. That may take one more timeout of the call, and
+/// each TLS handshake another. So a server that is dead, silent or cut off from the others costs
+/// one failed call. An election takes 1 to 2 s with etcd's default timing, which the default lease
+/// outlasts. A write that may have reached a server is never sent again. When etcd's token has
+/// expired, the store logs in again.
 ///
 /// Restoring a snapshot of etcd undoes acknowledged writes. <lifering/ownership.hpp> says what that
 /// can cost.

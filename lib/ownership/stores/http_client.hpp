@@ -77,10 +77,11 @@ class http_client {
   std::vector<http_response> race(std::span<const std::string> servers, const http_request& request,
                                   deadline_type limit, bool (*wins)(const http_response&)) {
     const base::sigpipe_suppressed while_we_send;
-    if (!connections_) connections_.reset(curl_multi_init());
+    const bool must_connect = !connections_;
+    if (must_connect) connections_.reset(curl_multi_init());
     std::list<transfer> running;
     for (const std::string& server : servers)
-      running.emplace_back(connections_.get(), files_, server, request, limit);
+      running.emplace_back(connections_.get(), files_, server, request, limit, must_connect);
     std::vector<http_response> responses;
     while (!running.empty()) {
       int count = 0;
@@ -107,7 +108,7 @@ class http_client {
   class transfer {
    public:
     transfer(CURLM* connections, const tls_files& files, const std::string& server,
-             const http_request& request, deadline_type limit)
+             const http_request& request, deadline_type limit, bool must_connect)
         : connections_(connections), response_{server}, unsent_(request.body) {
       headers_ = curl_slist_append(nullptr, "Content-Type: application/json");
       curl_slist_append(headers_, "Expect:");
@@ -135,7 +136,10 @@ class http_client {
       set(CURLOPT_PROXY, "");
       // After a timeout, HTTP/2 would go on using a connection to a server that has vanished.
       set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
-      set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::max(milliseconds_until(limit), 1)));
+      // On a slow path a handshake takes as long as the request, so it has a timeout of its own.
+      const long timeout = std::max(milliseconds_until(limit), 1);
+      set(CURLOPT_CONNECTTIMEOUT_MS, timeout);
+      set(CURLOPT_TIMEOUT_MS, must_connect && server.starts_with("https:") ? 2 * timeout : timeout);
       set(CURLOPT_NOSIGNAL, 1L);
       set(CURLOPT_OPENSOCKETFUNCTION, &open_socket);
       set(CURLOPT_ERRORBUFFER, error_);
