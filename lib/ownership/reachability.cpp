@@ -125,8 +125,9 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
   cut_off_delay_ = cut_off_after;
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
-    if (!sessions.is_like_ours(each) || each.is_overdue || each.record.age == milliseconds(0))
-      continue;
+    if (!sessions.is_like_ours(each) || each.record.age == milliseconds(0)) continue;
+    // A late renewal is no reason for a newcomer to conclude that the running members are gone.
+    if (each.is_overdue && announced_.is_established) continue;
     // Newcomers that don't reach the running members offer nothing, so they can't outvote them.
     if (!is_ours && each.record.offered.weight.owns_nothing()) continue;
     const peer* known = peer_of(each);
