@@ -15,8 +15,10 @@ using namespace std::chrono_literals;
 constexpr duration retry_pause_min = 50ms;
 constexpr duration retry_pause_max = 2s;
 
-/// A move that nobody needs is put off when this many calls of `release` for one key have failed.
+/// A move that nobody needs is put off when this many calls of `release` for one key have failed,
+/// or when one has, and the shard's requests have been waiting for this long.
 constexpr unsigned release_attempts_max = 3;
+constexpr duration failing_move_max = 1s;
 constexpr duration move_pause_min = 1s;
 constexpr duration move_pause_max = 20s;
 
@@ -94,6 +96,7 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
   tenure.used_at = now;
   if (std::exchange(tenure.is_stuck, false)) {
     stuck_.erase(held.key);
+    --lanes_[lane_of(kind)].stuck;
   } else {
     --lanes_[lane_of(kind)].running;
   }
@@ -122,7 +125,7 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     ++counters_.released;
     pace_.note(took, tenure.is_alone, now);
     released_at_ = now;
-    if (gives_up_at_) gives_up_at_ = now + 2 * settings_.release_timeout;
+    if (gives_up_at_) gives_up_at_ = now + patience();
     key.retry_pause = {};
     end_tenure(key);
   } else if (kind == handler_kind::release) {
@@ -142,7 +145,7 @@ time_point keeper::advance(time_point now) {
     follow_shards(now);
   while (!timers_.empty() && timers_.begin()->first <= now)
     step(*timers_.begin()->second, now);
-  give_up_if_leave_is_stuck(now);
+  give_up_if_stuck(now);
   put_off_moves(now);
   finish_moves(now);
   begin_moves(now);
@@ -246,13 +249,16 @@ void keeper::begin_moves(time_point now) {
     // A shard whose guards take long must not keep the others waiting.
     if (home.phase == shard_phase::draining && home.gate_turns <= 1) draining += home.holdings;
   };
-  const std::size_t limit = pace_.limit(leases_.is_leaving(), now);
+  const release_pace::limits limit = pace_.limit(must_give_all(), now);
   // Nothing can be measured while guards last, and a leave has no time to wait for that.
   const std::size_t drain_limit =
-      leases_.is_leaving() ? std::max(limit, settings_.calls_max) : limit;
+      leases_.is_leaving() ? std::max(limit.keys, settings_.calls_max) : limit.keys;
+  // Otherwise a database that hangs would take one key after the other out of service.
+  const std::size_t stuck = leases_.is_leaving() ? 0 : lanes_[release_lane].stuck;
   const auto is_full = [&] {
-    const std::size_t calls = lanes_[release_lane].running + lanes_[release_lane].queued();
-    return closing >= settings_.calls_max || calls >= limit || calls + draining >= drain_limit;
+    const std::size_t calls = lanes_[release_lane].running + lanes_[release_lane].queued() + stuck;
+    return !leases_.has_conflict() && (closing >= settings_.calls_max || calls >= limit.calls ||
+                                       calls + draining >= drain_limit);
   };
   for (const shard_id id : moving_)
     count(shards_[id]);
@@ -262,7 +268,7 @@ void keeper::begin_moves(time_point now) {
     shard& home = shards_[id];
     if (home.phase != shard_phase::open) return;
     if (home.holdings > 0 && (is_full() || !has_lease_)) return;
-    if (const auto move = put_off_.find(id); move != put_off_.end() && !leases_.is_leaving()) {
+    if (const auto move = put_off_.find(id); move != put_off_.end() && !must_give_all()) {
       if (now < move->second.until || stuck_.contains(move->second.key)) return;
     }
     home.phase = shard_phase::draining;
@@ -278,7 +284,7 @@ void keeper::begin_moves(time_point now) {
 void keeper::put_off_moves(time_point now) {
   for (auto& [id, key] : std::exchange(failing_, {})) {
     shard& home = shards_[id];
-    if (home.phase != shard_phase::closing || leases_.is_leaving()) continue;
+    if (home.phase != shard_phase::closing || must_give_all()) continue;
     out_.notices.push_back({notice::kind::move_is_put_off,
                             base::quoted(key) + " can't be released, so its move is put off."});
     put_off_move& move = put_off_[id];
@@ -323,7 +329,8 @@ void keeper::drain(shard& home, time_point now) {
   time_point deadline = home.going_since + settings_.release_timeout;
   if (now >= deadline && std::ranges::any_of(home.keys, has_late_guards))
     deadline += settings_.release_timeout / 2;
-  const bool is_drained = now >= deadline || std::ranges::none_of(home.keys, is_busy);
+  const bool is_drained =
+      now >= deadline || leases_.has_conflict() || std::ranges::none_of(home.keys, is_busy);
   if (is_drained) home.is_shut = true;
   lock.unlock();
   if (is_drained) return close(home, now);
@@ -360,12 +367,17 @@ void keeper::close(shard& home, time_point now) {
   });
 }
 
+/// For how long no release may succeed before we give up all keys that have to go. In a conflict
+/// they have two holders meanwhile, and the other's fencing tokens may be what fails our releases.
+duration keeper::patience() const {
+  return leases_.has_conflict() ? settings_.lease / 2 : 2 * settings_.release_timeout;
+}
+
 // Without this, a leave during an outage of the application's database would wait for the deadline
 // of one shard after the other.
-void keeper::give_up_if_leave_is_stuck(time_point now) {
-  if (!leases_.is_leaving()) return;
-  if (!gives_up_at_ && !leases_.to_give(now).empty())
-    gives_up_at_ = now + 2 * settings_.release_timeout;
+void keeper::give_up_if_stuck(time_point now) {
+  if (!must_give_all()) return gives_up_at_.reset();
+  if (!gives_up_at_ && !leases_.to_give(now).empty()) gives_up_at_ = now + patience();
   if (now < gives_up_at_.value_or(base::never)) return;
   gives_up_at_ = base::never;
   leases_.held().for_each([&](shard_id id) {
@@ -462,8 +474,10 @@ void keeper::settle_release(key_state& key, time_point now) {
     return mark_lost(key, now);
   }
   if (home.phase == shard_phase::closing) {
+    const unsigned attempts_max =
+        now < home.going_since + failing_move_max ? release_attempts_max : 1;
     const bool keeps_failing =
-        tenure.running ? tenure.is_stuck : tenure.release_attempts >= release_attempts_max;
+        tenure.running ? tenure.is_stuck : tenure.release_attempts >= attempts_max;
     if (keeps_failing && has_lease_) failing_.emplace(key.shard, *key.name);
     return;
   }
@@ -508,7 +522,7 @@ void keeper::end_guards(key_state& key, time_point now) {
   set_open(key, false);
   tenure.held->are_guards_valid = false;
   if (!tenure.is_acquired) return mark_stuck(key, now);
-  if (tenure.held->guards == 0) return;
+  if (tenure.held->guards == 0 || leases_.has_conflict()) return;
   out_.notices.push_back({notice::kind::guards_overdue,
                           "A guard of " + base::quoted(*key.name) +
                               " has outlasted release_timeout, and is now invalid. Let long "
@@ -520,6 +534,7 @@ void keeper::mark_stuck(key_state& key, time_point now) {
   tenure.is_stuck = true;
   stuck_.insert(*key.name);
   --lanes_[lane_of(*tenure.running)].running;
+  ++lanes_[lane_of(*tenure.running)].stuck;
   out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
   // A release may hang only because the database is down; see settle_release().
   if (tenure.running != handler_kind::release) mark_lost(key, now);
@@ -611,7 +626,7 @@ void keeper::start_calls(time_point now) {
     const std::size_t too_many_stuck =
         id == acquire_lane ? std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max : 0;
     const std::size_t limit =
-        id == release_lane ? std::min(settings_.calls_max, pace_.limit(leases_.is_leaving(), now))
+        id == release_lane ? std::min(settings_.calls_max, pace_.limit(must_give_all(), now).calls)
                            : settings_.calls_max;
     while (its.queued() > 0) {
       const priority rank = its.queues[awaited].empty() ? ordinary : awaited;

@@ -126,6 +126,7 @@ class keeper {
 
     std::array<std::deque<key_state*>, priority_count> queues;
     std::size_t running = 0;  ///< Without those that are stuck.
+    std::size_t stuck = 0;
   };
 
   /// What we know about a key beyond its tenure. It exists while any of this matters.
@@ -218,7 +219,10 @@ class keeper {
   void close(shard& home, time_point now);
   void put_off_moves(time_point now);
   void finish_moves(time_point now);
-  void give_up_if_leave_is_stuck(time_point now);
+  /// Whether our shards have to go even if their keys can't be released.
+  bool must_give_all() const { return leases_.is_leaving() || leases_.has_conflict(); }
+  duration patience() const;
+  void give_up_if_stuck(time_point now);
   void set_shut(shard& home, bool is_shut);
   void visit_keys(shard& home, time_point now, auto change);
 
@@ -266,7 +270,7 @@ class keeper {
   std::map<shard_id, put_off_move> put_off_;  ///< Until the shard has gone, or may stay.
   std::map<shard_id, std::string> failing_;   ///< Closing shards to put off, and for which key.
   shard_set worn_out_;                        ///< Those that have used up their epoch.
-  std::optional<time_point> gives_up_at_;     ///< In a leave. Each release puts it off.
+  std::optional<time_point> gives_up_at_;     ///< Each release puts it off.
 
   timer_map timers_;
   std::array<lane, lane_count> lanes_;

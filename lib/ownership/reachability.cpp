@@ -1,6 +1,7 @@
 #include "ownership/reachability.hpp"
 
 #include <algorithm>
+#include <string_view>
 #include <tuple>
 #include <utility>
 
@@ -14,8 +15,7 @@ constexpr milliseconds probation_max = std::chrono::minutes{10};
 /// Of members that use different stores, the one for which this is least decides. An established
 /// member comes first, so that a newcomer with a wrong clock can't displace a running group.
 auto seniority(const announcement& announced, const std::string& name) {
-  return std::tuple<bool, wall_time, const std::string&>(!announced.is_established, announced.since,
-                                                         name);
+  return std::tuple(!announced.is_established, announced.since, std::string_view(name));
 }
 
 std::uint64_t process_of(const peer& each) {
@@ -100,22 +100,23 @@ std::string reachability::find_copy(const session_table& sessions, time_point li
   auto before = std::exchange(absent_for_, {});
   misses_a_lease_ = false;
   if (sessions.has_session_with(0)) return {};  // An unreadable record could be anybody's.
-  std::string found;
+  auto oldest = seniority(announced_, member_);
+  const peer* decisive = nullptr;  // The store of the oldest holder counts.
   for (const peer& each : view_.peers) {
     if (!each.is_alive || !each.announced.holds_shards) continue;
     const std::uint64_t process = each.announced.process;
     const bool is_absent = !is_overdue.contains(process);
     misses_a_lease_ |= is_absent || is_overdue.at(process);
-    if (!is_absent) continue;
-    absent_for_[process] = before[process] + step;
-    if (absent_for_[process] > gossip_lag_max &&
-        seniority(each.announced, each.contact->name) < seniority(announced_, member_)) {
-      found = "the older member " + base::quoted(each.contact->name) +
-              " holds keys, but has no lease in our store, so one store is a copy; give all "
-              "members the same store";
+    if (is_absent) absent_for_[process] = before[process] + step;
+    if (seniority(each.announced, each.contact->name) < oldest) {
+      oldest = seniority(each.announced, each.contact->name);
+      decisive = &each;
     }
   }
-  return found;
+  if (decisive == nullptr || absent_for_[decisive->announced.process] <= gossip_lag_max) return {};
+  return "the older member " + base::quoted(decisive->contact->name) +
+         " holds keys, but has no lease in our store, so one store is a copy; give all members the "
+         "same store";
 }
 
 void reachability::count_reach(const session_table& sessions, time_point now) {

@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstddef>
 #include <deque>
+#include <optional>
 
 #include "base/time.hpp"
 
@@ -15,31 +16,51 @@ class release_pace {
  public:
   /// A call has succeeded. If it `was_alone`, no other was under way when it began.
   void note(base::duration took, bool was_alone, base::time_point now) {
-    quickest_ = was_alone ? took : std::min(quickest_, took);
-    ended_.push_back(now);
+    if (was_alone) quickest_.reset();
+    if (took >= trivial_max) quickest_ = std::min(took, quickest_.value_or(took));
+    // A call counts by its length, or those that had nothing to store would let the others queue.
+    ended_.push_back({now, std::min(took, period())});
+    work_ += ended_.back().work;
     forget_old(now);
   }
 
-  /// By Little's law, twice the calls of one period take two periods. So the limit grows while the
+  struct limits {
+    std::size_t calls = 0;  ///< That are under way.
+    std::size_t keys = 0;   ///< That take no requests, also while they wait for their guards.
+  };
+
+  /// By Little's law, twice the work of one period takes two periods. So the limits grow while the
   /// database keeps up, and a key waits for about a second once it doesn't. A leave has a deadline,
   /// and takes twice as many.
-  std::size_t limit(bool is_leaving, base::time_point now) {
+  limits limit(bool is_leaving, base::time_point now) {
     forget_old(now);
-    return (limit_min + 2 * ended_.size()) * (is_leaving ? 2 : 1);
+    const std::size_t haste = is_leaving ? 2 : 1;
+    return {.calls = haste * (limit_min + static_cast<std::size_t>(2 * work_ / period())),
+            .keys = haste * (limit_min + 2 * ended_.size())};
   }
 
  private:
   static constexpr std::size_t limit_min = 8;
   static constexpr base::duration period_min = std::chrono::milliseconds{500};
+  /// A shorter call may not have used the database at all.
+  static constexpr base::duration trivial_max = period_min / 10;
+
+  struct call {
+    base::time_point ended_at;
+    base::duration work;  ///< Its length, but at most one period.
+  };
+
+  /// A call that takes long without a queue needs a period that is as long.
+  base::duration period() const { return std::max(period_min, quickest_.value_or(period_min)); }
 
   void forget_old(base::time_point now) {
-    // A call that takes long without a queue needs a period that is as long.
-    while (!ended_.empty() && now > ended_.front() + std::max(period_min, quickest_))
-      ended_.pop_front();
+    for (; !ended_.empty() && now > ended_.front().ended_at + period(); ended_.pop_front())
+      work_ -= ended_.front().work;
   }
 
-  base::duration quickest_{};
-  std::deque<base::time_point> ended_;  ///< When the calls of the last period have succeeded.
+  std::optional<base::duration> quickest_;  ///< Of the calls that were not trivial.
+  std::deque<call> ended_;                  ///< Those that have succeeded in the last period.
+  base::duration work_{};                   ///< Their sum.
 };
 
 }  // namespace lifering::ownership_detail

@@ -19,10 +19,13 @@ void misbehave(simulator& world, handler_kind kind, const std::string& key,
 }
 
 /// Each call of `release` takes that long on one of so many connections, in the order of the calls.
-void store_through_pool(simulator& world, std::size_t connections, duration each) {
-  world.application = [&world, each, free_at = std::vector<duration>(connections),
+/// Only the changed keys are stored. For the others it returns at once.
+void store_through_pool(simulator& world, std::size_t connections, duration each,
+                        unsigned changed_percent = 100) {
+  world.application = [=, &world, free_at = std::vector<duration>(connections),
                        next = std::size_t{0}](handler_kind kind, const std::string&) mutable {
     if (kind != handler_kind::release) return handler_behaviour{};
+    if (!world.random.chance(changed_percent, 100)) return handler_behaviour{100us};
     duration& end = free_at[next++ % free_at.size()];
     end = std::max(end, world.now()) + each;
     return handler_behaviour{end - world.now()};
@@ -50,18 +53,21 @@ TEST_CASE("a leave with many keys takes the time of the database, and a key wait
 
 TEST_CASE("a move keeps a slow database busy, but lets no long queue form there") {
   const bool leaves = GENERATE(true, false);
+  const int changed_percent = GENERATE(100, 20);
+  CAPTURE(leaves, changed_percent);
   simulator world(1);
-  world.jobs = simulator::numbered("job-", 1000);
+  world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
   simulator::process& giver = *world.start_group(1, {.shard_bits = 8}).front();
-  store_through_pool(world, 8, 300ms);
+  store_through_pool(world, 8, 300ms, static_cast<unsigned>(changed_percent));
   world.start_clients(simulator::numbered("job-", 100), 500ms);
   if (leaves) world.after(4400ms, [&] { world.leave(giver); });
   world.start("taker", {.shard_bits = 8});
   world.run_for(4500ms);
   const duration took = world.run_until(
       [&] { return giver.shards.held() == giver.shards.sessions().assigned_to_us(); });
-  CHECK(took < static_cast<int>(giver.keys.count().released) * 300ms / 8 + 1s);
-  CHECK(giver.keys.count().released > 400);
+  const int stored = static_cast<int>(giver.keys.count().released) * changed_percent / 100;
+  CHECK(took < stored * 300ms / 8 + (changed_percent == 100 ? 1s : 3s));
+  CHECK(stored > 400);
   CHECK(world.calls(handler_kind::lose) == 0);
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < (leaves ? 4s : 2500ms));
@@ -76,10 +82,11 @@ TEST_CASE("a leave loses no key whose release waits for its turn for longer than
 }
 
 TEST_CASE("a leave makes many calls at once if each takes long, but none waits for another") {
+  const int changed_percent = GENERATE(100, 50);
   simulator world(1);
-  world.jobs = simulator::numbered("job-", 1000);
+  world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
   simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
-  store_through_pool(world, 1000, 2s);
+  store_through_pool(world, 1000, 2s, static_cast<unsigned>(changed_percent));
   CHECK(time_to_leave(world, only) < 13s);
 }
 
@@ -185,6 +192,38 @@ TEST_CASE("a member that joins while the database is down makes nobody lose a ke
   CHECK(world.calls(handler_kind::lose) == 0);
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < 300ms);
+}
+
+TEST_CASE("a move is put off at once if each release takes long to fail") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 400);
+  world.start_group(1, {.shard_bits = 3});
+  world.application = [](handler_kind kind, const std::string&) {
+    return kind == handler_kind::release ? handler_behaviour{3s, false} : handler_behaviour{};
+  };
+  world.start_clients(simulator::numbered("job-", 100), 1s);
+  world.start("late", {.shard_bits = 3});
+  world.run_for(60s);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 3500ms);
+  world.application = {};
+  world.settle();
+  CHECK(world.calls(handler_kind::lose) == 0);
+}
+
+TEST_CASE("a database that hangs during a move holds up a few keys, and not more and more") {
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 400);
+  simulator::process& giver = *world.start_group(1).front();
+  world.application = [&](handler_kind kind, const std::string&) {
+    return kind == handler_kind::release ? handler_behaviour{120s, false} : handler_behaviour{};
+  };
+  world.start("late");
+  world.run_for(120s);
+  CHECK(giver.keys.stuck_keys().size() <= 16);
+  world.application = {};
+  world.settle();
+  CHECK(world.calls(handler_kind::lose) == 0);
 }
 
 TEST_CASE("a drain names a key that it can't release, and serves it with a new stop token") {
