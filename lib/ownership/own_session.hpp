@@ -34,9 +34,9 @@ class own_session {
   void note_request(duration took, bool was_answered);
   /// Any request has failed. Returns whether may_be_revoked() has just become true.
   bool note_failure(time_point now);
-  /// Our record may have another version than we think, until the next list.
+  /// Our record may have another version than we think, until we have read it.
   void set_version_unknown(bool is_unknown) { is_version_unknown_ = is_unknown; }
-  /// A list has shown our record with a version that no answer has told us.
+  /// We have read our record, whose version may be one that no answer has told us.
   void adopt(const std::string& version);
   /// The record is gone.
   void end();
