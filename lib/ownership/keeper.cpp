@@ -92,6 +92,7 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
   LIFERING_CHECK(key.tenure && key.tenure->held.get() == &held && key.tenure->running);
   auto& tenure = *key.tenure;
   const handler_kind kind = *std::exchange(tenure.running, std::nullopt);
+  if (kind == handler_kind::release && !tenure.is_stuck) pace_.end(tenure.changed_at);
   const duration took = now - std::exchange(tenure.changed_at, now);
   tenure.used_at = now;
   if (std::exchange(tenure.is_stuck, false)) {
@@ -124,7 +125,6 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
   } else if (kind == handler_kind::release && outcome && held.is_live) {
     ++counters_.released;
     pace_.note(took, tenure.is_alone, now);
-    released_at_ = now;
     if (gives_up_at_) gives_up_at_ = now + patience();
     key.retry_pause = {};
     end_tenure(key);
@@ -161,6 +161,8 @@ time_point keeper::advance(time_point now) {
   if (!request_deadlines_.empty()) next = std::min(next, request_deadlines_.begin()->first);
   if (leases_.gives_all_at() > now) next = std::min(next, leases_.gives_all_at());
   next = std::min(next, gives_up_at_.value_or(base::never));
+  // Calls begin to hang without telling us.
+  if (leases_.is_leaving() && lanes_[release_lane].running > 0) next = std::min(next, now + 100ms);
   for (const shard_id id : moving_) {
     if (shards_[id].phase == shard_phase::draining) next = std::min(next, shards_[id].check_at);
   }
@@ -240,6 +242,12 @@ void keeper::follow_shards(time_point now) {
   }
 }
 
+/// A leave can't wait for calls that hang. Each frees its place and adds one, so that the keys with
+/// a healthy database get their turn within seconds, however many others there are.
+std::size_t keeper::hanging_in_leave(time_point now) const {
+  return leases_.is_leaving() ? std::min(pace_.hanging(now), stuck_calls_max) : 0;
+}
+
 // Only as many shards move at a time as keep the calls of `release` busy. The others stay open.
 void keeper::begin_moves(time_point now) {
   std::size_t closing = 0;  // These count keys.
@@ -255,10 +263,12 @@ void keeper::begin_moves(time_point now) {
       leases_.is_leaving() ? std::max(limit.keys, settings_.calls_max) : limit.keys;
   // Otherwise a database that hangs would take one key after the other out of service.
   const std::size_t stuck = leases_.is_leaving() ? 0 : lanes_[release_lane].stuck;
+  const std::size_t hanging = hanging_in_leave(now);
   const auto is_full = [&] {
     const std::size_t calls = lanes_[release_lane].running + lanes_[release_lane].queued() + stuck;
-    return !leases_.has_conflict() && (closing >= settings_.calls_max || calls >= limit.calls ||
-                                       calls + draining >= drain_limit);
+    return !leases_.has_conflict() &&
+           (closing >= settings_.calls_max + hanging || calls >= limit.calls + 2 * hanging ||
+            calls + draining >= drain_limit + hanging);
   };
   for (const shard_id id : moving_)
     count(shards_[id]);
@@ -466,7 +476,8 @@ void keeper::settle_release(key_state& key, time_point now) {
       tenure.release_by = now + settings_.release_timeout;
     // While other calls succeed, this one may only be waiting for its turn at the database.
     if (tenure.release_by && tenure.running && !is_deactivated)
-      tenure.release_by = std::max(*tenure.release_by, released_at_ + settings_.release_timeout);
+      tenure.release_by =
+          std::max(*tenure.release_by, pace_.succeeded_at() + settings_.release_timeout);
     if (!tenure.release_by || now < *tenure.release_by || !has_lease_) return;
     out_.notices.push_back(
         {notice::kind::release_gave_up,
@@ -537,7 +548,8 @@ void keeper::mark_stuck(key_state& key, time_point now) {
   ++lanes_[lane_of(*tenure.running)].stuck;
   out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
   // A release may hang only because the database is down; see settle_release().
-  if (tenure.running != handler_kind::release) mark_lost(key, now);
+  if (tenure.running == handler_kind::release) return pace_.end(tenure.changed_at);
+  mark_lost(key, now);
 }
 
 std::string keeper::describe_stuck(const key_state& key, time_point now) const {
@@ -625,9 +637,11 @@ void keeper::start_calls(time_point now) {
     // The other lanes can't have more stuck calls than we hold keys, and must never be blocked.
     const std::size_t too_many_stuck =
         id == acquire_lane ? std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max : 0;
-    const std::size_t limit =
-        id == release_lane ? std::min(settings_.calls_max, pace_.limit(must_give_all(), now).calls)
-                           : settings_.calls_max;
+    std::size_t limit = settings_.calls_max;
+    if (id == release_lane) {
+      const std::size_t hanging = hanging_in_leave(now);
+      limit = std::min(limit, pace_.limit(must_give_all(), now).calls + hanging) + hanging;
+    }
     while (its.queued() > 0) {
       const priority rank = its.queues[awaited].empty() ? ordinary : awaited;
       key_state& key = *its.queues[rank].front();
@@ -661,6 +675,7 @@ void keeper::start(handler_kind kind, key_state& key, time_point now) {
   tenure.call_deadline = now + settings_.handler_timeout;
   if (kind == handler_kind::release) {
     ++tenure.release_attempts;
+    pace_.begin(now);
     tenure.call_deadline = tenure.release_by.value_or(now + settings_.release_timeout);
   }
   if (kind == handler_kind::pause) tenure.is_paused = true;

@@ -213,6 +213,7 @@ class keeper {
   time_point term_end() const;
   void follow_lease(time_point now);
   void follow_shards(time_point now);
+  std::size_t hanging_in_leave(time_point now) const;
   void begin_moves(time_point now);
   void drain(shard& home, time_point now);
   void turn_gate(shard& home, time_point now);
@@ -275,7 +276,6 @@ class keeper {
   timer_map timers_;
   std::array<lane, lane_count> lanes_;
   release_pace pace_;
-  time_point released_at_{};  ///< When a release has last succeeded.
   std::set<std::string, std::less<>> stuck_;
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;

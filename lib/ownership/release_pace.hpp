@@ -6,7 +6,9 @@
 #include <chrono>
 #include <cstddef>
 #include <deque>
+#include <iterator>
 #include <optional>
+#include <set>
 
 #include "base/time.hpp"
 
@@ -14,6 +16,11 @@ namespace lifering::ownership_detail {
 
 class release_pace {
  public:
+  /// A call begins.
+  void begin(base::time_point now) { running_.insert(now); }
+  /// The call that began then has ended, or has missed its deadline.
+  void end(base::time_point began_at) { running_.erase(running_.find(began_at)); }
+
   /// A call has succeeded. If it `was_alone`, no other was under way when it began.
   void note(base::duration took, bool was_alone, base::time_point now) {
     if (was_alone) quickest_.reset();
@@ -22,6 +29,20 @@ class release_pace {
     ended_.push_back({now, std::min(took, period())});
     work_ += ended_.back().work;
     forget_old(now);
+    succeeded_at_ = now;
+    if (took >= slowest_.work || now > slowest_.ended_at + 2 * slowest_.work)
+      slowest_ = {now, took};
+  }
+
+  /// When a call has last succeeded.
+  base::time_point succeeded_at() const { return succeeded_at_; }
+
+  /// How many calls hang, as when one of several databases is silent. They wait in no queue, since
+  /// others have succeeded meanwhile, and none of those has taken half as long.
+  std::size_t hanging(base::time_point now) const {
+    const auto began_by = std::min(succeeded_at_, now - 2 * std::max(period_min, slowest_.work));
+    const auto count = std::distance(running_.begin(), running_.upper_bound(began_by));
+    return static_cast<std::size_t>(count);
   }
 
   struct limits {
@@ -47,7 +68,7 @@ class release_pace {
 
   struct call {
     base::time_point ended_at;
-    base::duration work;  ///< Its length, but at most one period.
+    base::duration work;  ///< Its length; in `ended_`, at most one period.
   };
 
   /// A call that takes long without a queue needs a period that is as long.
@@ -61,6 +82,9 @@ class release_pace {
   std::optional<base::duration> quickest_;  ///< Of the calls that were not trivial.
   std::deque<call> ended_;                  ///< Those that have succeeded in the last period.
   base::duration work_{};                   ///< Their sum.
+  call slowest_{};                          ///< Of those that have succeeded lately.
+  base::time_point succeeded_at_{};
+  std::multiset<base::time_point> running_;  ///< When the calls that are under way began.
 };
 
 }  // namespace lifering::ownership_detail

@@ -90,6 +90,21 @@ TEST_CASE("a leave makes many calls at once if each takes long, but none waits f
   CHECK(time_to_leave(world, only) < 13s);
 }
 
+TEST_CASE("releases that hang don't keep a leave from storing the other keys") {
+  const auto [keys, one_in] = GENERATE(std::pair(500, 4U), std::pair(8000, 10U));
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", is_sanitized ? keys / 2 : keys);
+  simulator::process& only = *world.start_group(1, {.shard_bits = 9}).front();
+  std::size_t hanging = 0;
+  world.application = [&, one_in = one_in](handler_kind kind, const std::string&) {
+    const bool hangs = kind == handler_kind::release && world.random.chance(1, one_in);
+    hanging += hangs;
+    return hangs ? handler_behaviour{1h} : handler_behaviour{};
+  };
+  CHECK(time_to_leave(world, only) < 17s);
+  CHECK(only.keys.count().released == world.jobs.size() - hanging);
+}
+
 TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard") {
   const milliseconds closing = GENERATE(100ms, 2000ms);
   simulator world(1);
