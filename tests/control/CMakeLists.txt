@@ -13,6 +13,15 @@ lifering_test(control
   LABELS process long
   WAITS)
 
+if(TARGET lifering::ownership)
+  lifering_test(control_holders SOURCES holders_test.cpp
+    LINKS lifering::control lifering::ownership lifering_agents
+    LABELS process long
+    WAITS)
+  add_dependencies(control_holders_test lifering-cli)
+  target_compile_definitions(control_holders_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
+endif()
+
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)
   set(files ${PROJECT_SOURCE_DIR}/examples/deploy)

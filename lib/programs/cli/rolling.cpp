@@ -140,7 +140,8 @@ class rolling_restart {
 /// The members to restart, in order. Throws if the restart must not begin.
 words rolling_restart::plan() const {
   if (!is_healthy(initial_))
-    throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_));
+    throw failure(exit_try_again,
+                  "nothing was restarted, since " + problems_and_reports_of(initial_));
   words names = call_.words;
   if (names.empty()) {
     for (const auto& each : initial_.at("members")) {

@@ -1,0 +1,105 @@
+// What `lifering` says about members that hold keys. They run in this process.
+#include <fnmatch.h>
+
+#include <atomic>
+#include <lifering/detail/extension.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/testing.hpp>
+#include <stdexcept>
+
+#include "support.hpp"
+
+namespace lifering_test {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr std::chrono::milliseconds patience = 60s;
+
+struct two_members {
+  lifering::options options_of(const std::string& name) {
+    auto options = network.options(name);
+    options.control = folder / name;
+    options.protocol.tolerated_outage = 30s;
+    return options;
+  }
+
+  /// Runs `lifering` at the member "b".
+  finished_program ask(const agent::words& words) const { return ask_at(folder / "b", words); }
+
+  /// Whether `lifering` comes to fail with words that match `pattern`. A busy machine can give it
+  /// other reasons at first.
+  bool fails_saying(const std::string& pattern, const agent::words& words,
+                    const std::string& at = "b") const {
+    std::string said;
+    const auto matches = [&] {
+      const finished_program ended = ask_at(folder / at, words);
+      said = ended.out + ended.err;
+      return ended.code != 0 && ::fnmatch(('*' + pattern + '*').c_str(), said.c_str(), 0) == 0;
+    };
+    if (lifering::testing::eventually(matches, patience)) return true;
+    UNSCOPED_INFO("It last said: " << said);
+    return false;
+  }
+
+  bool becomes_well() const {
+    return lifering::testing::eventually([&] { return ask({"status"}).code == 0; }, patience);
+  }
+
+  scratch_folder folder;
+  lifering::testing::network network;
+  lifering::cluster a{options_of("a")};
+  lifering::cluster b{options_of("b")};
+};
+
+TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't be released") {
+  std::atomic<bool> is_database_down = true;
+  const auto release = [&](const lifering::tenure&) {
+    if (is_database_down) throw std::runtime_error("the database is down");
+  };
+  const lifering::ownership_handlers handlers{.release = release,
+                                              .pause = [](const lifering::tenure&) {}};
+  // The lease outlasts any likely stall, after which the other member would take the key.
+  const lifering::ownership_options settings{.lease = 8s};
+  const auto store = std::make_shared<lifering::testing::memory_lease_store>();
+  a.start();
+  b.start();
+  lifering::ownership on_a(a, store, handlers, settings);
+  lifering::ownership on_b(b, store, handlers, settings);
+  REQUIRE(lifering::testing::eventually(
+      [&] { return on_a.status().balanced && a.ring("ownership").size() == 2; }, patience));
+  std::string key = "acme";
+  while (!a.ring("ownership").owns("a", key))
+    key += '!';
+  REQUIRE(on_a.enter(key, patience).or_throw().guard);
+  const std::string named = "release fails for \"" + key + '"';
+
+  REQUIRE(becomes_well());
+  const std::string restarted = folder / "restarted";
+  const agent::words rolling{"rolling", "--timeout=1", "a", "--", "touch", restarted};
+  CHECK(fails_saying(named + "*; it serves again", rolling));
+
+  CHECK(fails_saying(named, {"drain", "--wait", "--timeout=1"}, "a"));
+  CHECK(fails_saying(named, {"drain", "a", "--wait", "--timeout=1"}));
+  CHECK(fails_saying(named, {"status"}));
+  CHECK(fails_saying(named, rolling));  // This time it doesn't begin.
+  CHECK_FALSE(std::filesystem::exists(restarted));
+
+  is_database_down = false;
+  CHECK(ask({"drain", "a", "--wait", "--timeout=50"}).code == 0);
+  CHECK(on_a.status().released == 1);
+  CHECK(on_a.status().lost == 0);
+}
+
+TEST_CASE_METHOD(two_members,
+                 "an empty default ring is not well, though the main ring has owners") {
+  for (lifering::cluster* each : {&a, &b})
+    each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
+  REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));
+  CHECK(fails_saying(R"("problems":\["no member owns keys"])", {"status", "--json"}));
+  a.update({.services = {{"tenants", "holder"}}});
+  CHECK(becomes_well());
+}
+
+}  // namespace
+}  // namespace lifering_test
