@@ -14,6 +14,7 @@ using namespace std::chrono_literals;
 
 constexpr duration retry_pause_min = 50ms;
 constexpr duration retry_pause_max = 2s;
+constexpr duration failure_shown_for = 10s;
 
 /// A move that nobody needs is put off when this many calls of `release` for one key have failed,
 /// or when one has, and the shard's requests have been waiting for this long.
@@ -120,6 +121,7 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
     // If we have told the handler to stop, its error is not the key's, and the requests wait on.
     const bool was_disturbed = !held.is_live || held.stop().stop_requested();
     key.acquire_error = was_disturbed ? std::nullopt : std::optional(outcome);
+    if (!was_disturbed) failed_acquire_ = {base::quoted(held.key) + ": " + outcome.message, now};
     note_failure(key, now);
     end_tenure(key);
   } else if (kind == handler_kind::release && outcome && held.is_live) {
@@ -758,6 +760,13 @@ std::vector<std::string> keeper::unreleased_keys() const {
   for (const auto& [id, move] : put_off_)
     keys.push_back(move.key);
   return keys;
+}
+
+// Once a call has succeeded, a failure may be the key's own, and clients choose the keys.
+std::string keeper::acquire_trouble(time_point now) const {
+  const auto& [text, failed_at] = failed_acquire_;
+  if (counters_.acquired > 0 || text.empty() || now >= failed_at + failure_shown_for) return {};
+  return "acquire has never succeeded here, and fails for " + text;
 }
 
 std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const {

@@ -108,6 +108,8 @@ class keeper {
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_; }
   /// For each shard whose move has been put off, the key that could not be released.
   std::vector<std::string> unreleased_keys() const;
+  /// Says so if `acquire` fails and has never succeeded, as with a wrong password. Else empty.
+  std::string acquire_trouble(time_point now) const;
   /// At most `limit` keys: the stuck and unreleased ones first, then others in a change, each the
   /// oldest first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
@@ -276,6 +278,7 @@ class keeper {
   timer_map timers_;
   std::array<lane, lane_count> lanes_;
   release_pace pace_;
+  std::pair<std::string, time_point> failed_acquire_;  ///< The last one's key and error, and when.
   std::set<std::string, std::less<>> stuck_;
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;

@@ -91,6 +91,17 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   CHECK(on_a.status().lost == 0);
 }
 
+TEST_CASE_METHOD(two_members, "status names the error of a member whose every acquire fails") {
+  const auto acquire = [](const lifering::tenure&) { throw std::runtime_error("wrong password"); };
+  a.start();
+  b.start();
+  lifering::ownership on_a(a, std::make_shared<lifering::testing::memory_lease_store>(),
+                           {.acquire = acquire}, {.lease = 500ms});
+  REQUIRE(becomes_well());
+  CHECK(on_a.keep_active("acme"));
+  CHECK(fails_saying("fails for \"acme\": wrong password", {"status"}));
+}
+
 TEST_CASE_METHOD(two_members,
                  "an empty default ring is not well, though the main ring has owners") {
   for (lifering::cluster* each : {&a, &b})

@@ -398,7 +398,7 @@ TEST_CASE("any number of hung calls of acquire don't block release, and leave no
 TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
   simulator world(1);
   world.jobs.clear();
-  world.start_group(1);
+  const simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::acquire, "tenant", {.succeeds = false});
   world.start_clients({"tenant"}, 10ms);
   world.run_for(20s);
@@ -406,8 +406,11 @@ TEST_CASE("after a failed acquire callers get its error, for a pause of at most 
   CHECK(world.clients.errors.back() == "the database is down");
   CHECK(world.calls(handler_kind::acquire) <= 16);
   CHECK(world.clients.longest_wait < 10ms);
+  CHECK(only.keys.acquire_trouble(world.clock_of(only)).ends_with(": the database is down"));
+  CHECK(only.keys.acquire_trouble(world.clock_of(only) + 10s).empty());
   world.application = {};
   CHECK(world.run_until([&] { return world.clients.served > 0; }) <= 2050ms);
+  CHECK(only.keys.acquire_trouble(world.clock_of(only)).empty());
 }
 
 TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
