@@ -388,6 +388,13 @@ void shard_simulator::verify(loss rule) {
   workload = false;
   run_for(settings.lease);
   run_until_balanced();
+  // Writes that have waited for a node to rejoin must not come after the last reads.
+  const auto is_writing = [](const host& each) {
+    return runs(each) && std::ranges::any_of(each.pending_writes,
+                                             [](const auto& key) { return key.second != 0; });
+  };
+  while (std::ranges::any_of(hosts, is_writing))
+    step();
   std::map<std::string, const call*> last_reads;
   for (const call& each : calls)
     last_reads[each.key] = nullptr;
