@@ -60,9 +60,11 @@ void group::connected(session_id to) {
 
 void group::meet_other_group(session_id from, const report& theirs) {
   split_brain_.meet(from);
-  // Who yields depends on who can get a lease, so both sides must have tried.
+  // Who yields depends on who can get a lease, so both sides must have tried. It also
+  // depends on their whole view, which they send once our report has shown them the split.
   need_lease();
-  const bool can_decide = !has_rested() && !theirs.rested;
+  const bool have_tried = !has_rested() && theirs.lease != lease_state::rested;
+  const bool can_decide = have_tried && !theirs.is_partial();
   const session_list strays = split_brain_.strays(from, theirs.current);
   for (const session_id id : strays)
     view_.remove({id, current().round, removal_state::fenced});
@@ -76,7 +78,7 @@ void group::meet_other_group(session_id from, const report& theirs) {
 // them.
 bool group::keeps_apart(session_id from, const report& theirs) {
   if (current().origin == 0) {
-    if (theirs.current.origin == 0 || theirs.current.find(self())) return false;
+    if (theirs.current.origin == 0 || theirs.lists(self())) return false;
     admission_.consider(theirs.current);
     founding_.saw_group_of(from);
     if (view_.remove_predecessors(theirs.current)) view_changed();
@@ -102,26 +104,26 @@ bool group::merge(session_id from, const report& theirs) {
     meet_other_group(from, theirs);
     return false;
   }
-  if (view_.was_removed(from)) return false;
+  if (view_.was_removed(from) || (theirs.is_partial() && !contains(from))) return false;
   must_rejoin_ = theirs.removes(self());
   if (must_rejoin_ || keeps_apart(from, theirs)) return false;
 
   split_brain_.forget(from);
   written_ = written_ || theirs.written;
-  const view before = current();
-  const bool had_unfenced = !view_.all_fenced();
-  view_.merge(theirs);
-  if (before.origin != current().origin) lease_.restart_wait();
-  if (view_.take_news()) announce();
-  if (current() != before || theirs.current.round > current().round)
-    view_changed(theirs.current.round);
+  const bool had_group = current().origin != 0;
+  const bool has_changed = view_.merge(theirs);
+  if (!had_group && current().origin != 0) lease_.restart_wait();
+  if (has_changed || theirs.current.round > current().round) view_changed(theirs.current.round);
+  if (view_.take_news()) {
+    announce();
+    lease_.count_votes();
+  }
 
   view_.on_reported(from, theirs);
   if (const auto found = peers_.find(from); found != peers_.end()) {
     found->second.awaited_since.reset();
     found->second.heard = shared_.now;
   }
-  if (had_unfenced) lease_.count_votes();
   return true;
 }
 
@@ -215,25 +217,33 @@ void group::announce() {
 // If every node of a large group reported each change to every other, many simultaneous joins would
 // cost the cube of their number. So changes are collected and spread by the lender, and the others
 // report to each other only when the view has calmed down, or when the lender doesn't react.
+//
+// A newcomer waits longer. By then the members' reports have told it that it can leave out the
+// view.
 instant group::report_to_all_at() const {
-  const duration calm =
-      std::min<duration>(calm_per_node * std::ssize(peers_), shared_.ping_interval());
+  duration calm = std::min<duration>(calm_per_node * std::ssize(peers_), shared_.ping_interval());
+  if (!view_.has_quorum_sets()) calm *= 2;
   const bool lender_agrees = peers_.at(lease_.lender()).agreement.agrees;
   return *announced_at_ + (lender_agrees ? calm : duration(shared_.settings.lease));
 }
 
-void group::flush(const std::vector<assignment>& table) {
+void group::flush(const assignment_source& table) {
   lease_.rest_or_wake();
+  std::optional<reported_assignments> assignments;
+  const auto report_to = [&](session_id id) {
+    if (!assignments) assignments = table();
+    send_report(id, *assignments);
+  };
   const bool to_all = announced_at_ && (lease_.group_is_small() || lease_.lender() == self() ||
                                         shared_.now >= report_to_all_at());
   if (to_all) announced_at_.reset();
   for (auto& [id, route] : routes_.open()) {
-    if (std::exchange(route.report_due, false) || to_all) send_report(id, table);
+    if (std::exchange(route.report_due, false) || to_all) report_to(id);
   }
   for (auto& [id, other] : peers_) {
     // Until a peer lists us, it ignores everything but reports.
-    if (!other.link.is_open() && routes_.reaches(id) && other.agreement.reported.find(self())) {
-      if (!other.route.has_table) send_report(id, table);
+    if (!other.link.is_open() && other.agreement.lists_us && routes_.reaches(id)) {
+      if (!other.route.has_table) report_to(id);
       other.link.open();
       lease_.on_route_opened(id, other);
     }
@@ -242,34 +252,29 @@ void group::flush(const std::vector<assignment>& table) {
   lease_.send_pings();
 }
 
-// The node that makes an assignment is one of its holders, and sends it to all members. So a peer
-// that has had the whole table once can only lack assignments that name a removed holder.
-void group::send_report(session_id to, const std::vector<assignment>& table) {
-  report ours{.current = current(),
-              .serving = has_lease(),
-              .written = written_,
-              .wants_reply = std::exchange(routes_.open().at(to).wants_reply, false),
-              .rested = has_rested(),
-              .asks_admission = admission_.asks()};
-  for (const auto& [id, gone] : view_.tombstones())
-    ours.tombstones.push_back(gone);
+void group::send_report(session_id to, const reported_assignments& table) {
   const auto found = peers_.find(to);
-  ours.preliminary = found == peers_.end() || !found->second.agreement.reported.find(self());
+  peer* const member = found != peers_.end() ? &found->second : nullptr;
+  const bool needs_all = member == nullptr || split_brain_.is_other_side(to);
+  report ours = view_.changes_since(needs_all ? 0 : member->agreement.common_round);
+  if (can_serve()) ours.lease = has_lease() ? lease_state::held : lease_state::rested;
+  ours.written = written_;
+  ours.wants_reply = std::exchange(routes_.open().at(to).wants_reply, false);
+  ours.preliminary = member == nullptr || !member->agreement.lists_us;
+  ours.asks_admission = admission_.asks();
   if (!ours.preliminary) {
-    const bool has_table = std::exchange(found->second.route.has_table, true);
-    for (const assignment& each : table) {
-      const bool intact = std::ranges::all_of(each.holders, [&](auto id) { return contains(id); });
-      if (each.term != 0 && !(has_table && intact)) ours.assignments.push_back(each);
-    }
+    ours.assignments = table.always;
+    // A relay may drop one message and pass on the next, so each report must stand by itself.
+    if (!std::exchange(member->route.has_table, true) || member->route.relay != 0)
+      ours.assignments.insert(ours.assignments.end(), table.once.begin(), table.once.end());
   }
   routes_.transmit(to, {0, std::move(ours)});
 }
 
-void group::announce_leave(const std::vector<assignment>& table) {
+void group::announce_leave(const reported_assignments& table) {
   view_.remove({self(), current().round, removal_state::fenced});
   lease_.give_up();
-  for (auto& [id, other] : peers_) {
-    other.route.has_table = false;
+  for (const auto& [id, other] : peers_) {
     if (routes_.reaches(id)) send_report(id, table);
   }
 }

@@ -6,6 +6,7 @@
 // and `split_brain`.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <set>
 #include <string>
@@ -19,8 +20,17 @@
 
 namespace lifering::cache_detail {
 
+/// The assignments that travel with reports; see replicator::to_report().
+struct reported_assignments {
+  std::vector<assignment> always;
+  std::vector<assignment> once;  ///< With the first report on each connection.
+};
+
 class group {
  public:
+  /// It is called only if a report is due.
+  using assignment_source = std::function<reported_assignments()>;
+
   group(context& shared, participant self);
   group(const group&) = delete;
   group& operator=(const group&) = delete;
@@ -58,9 +68,9 @@ class group {
   /// Removes, fences and founds. True if a new view has settled.
   bool advance();
   /// Sends the reports, pings and acks that are due.
-  void flush(const std::vector<assignment>& table);
+  void flush(const assignment_source& table);
   /// Tells all peers that this session has ended.
-  void announce_leave(const std::vector<assignment>& table);
+  void announce_leave(const reported_assignments& table);
 
   // Sending.
 
@@ -112,7 +122,7 @@ class group {
   void view_changed(std::uint32_t round_min = 0);
   void announce();
   instant report_to_all_at() const;
-  void send_report(session_id to, const std::vector<assignment>& table);
+  void send_report(session_id to, const reported_assignments& table);
   bool has_rested() const { return can_serve() && !has_lease(); }
 
   context& shared_;

@@ -2,16 +2,19 @@
 
 #include <iterator>
 
+#include "cache/wire/codec.hpp"
+
 namespace lifering::cache_detail {
 
-void group_view::admit(const participant& newcomer) {
-  if (was_removed(newcomer.id)) return;
+bool group_view::admit(const participant& newcomer) {
+  if (was_removed(newcomer.id)) return false;
   const auto position = std::ranges::lower_bound(view_.members, newcomer.id, {}, &participant::id);
   if (contains(newcomer.id)) {
-    if (newcomer.version <= position->version) return;
+    if (newcomer.version <= position->version) return false;
     *position = newcomer;
     if (newcomer.id != self_) peers_.at(newcomer.id).address = newcomer.address;
-  } else if (view_.members.size() < nodes_max) {
+  } else {
+    if (view_.members.size() == nodes_max) return false;
     view_.members.insert(position, newcomer);
     // Its connections take longer to open the more nodes there are.
     const duration connect_time = shared_.settings.lease * (2 + std::ssize(peers_) / 10);
@@ -23,11 +26,14 @@ void group_view::admit(const participant& newcomer) {
                                      .heard = shared_.now,
                                      .route = {.relay_at = shared_.now + connect_time}});
   }
+  note_change(newcomer.id);
+  return true;
 }
 
-void group_view::remove(tombstone gone) {
+bool group_view::remove(tombstone gone) {
   instant ended_at = shared_.now;
-  if (const auto member = peers_.extract(gone.id)) {
+  const auto member = peers_.extract(gone.id);
+  if (member) {
     routes_.on_removed(gone.id, member.mapped());
     const auto position = std::ranges::find(view_.members, gone.id, &participant::id);
     gone.lease_ms = position->lease_ms;
@@ -37,6 +43,7 @@ void group_view::remove(tombstone gone) {
   if (gone.state == removal_state::ended && ended_at < unchallenged_until_)
     ended_during_lease_.insert(gone.id);
   const auto [known, is_new] = tombstones_.emplace(gone.id, gone);
+  if (is_new || gone.state > known->second.state) note_change(gone.id);
   if (is_new && !gone.fenced()) {
     ++unfenced_;
     fence_at_.reset();
@@ -49,23 +56,28 @@ void group_view::remove(tombstone gone) {
     const auto oldest =
         std::ranges::min_element(tombstones_, {}, [](auto& each) { return each.second.round; });
     if (!oldest->second.fenced()) --unfenced_;
+    std::erase_if(changes_, [&](const change& each) { return each.id == oldest->first; });
     tombstones_.erase(oldest);
   }
+  return !member.empty();
 }
 
-void group_view::merge(const report& theirs) {
+bool group_view::merge(const report& theirs) {
+  const std::pair before(view_.origin, view_.branch);
   if (view_.origin == 0) {
     view_.origin = theirs.current.origin;
     view_.branch = theirs.current.branch;
   } else if (theirs.current.origin != 0) {
     view_.branch = std::max(view_.branch, theirs.current.branch);
   }
+  bool changed = before != std::pair(view_.origin, view_.branch);
   for (const tombstone& each : theirs.tombstones)
-    remove(each);
-  remove_predecessors(theirs.current);
+    changed |= remove(each);
+  changed |= remove_predecessors(theirs.current);
   for (const participant& each : theirs.current.members) {
-    if (each.id != self_) admit(each);
+    if (each.id != self_) changed |= admit(each);
   }
+  return changed;
 }
 
 bool group_view::remove_predecessors(const view& theirs) {
@@ -89,23 +101,59 @@ void group_view::branch_off() {
 
 void group_view::next_round(std::uint32_t round_min) {
   view_.round = std::max(view_.round + 1, round_min);
+  digest_ = digest_of(view_);
   if (has_quorum_sets()) quorum_sets_.insert(voters());
   for (auto& [id, other] : peers_)
-    other.agreement.agrees = other.agreement.is_full && other.agreement.reported == view_;
-  agreed_ = peers_.empty();
+    other.agreement.agrees = false;
+  agreeing_ = 0;
+  for (const auto& [id, gone] : tombstones_) {
+    if (!gone.fenced()) note_change(id);
+  }
+}
+
+void group_view::note_change(session_id id) {
+  std::erase_if(changes_, [id](const change& each) { return each.id == id; });
+  changes_.push_back({view_.round + 1, id});
+}
+
+report group_view::changes_since(std::uint32_t common_round) const {
+  report made{.current = {view_.origin, view_.branch, view_.round},
+              .digest = common_round != 0 ? digest_ : 0};
+  if (!made.is_partial()) made.current.members = view_.members;
+  const auto first = std::ranges::upper_bound(changes_, common_round, {}, &change::round);
+  for (auto each = first; each != changes_.end(); ++each) {
+    if (was_removed(each->id)) {
+      made.tombstones.push_back(tombstones_.at(each->id));
+    } else if (made.is_partial()) {
+      made.current.members.push_back(*view_.find(each->id));
+    }
+  }
+  std::ranges::sort(made.current.members, {}, &participant::id);
+  return made;
 }
 
 void group_view::on_reported(session_id from, const report& theirs) {
-  if (const auto found = peers_.find(from); found != peers_.end()) {
-    peer::agreement_state& state = found->second.agreement;
-    if (theirs.current.round >= state.reported.round) {
-      if (state.reported != theirs.current) state.is_full = false;
-      state.reported = theirs.current;
-      state.is_full = state.is_full || !theirs.preliminary;
-    }
-    state.agrees = state.is_full && state.reported == view_;
+  const auto found = peers_.find(from);
+  if (found == peers_.end()) return;
+  peer::agreement_state& state = found->second.agreement;
+  state.has_group = state.has_group || theirs.current.origin != 0;
+  state.lists_us = state.lists_us || theirs.lists(self_);
+  // It may have removed us so long ago that it has forgotten our tombstone.
+  if (!theirs.lists(self_)) state.common_round = 0;
+  if (theirs.is_partial() ? theirs.digest == digest_ : theirs.current == view_) {
+    state.common_round = view_.round;
+    if (!theirs.preliminary && !std::exchange(state.agrees, true)) ++agreeing_;
   }
-  agreed_ = std::ranges::all_of(peers_, [](auto& each) { return each.second.agreement.agrees; });
+
+  // The digest says nothing about tombstones, so we repeat those that the peer turns out to lack.
+  for (const tombstone& each : theirs.tombstones) {
+    if (!each.fenced() && is_fenced(each.id)) note_change(each.id);
+  }
+  for (const participant& each : theirs.current.members) {
+    if (!was_removed(each.id)) continue;
+    note_change(each.id);
+    routes_.schedule_report(from);
+  }
 }
 
 void group_view::note_lease(instant until) {
@@ -119,7 +167,7 @@ void group_view::note_lease(instant until) {
 void group_view::fence() {
   if (all_fenced()) return fence_at_.reset();
   if (!fence_at_) {
-    if (!agreed_ || !has_majority([](const peer&) { return true; })) return;
+    if (!agreed() || !has_majority([](const peer&) { return true; })) return;
     duration longest{};
     for (const auto& [id, gone] : tombstones_) {
       if (!gone.fenced())
@@ -129,14 +177,16 @@ void group_view::fence() {
     fence_at_ = shared_.now + longest + drift;
   }
   if (shared_.now < *fence_at_ && removed_may_serve()) return;
-  for (auto& [id, gone] : tombstones_)
+  for (auto& [id, gone] : tombstones_) {
+    if (!gone.fenced()) note_change(id);
     gone.state = removal_state::fenced;
+  }
   unfenced_ = 0;
   has_news_ = true;
 }
 
 bool group_view::settle() {
-  if (settled() || !agreed_ || !all_fenced() || view_.origin == 0) return false;
+  if (settled() || !agreed() || !all_fenced() || view_.origin == 0) return false;
   settled_round_ = view_.round;
   quorum_sets_ = {voters()};
   ended_during_lease_.clear();

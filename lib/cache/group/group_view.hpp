@@ -12,6 +12,16 @@
 // Invariant: any two majorities have a session in common. They are counted by dynamic voting (Yeger
 // Lotem, Keidar and Dolev 1997): in our last settled view, and in each later view, because any of
 // those may have settled at another node. The voters of these views are the *quorum sets*.
+//
+// A report names the view by its digest, and leaves out what hasn't changed since the last round in
+// which its receiver reported the same view, the *common round*. This is delta-state replication
+// (Almeida, Shoker and Baquero 2018). A node never forgets a member but by removing it, so lost or
+// late reports only make the next one longer.
+//
+// Invariant: merging such a partial report gives the same members, and the same removed sessions
+// that are not fenced, as merging the whole. The digest doesn't cover tombstones, since nodes
+// forget old ones at different times. So those that are not fenced count as changed in every round,
+// and a fenced one does again when a report shows that its sender lacks it.
 #pragma once
 
 #include <algorithm>
@@ -19,6 +29,7 @@
 #include <optional>
 #include <set>
 #include <utility>
+#include <vector>
 
 #include "cache/group/routes.hpp"
 
@@ -34,14 +45,15 @@ class group_view {
         routes_(paths) {}
 
   // After any of these has changed the view, call next_round().
+  // Those that return a bool say whether they have.
 
   /// Adds a session, or takes a newer version of a member.
-  void admit(const participant& newcomer);
+  bool admit(const participant& newcomer);
   /// Removes a session, or learns more about one that has been removed. A member's own record says
   /// how long its lease is.
-  void remove(tombstone gone);
+  bool remove(tombstone gone);
   /// Takes over the origin, the members and the removals of a node of our group.
-  void merge(const report& theirs);
+  bool merge(const report& theirs);
   /// Removes the sessions that the view lists at our own address. We hold the port, so they have
   /// ended. Returns whether there was one that we didn't know of.
   bool remove_predecessors(const view& theirs);
@@ -51,7 +63,9 @@ class group_view {
   void branch_off();
   void next_round(std::uint32_t round_min);
 
-  /// Notes which view a member has.
+  /// A report with the view and the tombstones. It is partial unless the round is 0.
+  report changes_since(std::uint32_t common_round) const;
+  /// Notes which view a member has. Call it after merge() and next_round().
   void on_reported(session_id from, const report& theirs);
   /// Notes that nobody can have fenced us before then.
   void note_lease(instant until);
@@ -72,7 +86,7 @@ class group_view {
   /// Whether a removed session may still run, and have a lease.
   bool removed_may_serve() const;
   /// Every member has reported the view.
-  bool agreed() const { return agreed_; }
+  bool agreed() const { return agreeing_ == peers_.size(); }
   bool settled() const { return settled_round_ == view_.round && view_.origin != 0; }
   /// Whether we have founded a group, or have been in a settled view. Until then we get no lease.
   bool has_quorum_sets() const { return !quorum_sets_.empty(); }
@@ -83,19 +97,27 @@ class group_view {
   bool has_majority(Supports supports) const;
 
  private:
+  struct change {
+    std::uint32_t round;  ///< The first that has it, or a lower bound of that.
+    session_id id;        ///< Of a member or a tombstone.
+  };
+
+  void note_change(session_id id);
   session_list voters() const;
 
   context& shared_;
   const session_id self_;
   view view_;
-  peer_map& peers_;  ///< The other members of `view_`.
+  std::uint64_t digest_ = 0;
+  std::vector<change> changes_;  ///< The latest of each session, in order.
+  peer_map& peers_;              ///< The other members of `view_`.
   routes& routes_;
   std::map<session_id, tombstone> tombstones_;
   std::size_t unfenced_ = 0;
   bool has_news_ = false;
   std::set<session_list> quorum_sets_;
   std::optional<std::uint32_t> settled_round_;
-  bool agreed_ = true;
+  std::size_t agreeing_ = 0;         ///< The number of peers that agree.
   std::optional<instant> fence_at_;  ///< Set once a majority has agreed on all removals.
   instant unchallenged_until_{};
   std::set<session_id> ended_during_lease_;

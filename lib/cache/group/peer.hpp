@@ -48,15 +48,17 @@ struct peer {
     session_id relay = 0;  ///< The member through which we send to it, or 0 for none.
     session_id last_relay = 0;
     bool has_answered = false;       ///< A pong has come since the present route was opened.
-    bool has_table = false;          ///< It has had all assignments on the present route.
+    bool has_table = false;          ///< The present route has carried our assignments.
     std::set<session_id> clients{};  ///< Members whose messages we have forwarded to it.
   } route{};
 
   /// For `group_view`.
   struct agreement_state {
-    view reported{};
-    bool is_full = false;  ///< That view came with the assignments.
-    bool agrees = false;   ///< It has fully reported the view that we have.
+    /// The last round in which it reported the same view as we had, or 0.
+    std::uint32_t common_round = 0;
+    bool agrees = false;  ///< It has reported the view that we have now, with its assignments.
+    bool lists_us = false;
+    bool has_group = false;
   } agreement{};
 
   /// For `lease`.

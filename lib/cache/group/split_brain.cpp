@@ -12,7 +12,7 @@ bool split_brain::is_shown_by(session_id from, const report& theirs) const {
   if (ours.origin == 0 || theirs.current.origin == 0) return false;
   if (ours.origin != theirs.current.origin) return true;
   return ours.branch != theirs.current.branch &&
-         !(view_.contains(from) && theirs.current.find(view_.self()) != nullptr);
+         !(view_.contains(from) && theirs.lists(view_.self()));
 }
 
 void split_brain::meet(session_id from) {
@@ -23,14 +23,12 @@ void split_brain::meet(session_id from) {
 // Such a session has never been in a settled view of ours, so it holds none of our shards, and its
 // vote must not be missed.
 session_list split_brain::strays(session_id from, const view& theirs) const {
-  const std::uint64_t origin = view_.current().origin;
-  if (theirs.origin == origin) return {};
+  if (theirs.origin == view_.current().origin) return {};
   const participant* sender = theirs.find(from);
   session_list found;
   for (const auto& [id, each] : peers_) {
     const bool has_its_address = sender != nullptr && each.address == sender->address;
-    if (id == from || (has_its_address && each.agreement.reported.origin != origin))
-      found.push_back(id);
+    if (id == from || (has_its_address && !each.agreement.has_group)) found.push_back(id);
   }
   return found;
 }
@@ -52,7 +50,7 @@ bool split_brain::yields_to_other_origin(const report& theirs, bool written) con
   };
   const bool lower = rank(written, view_.current()) < rank(theirs.written, theirs.current);
   const bool stuck = failures_.stuck_for(shared_.reconnect_time());
-  return theirs.serving ? lower || stuck : lower && stuck;
+  return theirs.serving() ? lower || stuck : lower && stuck;
 }
 
 // Of two parts of one group, the one that has kept the majority wins. A part that doesn't serve
@@ -61,9 +59,9 @@ bool split_brain::yields_to_other_origin(const report& theirs, bool written) con
 bool split_brain::yields_to_other_part(session_id from, const report& theirs) const {
   const view& ours = view_.current();
   const view& other = theirs.current;
-  if (ours.branch == other.branch && lease_.is_held() != theirs.serving) return theirs.serving;
+  if (ours.branch == other.branch && lease_.is_held() != theirs.serving()) return theirs.serving();
   const bool we_took_over =
-      !theirs.serving && std::ranges::any_of(other.members, [&](const participant& each) {
+      !theirs.serving() && std::ranges::any_of(other.members, [&](const participant& each) {
         return view_.is_fenced(each.id);
       });
   // A node that has just joined, or whose group is admitting newcomers, lacks a lease for a moment.

@@ -112,7 +112,7 @@ void machine::advance() {
     for (const participant& each : group_.current().members)
       group_.watch(each.id);
   }
-  group_.flush(shards_.table());
+  group_.flush([this] { return shards_.to_report(); });
 
   deadline_ = group_.next_deadline();
   if (router_.busy() || server_.busy() || shards_.busy() || leaving_) {
@@ -155,7 +155,7 @@ bool machine::has_left() const {
 inheritance machine::end() {
   router_.abort();
   if (!group_.must_rejoin()) {
-    group_.announce_leave(shards_.table());
+    group_.announce_leave(shards_.to_report());
     return {};
   }
   clear_store();

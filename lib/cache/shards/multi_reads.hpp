@@ -2,7 +2,7 @@
 // it owns as *riders*. It answers a rider only if it can do so at once, as it would a local read.
 //
 // A rider that comes back without an answer, for any reason but an overload, is asked for again by
-// a request of its own. So riders need no rules for moves, failures or older versions.
+// a request of its own. So riders need no rules for moves or failures.
 #pragma once
 
 #include <cstdint>

@@ -66,6 +66,8 @@ void replicator::install(const assignment& next) {
   shard& state = shards_[id];
   const bool has_entries = state.receiving || has(table_[id].holders, group_.self());
   if (has_entries && !has(next.holders, group_.self())) shared_.entries.clear(id);
+  state.was_held = state.was_held || has(next.holders, group_.self());
+  if (!is_intact(table_[id])) state.repaired_in = group_.current().round;
   table_[id] = next;
   owners_[id] = next.owner();
   end_copy(id);
@@ -86,6 +88,26 @@ void replicator::publish(const assignment& next) {
       shards_[next.shard].announcement.push_back(sent);
     }
   }
+}
+
+// A view must not settle at a node that would name another heir than the rest do. The node that
+// makes an assignment is one of its holders, and sends it to all members ahead of its next report.
+// So a report needs an assignment in only three cases:
+//   - The route is new or relayed, and we may have made this or an earlier one of that shard.
+//   - It names a removed holder, which may have made it and told only some of us.
+//   - It has replaced such a one in this view. The heir may have learned of that one from us after
+//     it had reported, and its own assignment may still be on its way to the receiver.
+reported_assignments replicator::to_report() const {
+  reported_assignments made;
+  for (const assignment& each : table_) {
+    const shard& state = shards_[each.shard];
+    if (!is_intact(each) || state.repaired_in == group_.current().round) {
+      made.always.push_back(each);
+    } else if (state.was_held) {
+      made.once.push_back(each);
+    }
+  }
+  return made;
 }
 
 void replicator::on_begin_copy(const begin_copy& begin) {
@@ -372,6 +394,10 @@ progress replicator::check(const pending_acks& acks) {
 session_list replicator::survivors(session_list holders) const {
   std::erase_if(holders, [&](session_id id) { return !group_.contains(id); });
   return holders;
+}
+
+bool replicator::is_intact(const assignment& current) const {
+  return std::ranges::all_of(current.holders, [&](session_id id) { return group_.contains(id); });
 }
 
 std::vector<std::string> replicator::waiting_for() const {

@@ -67,6 +67,7 @@ class replicator {
            shards_[id].targets.empty() && !group_.contains(owners_[id]);
   }
   const std::vector<assignment>& table() const { return table_; }
+  reported_assignments to_report() const;
   /// The owners in table(). Each request looks one up, and these fit into the processor's cache.
   const session_list& owners() const { return owners_; }
   /// Whether a shard that we own has a move or an unreplicated write.
@@ -91,6 +92,9 @@ class replicator {
     session_list targets;               ///< The holders that the last settled view asks for.
     bool receiving = false;             ///< A copy has begun to arrive in this term.
     std::vector<pending_write> writes;  ///< Not known to have reached all backups.
+    bool was_held = false;              ///< By us, at any time in this session.
+    /// The last round of the view in which an assignment that named a removed holder was replaced.
+    std::optional<std::uint32_t> repaired_in;
 
     // Used by the owner.
     pending_acks announcement;  ///< Holders, also dropped ones, that must learn of this term.
@@ -112,6 +116,7 @@ class replicator {
   void cancel_copy(shard_id id);
   void save(std::string_view key, update& into);
   session_list survivors(session_list holders) const;
+  bool is_intact(const assignment& current) const;
   progress check(const pending_ack& sent);
 
   context& shared_;

@@ -18,8 +18,10 @@ constexpr duration connect_timeout = std::chrono::seconds{2};
 constexpr duration handshake_timeout = std::chrono::seconds{20};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
-constexpr std::size_t read_size = 64 << 10;
-constexpr std::size_t handshake_read_size = 256;  // Until the peer is believed.
+/// A node has two connections to every other, and most of them carry little. So a connection reads
+/// more at a time only while it is busy, and once its peer is believed.
+constexpr std::size_t read_size_min = 256;
+constexpr std::size_t read_size_max = 64 << 10;
 constexpr std::size_t idle_buffer_max = 2 << 20;
 
 }  // namespace
@@ -55,6 +57,8 @@ struct network::connection {
       began + (dialed ? connect_timeout : handshake_timeout);  ///< For the handshake.
   std::vector<char> input;
   std::size_t filled = 0;
+  std::size_t read_size = read_size_min;
+  bool shrinks = false;  ///< Begins again with a small buffer when `input` is next empty.
   std::size_t written = 0;
   bool blocked = false;  ///< Waits until the stream takes more.
   bool closed = false;
@@ -95,6 +99,8 @@ void network::maintain(std::set<std::string> addresses,
       events_.on_fault("the node at " + link->address +
                        " doesn't answer; it is frozen, cut off, or behind a firewall");
     }
+    link->shrinks = true;
+    link->frames.release_buffers();
     if (overdue || unwanted || !link->frames.key_is_current()) close(link);
   }
   port_->listen();
@@ -123,9 +129,12 @@ void network::dial_missing() {
 }
 
 void network::read(const connection_ptr& link) {
-  if (link->filled == 0 && link->input.size() > idle_buffer_max) link->input = std::vector<char>();
-  const std::size_t room = link->frames.is_believed() ? read_size : handshake_read_size;
-  link->input.resize(std::max(link->input.size(), link->filled + room));
+  if (link->filled == 0 && (link->shrinks || link->input.size() > idle_buffer_max)) {
+    link->input = std::vector<char>();
+    link->read_size = read_size_min;
+    link->shrinks = false;
+  }
+  link->input.resize(std::max(link->input.size(), link->filled + link->read_size));
   link->bytes->read_some(std::span(link->input).subspan(link->filled),
                          [this, link](std::error_code error, std::size_t size) {
                            if (error || link->closed) return close(link);
@@ -135,6 +144,8 @@ void network::read(const connection_ptr& link) {
 
 void network::on_read(const connection_ptr& link, std::size_t size) {
   const bool in_handshake = link->frames.peer() == 0;
+  if (size >= link->read_size && link->frames.is_believed())
+    link->read_size = std::min(4 * link->read_size, read_size_max);
   link->filled += size;
   consume(link);
   if (link->closed) return;

@@ -1,11 +1,16 @@
 #include "cache/wire/codec.hpp"
 
+#include <sodium.h>
+
 #include <algorithm>
+#include <array>
 #include <concepts>
 #include <lifering/ring.hpp>
 #include <lifering/ring/weight.hpp>
 #include <limits>
 #include <type_traits>
+
+#include "base/check.hpp"
 
 namespace lifering::cache_detail {
 namespace {
@@ -132,10 +137,12 @@ struct reader {
   }
   static bool valid(const view& m) {
     const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
-    return !m.members.empty() && m.members.size() <= nodes_max && m.round < INT32_MAX &&
+    return m.members.size() <= nodes_max && m.round < INT32_MAX &&
            std::ranges::adjacent_find(m.members, unordered) == m.members.end();
   }
-  static bool valid(const report& m) { return m.tombstones.size() <= tombstones_max; }
+  static bool valid(const report& m) {
+    return (m.is_partial() || !m.current.members.empty()) && m.tombstones.size() <= tombstones_max;
+  }
   static bool valid(const assignment& m) {
     return m.holders.size() <= nodes_max && m.term < INT64_MAX;
   }
@@ -147,34 +154,36 @@ struct reader {
   static bool valid(const response& m) { return m.body.size() <= value_size_max; }
 };
 
-/// The riders of a request or a response, and null for any other message.
-auto* riders_of(auto& body) {
-  auto* asked = std::get_if<request>(&body);
-  auto* answer = std::get_if<response>(&body);
-  return asked != nullptr ? &asked->riders : answer != nullptr ? &answer->riders : nullptr;
-}
-
 }  // namespace
 
 void encode(const message& what, std::string& out) {
   writer sink{out};
   sink.put(what);
-  std::string added_fields;
-  const entry_batch* riders = riders_of(what.body);
-  if (riders != nullptr && !riders->bytes.empty()) writer{added_fields}.put(*riders);
-  sink.put(added_fields);
+  sink.put(std::string_view());  // The fields of later versions.
 }
 
 std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
-  std::string_view added_fields = source.get_bytes(bytes.size());
-  reader added{added_fields};
-  entry_batch* riders = riders_of(result.body);
-  if (riders != nullptr && !added_fields.empty()) added.get(*riders);
-  if (!source.good || !added.good) return std::nullopt;
+  source.get_bytes(bytes.size());
+  if (!source.good) return std::nullopt;
   return result;
+}
+
+std::uint64_t digest_of(std::string_view bytes) {
+  LIFERING_CHECK(sodium_init() >= 0);
+  std::array<char, crypto_generichash_BYTES_MIN> digest{};
+  crypto_generichash(reinterpret_cast<std::uint8_t*>(digest.data()), digest.size(),
+                     reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size(), nullptr, 0);
+  std::string_view first(digest.data(), digest.size());
+  return take_number(first);
+}
+
+std::uint64_t digest_of(const view& whole) {
+  std::string bytes;
+  writer{bytes}.put(whole);
+  return digest_of(bytes) | 1;
 }
 
 void entry_batch::add(const entry& next) {

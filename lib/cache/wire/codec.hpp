@@ -1,7 +1,6 @@
 // Messages as bytes. Integers are LEB128; strings and lists have their length in front, optional
 // values a flag, and a payload the index of its type. Each message ends with a string that holds
-// the fields that have been added since version 4, of which a reader skips those that it doesn't
-// know. So far, these are the riders of a request or a response.
+// the fields of later versions, which a reader skips.
 #pragma once
 
 #include <optional>
@@ -16,5 +15,11 @@ void encode(const message& what, std::string& out);
 
 /// Takes one message off the front. Nothing if it is malformed or has a value out of range.
 std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings);
+
+/// The first 8 bytes of BLAKE2b-128.
+std::uint64_t digest_of(std::string_view bytes);
+/// That of the view's encoding, with the lowest bit set so that it is never 0. Nodes whose views
+/// have equal digests take them for equal.
+std::uint64_t digest_of(const view& whole);
 
 }  // namespace lifering::cache_detail

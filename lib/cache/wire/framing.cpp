@@ -31,14 +31,9 @@ std::uint64_t random_number() {
 }
 
 std::uint64_t fingerprint_of(std::uint64_t secret) {
-  LIFERING_CHECK(sodium_init() >= 0);
   std::string bytes;
   append_number(bytes, secret);
-  std::array<char, crypto_generichash_BYTES_MIN> digest{};
-  crypto_generichash(reinterpret_cast<std::uint8_t*>(digest.data()), digest.size(),
-                     reinterpret_cast<const std::uint8_t*>(bytes.data()), bytes.size(), nullptr, 0);
-  std::string_view first(digest.data(), digest.size());
-  return take_number(first);
+  return digest_of(bytes);
 }
 
 std::array<std::uint8_t, 12> framing::direction::next_nonce() {
@@ -209,6 +204,12 @@ std::string& framing::output() {
   if (!batch_.empty()) send_frame(batch_);
   batch_.clear();
   return output_;
+}
+
+void framing::release_buffers() {
+  for (std::string* each : {&batch_, &output_}) {
+    if (each->empty()) each->shrink_to_fit();
+  }
 }
 
 }  // namespace lifering::cache_detail

@@ -30,8 +30,8 @@ std::uint64_t random_number();
 /// The version that this build speaks, the oldest that it reads, and the oldest that can read it.
 /// They follow the rules of gossip's versions; see lib/wire/README.md.
 inline constexpr std::uint8_t protocol_version = 5;
-inline constexpr std::uint8_t oldest_version = 4;
-inline constexpr std::uint8_t oldest_reader = 4;
+inline constexpr std::uint8_t oldest_version = 5;
+inline constexpr std::uint8_t oldest_reader = 5;
 
 std::uint64_t fingerprint_of(std::uint64_t secret);
 
@@ -55,6 +55,8 @@ class framing {
   void send(const message& what);
   /// The bytes to write. The caller erases what it has written.
   std::string& output();
+  /// Frees the memory for output, if there is none to write.
+  void release_buffers();
 
   /// 0 until the handshake is complete.
   session_id peer() const { return peer_; }

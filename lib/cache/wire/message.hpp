@@ -109,29 +109,43 @@ struct assignment {
   static auto fields(auto& m) { return std::tie(m.shard, m.term, m.holders); }
 };
 
+enum class lease_state : std::uint8_t {
+  lacking,
+  held,
+  rested,  ///< The node has no lease only because it has been resting, and may yet get one.
+  last = rested
+};
+
 /// Sent first on each connection, and whenever the view changes.
 struct report {
   view current{};
   std::vector<tombstone> tombstones{};
   std::vector<assignment> assignments{};
-  bool serving = false;
+  lease_state lease = lease_state::lacking;
   bool written = false;  ///< Some node of the sender's group has executed a write.
   /// Asks for the receiver's report, since the sender may have ignored earlier ones.
   bool wants_reply = false;
-  /// The sender has no lease only because it has been resting, so `serving` says nothing yet.
-  bool rested = false;
   /// The sender has left out the assignments, because the receiver may still ignore its reports.
   /// Such a report can't settle a view.
   bool preliminary = false;
   /// The sender has no group, and wants to enter the receiver's.
   bool asks_admission = false;
+  /// That of the sender's whole view if the report is *partial*, and otherwise 0. A partial report
+  /// has only the members and tombstones that have changed since its receiver last reported the
+  /// same view as the sender had. The receiver is still a member of the sender's view.
+  std::uint64_t digest = 0;
 
+  bool is_partial() const { return digest != 0; }
+  bool serving() const { return lease == lease_state::held; }
+  bool lists(session_id receiver) const {
+    return is_partial() || current.find(receiver) != nullptr;
+  }
   bool removes(session_id id) const {
     return std::ranges::count(tombstones, id, &tombstone::id) != 0;
   }
   static auto fields(auto& m) {
-    return std::tie(m.current, m.tombstones, m.assignments, m.serving, m.written, m.wants_reply,
-                    m.rested, m.preliminary, m.asks_admission);
+    return std::tie(m.current, m.tombstones, m.assignments, m.lease, m.written, m.wants_reply,
+                    m.preliminary, m.asks_admission, m.digest);
   }
 };
 
@@ -213,7 +227,7 @@ struct request {
   /// Waits until its deadline for a silent node or a lease. Otherwise it fails at `peer_timeout`.
   bool waits_for_deadline = false;
   /// Further reads that travel with a read, as keys and requests. The receiver answers those that
-  /// it can answer at once, which may be none; see multi_reads.hpp. Since version 5.
+  /// it can answer at once, which may be none; see multi_reads.hpp.
   entry_batch riders{};
 
   static constexpr std::size_t riders_max = 255;
@@ -221,7 +235,7 @@ struct request {
   std::size_t size() const { return key.size() + body.size() + riders.bytes.size(); }
   static auto fields(auto& m) {
     return std::tie(m.id, m.kind, m.shard, m.term, m.timeout_ms, m.key, m.body,
-                    m.waits_for_deadline);
+                    m.waits_for_deadline, m.riders);
   }
 };
 
@@ -241,10 +255,10 @@ struct response {
   outcome result = outcome::done;
   std::string body{};
   /// The responses to the first riders, in their order and without their keys. A rider that was not
-  /// answered has no value. Since version 5.
+  /// answered has no value.
   entry_batch riders{};
 
-  static auto fields(auto& m) { return std::tie(m.id, m.result, m.body); }
+  static auto fields(auto& m) { return std::tie(m.id, m.result, m.body, m.riders); }
 };
 
 /// A message that a third node passes on, because its sender has no connection to its receiver.

@@ -1,4 +1,5 @@
 // A node with real threads and sockets.
+#include <malloc.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -215,7 +216,7 @@ TEST_CASE("by default a node listens on the gossip port plus 1000") {
   CHECK(member.self().services["cache"] == host + ":12400");
 }
 
-const std::string greeting = "lifering-shards\4\4" + std::string(16, 'n');
+const std::string greeting = "lifering-shards\5\5" + std::string(16, 'n');
 
 std::string number(std::uint64_t value) {
   std::string bytes;
@@ -313,6 +314,17 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
   const auto shards_at = lifering::endpoint::parse(member.self().services["cache"]).value();
   CHECK(answered_by(member.self().address.port, frame) == allowed);
   CHECK(answered_by(shards_at.port, framed(greeting)) == allowed);
+}
+
+// A node has two connections to every other, so a large cache multiplies whatever each one keeps.
+TEST_CASE("connections give back the memory that a large message has needed") {
+  service a("a", nullptr, generous(2));
+  service b("b", &a, generous(2));
+  REQUIRE(a.node.wait_balanced(patience));
+  const auto heap = [] { return mallinfo2().uordblks + mallinfo2().hblkhd; };
+  const std::size_t before = heap();
+  REQUIRE(write_key(a.node, "key", std::string(1'000'000, 'v')));
+  CHECK(eventually([&] { return write_key(a.node, "key", "small") && heap() < before + 500'000; }));
 }
 
 TEST_CASE("a node reports what is wrong with options and requests") {

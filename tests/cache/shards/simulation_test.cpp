@@ -766,7 +766,7 @@ TEST_CASE("a node that gossip hasn't announced is not listened to") {
   shard_simulator world(1, simulated(1), 4);
   const detail::view before = world.hosts[0].node->members().current();
 
-  detail::report forged{.current = before, .serving = true};
+  detail::report forged{.current = before, .lease = detail::lease_state::held};
   SECTION("as another group") {
     forged.current.origin = 1;
     forged.current.members.push_back({.id = 1'000'000, .name = "intruder"});
@@ -995,9 +995,6 @@ TEST_CASE("a read of many keys takes one request for each owner, and more only i
     value_size = 100'000;
     world.hosts[0].weight = world.hosts[2].weight = 0;
     world.run_for(500ms);
-  }
-  SECTION("an owner of the version before") {
-    world.hosts[1].ignores_riders = true;
   }
   SECTION("a frozen owner, for which several backups answer") {
     fault = [&] {

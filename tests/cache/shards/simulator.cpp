@@ -25,12 +25,27 @@ bool runs(const shard_simulator::host& at) {
   return at.node && !at.frozen;
 }
 
+void check_left_out(const detail::report& sent, const detail::group& sender,
+                    const detail::group& receiver) {
+  for (const detail::participant& each : sender.current().members) {
+    const detail::participant* known = receiver.current().find(each.id);
+    ensure(sent.current.find(each.id) != nullptr || sent.removes(each.id) ||
+               receiver.was_removed(each.id) ||
+               (known != nullptr && known->version >= each.version),
+           "a report leaves out a member that its receiver lacks");
+  }
+}
+
 }  // namespace
 
 void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
   if (std::holds_alternative<detail::ping>(what.body)) ++pings_sent;
   for (connection& link : world->connections_) {
     if (link.open && link.sender == session_of(*this) && link.receiver == to) {
+      host& receiver = world->hosts[link.to];
+      if (const auto* sent = std::get_if<detail::report>(&what.body);
+          sent != nullptr && session_of(receiver) == to)
+        check_left_out(*sent, node->members(), receiver.node->members());
       return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
     }
   }
@@ -248,10 +263,7 @@ void shard_simulator::carry(connection& link) {
 void shard_simulator::deliver(connection& link, std::deque<std::string>& messages) {
   host& to = hosts[link.to];
   std::string_view bytes = messages.front();
-  detail::message incoming = detail::decode(bytes, settings).value();
-  if (auto* asked = std::get_if<detail::request>(&incoming.body); asked && to.ignores_riders)
-    asked->riders = {};
-  to.node->receive(link.sender, std::move(incoming));
+  to.node->receive(link.sender, detail::decode(bytes, settings).value());
   to.has_input = true;
   messages.pop_front();
 }

@@ -61,9 +61,8 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
-    bool has_joined = false;      ///< Its session has had a lease.
-    bool firewalled = false;      ///< No connection to it works, but it connects and gossips.
-    bool ignores_riders = false;  ///< As version 4 of the protocol does.
+    bool has_joined = false;  ///< Its session has had a lease.
+    bool firewalled = false;  ///< No connection to it works, but it connects and gossips.
     /// A message above 1400 bytes, from it or to it, blocks its connection. Pings still pass.
     bool loses_large_packets = false;
     std::vector<detail::response> sent_back;

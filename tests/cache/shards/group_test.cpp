@@ -1,0 +1,208 @@
+// What reports leave out, between one machine and played peers, and what a large group pays.
+#include "large_cache.hpp"
+#include "support/catch.hpp"
+
+namespace lifering::cache_detail {
+namespace {
+
+/// Session 1 is real. It has settled a view with the sessions 2, 3 and 4.
+struct played_peers final : effects {
+  played_peers() {
+    for (session_id id = 1; id <= 4; ++id)
+      all.members.push_back(record(id));
+    for (const session_id id : {2U, 3U, 4U}) {
+      members.connected(id);
+      tell(id, {all});
+    }
+    REQUIRE(members.settled());
+  }
+
+  static participant record(session_id id) {
+    const std::string name = std::to_string(id);
+    return {.id = id, .name = name, .address = name, .votes = true, .lease_ms = 1000};
+  }
+  /// The partial report of a peer that has the same view as the real node.
+  report agreement() const {
+    const view& ours = members.current();
+    return {.current = {ours.origin, ours.branch, ours.round}, .digest = digest_of(ours)};
+  }
+  /// A partial report from the next round.
+  report change(std::vector<participant> changed, std::vector<tombstone> removed = {}) const {
+    return {.current = {1, 0, members.current().round + 1, std::move(changed)},
+            .tombstones = std::move(removed),
+            .digest = 1};
+  }
+  void tell(session_id from, report theirs) {
+    node.receive(from, {0, std::move(theirs)});
+    node.advance();
+  }
+  const report& after_reconnecting(session_id id) {
+    members.connected(id);
+    node.advance();
+    return last.at(id);
+  }
+
+  void send(session_id to, const message& what) override {
+    if (const auto* sent = std::get_if<report>(&what.body)) last[to] = *sent;
+    if (const auto* envelope = std::get_if<relayed>(&what.body)) {
+      std::string_view bytes = envelope->bytes;
+      send(envelope->to, decode(bytes, settings).value());
+    }
+  }
+  void complete(call_id, outcome, std::string) override {}
+  void complete_many(call_id, std::vector<response>) override {}
+
+  const cache_node_options settings{.shard_bits = 2};
+  view all{1, 0, 9};
+  lifering_test::register_store entries;
+  cache_node_stats counters;
+  machine node{{settings, entries, *this, counters}, record(1)};
+  group& members = node.members();
+  std::map<session_id, report> last;  ///< What each peer has been sent.
+};
+
+TEST_CASE("a change is reported until its receiver has shown that it has it") {
+  played_peers peers;
+  peers.tell(2, peers.change({peers.record(5)}));
+  peers.tell(2, peers.change({peers.record(6)}));
+  const std::vector both{peers.record(5), peers.record(6)};
+  CHECK(peers.last.at(3).current.members == both);
+  CHECK(peers.after_reconnecting(3).current.members == both);
+  peers.tell(3, peers.agreement());
+  CHECK(peers.after_reconnecting(3).current.members.empty());
+  CHECK(peers.after_reconnecting(5).current == peers.members.current());
+
+  // It has removed us, and has forgotten that since.
+  peers.tell(3, {.current = {1, 0, 5000, {peers.record(3)}}});
+  CHECK(!peers.last.at(3).is_partial());
+}
+
+TEST_CASE("a view settles only by its own digest, and only with everybody's assignments") {
+  played_peers peers;
+  peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
+  peers.tell(2, peers.agreement());
+  report theirs = peers.agreement();
+  SECTION("another view in the same round") {
+    ++theirs.digest;
+  }
+  SECTION("the view before") {
+    theirs.digest = digest_of(peers.all);
+  }
+  SECTION("without assignments") {
+    theirs.preliminary = true;
+  }
+  peers.tell(3, theirs);
+  peers.tell(2, peers.agreement());
+  CHECK(!peers.members.settled());
+  peers.tell(3, peers.agreement());
+  CHECK(peers.members.settled());
+}
+
+TEST_CASE("a peer that agrees on the members still learns of a removal that it lacks") {
+  played_peers peers;
+  const bool is_fenced = GENERATE(false, true);
+  peers.tell(2,
+             peers.change({}, {{7, 9, is_fenced ? removal_state::fenced : removal_state::silent}}));
+  peers.tell(3, peers.agreement());
+  CHECK(peers.after_reconnecting(3).removes(7) == !is_fenced);
+
+  report theirs = peers.agreement();
+  SECTION("it has admitted the session") {
+    theirs.current.members = {peers.record(7)};
+    ++theirs.digest;
+    peers.tell(3, theirs);
+    CHECK(peers.last.at(3).removes(7));
+  }
+  SECTION("it still waits for the session's lease") {
+    theirs.tombstones = {{7, 9, removal_state::silent}};
+    peers.tell(3, theirs);
+    CHECK(peers.after_reconnecting(3).tombstones.at(0).fenced() == is_fenced);
+  }
+}
+
+TEST_CASE("a partial report admits no stranger, and decides no split") {
+  played_peers peers;
+  peers.members.connected(5);
+  peers.tell(5, peers.change({peers.record(5)}));
+  CHECK(peers.members.current() == peers.all);
+
+  report rival{.current = {2, 0, 9}, .lease = lease_state::held, .written = true, .digest = 1};
+  peers.tell(2, rival);
+  CHECK(!peers.members.must_rejoin());
+  CHECK(!peers.last.at(2).is_partial());
+  rival.current.members = {peers.record(2)};
+  rival.digest = 0;
+  peers.tell(2, rival);
+  CHECK(peers.members.must_rejoin());
+}
+
+TEST_CASE("a report has the assignments that its receiver may lack, and no others") {
+  played_peers peers;
+  const auto shards_in = [](const report& sent) {
+    std::set<shard_id> shards;
+    for (const assignment& each : sent.assignments)
+      shards.insert(each.shard);
+    return shards;
+  };
+  const auto learn = [&](std::vector<assignment> table) {
+    report theirs = peers.agreement();
+    theirs.assignments = std::move(table);
+    peers.tell(2, theirs);
+  };
+  learn({{0, 1, {1}}, {0, 2, {2}}, {1, 1, {2}}, {2, 1, {4, 2}}, {3, 1, {4}}});
+  CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0});
+  peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
+  CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{2, 3});
+
+  // Session 2 has settled first, and has taken over. Without shard 2, session 3 might do so too.
+  learn({{2, 2, {2}}});
+  CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0, 2, 3});
+  peers.tell(2, peers.change({}));
+  CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{3});
+
+  // A relay may lose the first report, and a newcomer that settled without it would take shard 0.
+  peers.node.observe({.addresses = {"2", "3"}, .own_address = "1"});
+  peers.members.disconnected(3);
+  peers.node.set_time(peers.settings.lease / 2);
+  for (int turn = 0; turn < 2; ++turn) {
+    peers.last.clear();
+    peers.tell(2, peers.change({}));
+    CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{0, 3});
+  }
+}
+
+/// The most bytes that any node sends for a join, a crash and a leave, with 16 shards for each
+/// node.
+std::vector<std::size_t> costs_among(unsigned node_bits) {
+  lifering_test::large_cache world(1, {.shard_bits = node_bits + 4});
+  while (world.nodes.size() >> node_bits == 0)
+    world.start();
+  world.run_until_balanced();
+  std::vector<std::size_t> costs;
+  const auto measure = [&](auto change) {
+    for (auto& each : world.nodes)
+      each.bytes_sent = 0;
+    change();
+    world.run_for(std::chrono::seconds{1});
+    world.run_until_balanced();
+    costs.push_back(std::ranges::max_element(world.nodes, {}, [](auto& each) {
+                      return each.bytes_sent;
+                    })->bytes_sent);
+  };
+  measure([&] { world.start(); });
+  measure([&] { world.crash(world.nodes[3]); });
+  measure([&] { world.leave(world.nodes[4]); });
+  return costs;
+}
+
+TEST_CASE("the bytes that the busiest node sends for a change grow only with the number of nodes") {
+  const auto few = costs_among(3);
+  const auto four_times_as_many = costs_among(5);
+  for (std::size_t change = 0; change < few.size(); ++change) {
+    CAPTURE(change);
+    CHECK(four_times_as_many[change] < 9 * few[change]);  // The square would be 16.
+  }
+}
+
+}  // namespace
+}  // namespace lifering::cache_detail
