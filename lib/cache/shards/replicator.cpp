@@ -120,7 +120,7 @@ void replicator::on_update(const update& change) {
   if (change.term != table_[change.shard].term) return;  // From a copy that was abandoned.
   auto entries = change.entries.unpack();
   if (change.clear) {
-    shared_.entries.clear_prefix(change.shard, entries.empty() ? "" : entries.front().key);
+    shared_.entries.clear(change.shard, entries.empty() ? "" : entries.front().key);
     entries.clear();
   }
   for (const auto& [key, value] : entries)

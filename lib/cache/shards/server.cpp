@@ -143,7 +143,7 @@ std::optional<response> server::try_read(shard_id shard, std::string_view key,
 response server::execute(operation kind, shard_id shard, std::string_view key,
                          std::string_view body) {
   if (kind == operation::clear) {
-    key.empty() ? shared_.entries.clear_prefix(shard, body)
+    key.empty() ? shared_.entries.clear(shard, body)
                 : shared_.entries.restore(shard, key, std::nullopt);
     return {};
   }

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/socket_address.hpp"
 #include "base/sockets.hpp"
 
 namespace lifering::cache_detail {
@@ -23,9 +24,7 @@ tcp::endpoint to_asio(const endpoint& at) {
 }
 
 endpoint from_asio(const tcp::endpoint& at) {
-  const auto host = at.address();
-  return host.is_v4() ? endpoint::v4(host.to_v4().to_bytes(), at.port())
-                      : endpoint{.bytes = host.to_v6().to_bytes(), .port = at.port()};
+  return *base::socket_address::to_endpoint(at.data());
 }
 
 struct tcp_stream final : stream {

@@ -218,9 +218,10 @@ std::vector<std::string> memory_store::keys(shard_id shard) {
   return all;
 }
 
-void memory_store::clear(shard_id shard) {
-  for (table::item* each : table_->items.items_of(shard))
-    table_->erase(*each);
+void memory_store::clear(shard_id shard, std::string_view prefix) {
+  for (table::item* each : table_->items.items_of(shard)) {
+    if (each->key().starts_with(prefix)) table_->erase(*each);
+  }
 }
 
 gated_store::gated_store(std::size_t bytes_max, unsigned shard_bits)

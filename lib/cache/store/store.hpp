@@ -24,8 +24,8 @@ using shard_id = std::uint32_t;
 inline constexpr std::size_t key_size_max = 65535;
 /// The limit for a request and for a response, in bytes.
 inline constexpr std::size_t value_size_max = std::size_t{16} << 20;
-/// The limit for what store::save() returns, in bytes: the largest request, plus room for the
-/// store's own data.
+/// The limit for what memory_store::save() returns, in bytes: the largest request, plus room for
+/// the store's own data.
 inline constexpr std::size_t saved_size_max = value_size_max + 4096;
 
 /// Fixed-width numbers, little-endian. take_number() reads missing bytes as 0.
@@ -43,70 +43,22 @@ inline std::uint64_t take_number(std::string_view& bytes) {
   return value;
 }
 
-/// Holds one member's entries and executes requests on them. Each key has
-/// at most one entry. Requests, responses and saved entries are bytes whose format the store
-/// chooses.
+/// Holds one member's entries, and executes requests on them. Derive from it, and implement read()
+/// and write() with find(), put() and erase(), which take logarithmic time at most. Requests and
+/// responses are bytes whose format the derived class chooses.
 ///
 /// The node calls only one of these functions at a time, so a store needs no lock of its own. The
 /// calls are made while the node's lock is held, on the node's thread or on the thread that made a
-/// request. They must therefore neither block nor call the node.
+/// request. They must therefore neither block nor call the node. If read() or write() throws, the
+/// request fails with std::errc::io_error. The other functions must not throw.
 ///
-/// If read() or write() throws, the request fails with std::errc::io_error. The other functions
-/// must not throw. A store may drop entries on its own, as a cache does.
-class store {
- public:
-  virtual ~store() = default;
-
-  /// Answers a request without changing the key's entry. It may be called on a backup instead of
-  /// the owner, and more than once for the same request.
-  virtual std::string read(shard_id shard, std::string_view key, std::string_view request) = 0;
-
-  /// Answers a request, and may create, change or erase the entry of this key, but of no other key.
-  /// It is called at most once for each request, and only on the owner. The node then copies the
-  /// entry to the backups with save() and restore().
-  virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
-
-  /// Serializes the key's entry, so that restore() can recreate it on another member. Returns
-  /// nothing if the key has no entry. An entry whose serialized form exceeds `saved_size_max` would
-  /// be lost, so write() must not create one.
-  virtual std::optional<std::string> save(shard_id shard, std::string_view key) = 0;
-
-  /// Replaces the key's entry with one that save() has serialized. If `saved` holds nothing, erases
-  /// the entry.
-  virtual void restore(shard_id shard, std::string_view key,
-                       std::optional<std::string_view> saved) = 0;
-
-  /// Returns all keys of a shard, in any order. Group your entries by shard, so that this function
-  /// and clear() are fast.
-  virtual std::vector<std::string> keys(shard_id shard) = 0;
-
-  /// Erases all entries of a shard.
-  virtual void clear(shard_id shard) = 0;
-
-  /// Erases those entries of a shard whose keys begin with `prefix`.
-  void clear_prefix(shard_id shard, std::string_view prefix) {
-    if (prefix.empty()) return clear(shard);
-    for (const std::string& key : keys(shard)) {
-      if (key.starts_with(prefix)) restore(shard, key, std::nullopt);
-    }
-  }
-
-  /// Only for stores that evict entries by their use. Backups see no reads, so they would evict
-  /// entries that are read often but seldom written. Returns such keys, with their shards, and the
-  /// node copies their entries to the backups again. If the group keeps backups, it is
-  /// called often, and at least four times in each `cache_node_options::lease`.
-  virtual std::vector<std::pair<shard_id, std::string>> keys_to_refresh() { return {}; }
-};
-
-/// A base class for stores that keep byte strings in memory. Entries can expire. At the memory
-/// limit expired entries make room first, and then the least recently used ones. Derive from it,
-/// and implement read() and write() with find(), put() and erase(), which take logarithmic time at
-/// most.
+/// Entries can expire. At the memory limit expired entries make room first, and then the least
+/// recently used ones.
 ///
 /// An entry is sent to other members with its remaining lifetime and the time since its last use,
 /// so their clocks need not agree. Entries that are being read are sent to the backups again before
 /// those would evict them.
-class memory_store : public store {
+class memory_store {
  public:
   /// The clock of expiry times.
   using clock = std::chrono::steady_clock;
@@ -131,7 +83,16 @@ class memory_store : public store {
 
   /// `bytes_max` is the limit for `usage::bytes`.
   explicit memory_store(std::size_t bytes_max = SIZE_MAX);
-  ~memory_store() override;
+  virtual ~memory_store();
+
+  /// Answers a request without changing the key's entry. It may be called on a backup instead of
+  /// the owner, and more than once for the same request.
+  virtual std::string read(shard_id shard, std::string_view key, std::string_view request) = 0;
+
+  /// Answers a request, and may create, change or erase the entry of this key, but of no other key.
+  /// It is called at most once for each request, and only on the owner. The node then copies the
+  /// entry to the backups with save() and restore().
+  virtual std::string write(shard_id shard, std::string_view key, std::string_view request) = 0;
 
   /// Changes the limit for `usage::bytes`, and evicts the entries that no longer fit.
   void set_limit(std::size_t bytes_max);
@@ -151,12 +112,19 @@ class memory_store : public store {
   /// from any thread.
   usage used() const noexcept;
 
-  std::optional<std::string> save(shard_id shard, std::string_view key) override;
-  void restore(shard_id shard, std::string_view key,
-               std::optional<std::string_view> saved) override;
-  std::vector<std::string> keys(shard_id shard) override;
-  void clear(shard_id shard) override;
-  std::vector<std::pair<shard_id, std::string>> keys_to_refresh() override;
+  /// Serializes the key's entry, if it has one, for restore() on another member.
+  std::optional<std::string> save(shard_id shard, std::string_view key);
+  /// Replaces the key's entry with a saved one. If `saved` holds nothing, erases the entry.
+  virtual void restore(shard_id shard, std::string_view key, std::optional<std::string_view> saved);
+  /// Returns all keys of a shard, in any order.
+  std::vector<std::string> keys(shard_id shard);
+  /// Erases those entries of a shard whose keys begin with `prefix`.
+  void clear(shard_id shard, std::string_view prefix = {});
+
+  /// Backups see no reads, so they would evict entries that are read often but seldom written.
+  /// Returns such keys, and the node copies their entries to the backups again. If the group keeps
+  /// backups, this is called at least four times in each `cache_node_options::lease`.
+  std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
 
  private:
   friend class gated_store;

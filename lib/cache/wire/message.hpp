@@ -26,7 +26,7 @@ using session_list = std::vector<session_id>;
 using call_id = std::uint64_t;
 /// Keys with their shards. An empty key stands for all keys of the shard.
 using key_log = std::set<std::pair<shard_id, std::string>>;
-/// Keys, each with its request for store::read().
+/// Keys, each with its request for memory_store::read().
 using read_list = std::vector<std::pair<std::string, std::string>>;
 
 inline constexpr std::size_t nodes_max = 1024;
@@ -327,7 +327,7 @@ struct gossip_view {
 /// What all parts of one machine share.
 struct context {
   const cache_node_options& settings;
-  store& entries;
+  memory_store& entries;
   effects& out;
   cache_node_stats& counters;
   instant now{};

@@ -52,7 +52,7 @@ class shard_simulator {
     std::size_t index = 0;
     int clock_rate = 1000;  ///< It must not change once the host has started.
     register_store entries{bytes_max};
-    detail::store* store = &entries;        ///< What the next session uses.
+    detail::memory_store* store = &entries;  ///< What the next session uses.
     lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
     lifering::cache_node_stats counters;
     std::optional<detail::machine> node;
