@@ -302,9 +302,9 @@ TEST_CASE("a member whose load has failed leaves the next load to one that waits
   CHECK(cache.loads_at[1] == 1);
 }
 
-TEST_CASE("a member whose loader hangs takes no more tokens, until a load returns") {
+TEST_CASE("a member whose loader hangs or times out takes no more tokens, until a load succeeds") {
   simulated_cache cache(1, with_replicas(1), 2, {.load_timeout = 1s});
-  cache.loader_faults[0] = loader_fault::hangs;
+  cache.loader_faults[0] = GENERATE(loader_fault::hangs, loader_fault::times_out);
   cache.get_many(0, {"a", "b", "c"}, 100ms);
   cache.world.run_for(1200ms);
   const auto loads_for = [&](const std::string& key) {

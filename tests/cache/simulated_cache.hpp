@@ -33,7 +33,7 @@ class simulated_cache {
   };
 
   /// What is wrong with one member's way to the database.
-  enum class loader_fault { none, fails, hangs, is_slow };
+  enum class loader_fault { none, fails, hangs, is_slow, times_out };
 
   simulated_cache(std::uint64_t seed, const lifering::cache_node_options& node, std::size_t running,
                   const lifering::cache_options& given)
@@ -144,7 +144,7 @@ class simulated_cache {
     void call_loader(lifering::cache_detail::loader_call next) override {
       const loader_fault fault = all.loader_faults[index];
       milliseconds time = all.load_time;
-      if (fault == loader_fault::is_slow) time = all.settings.load_timeout * 9 / 10;
+      if (fault >= loader_fault::is_slow) time = all.settings.load_timeout * 9 / 10;
       if (fault == loader_fault::hangs) time = std::chrono::hours{1};
       ++all.loader_calls;
       for (const auto& each : next.loads) {
@@ -152,7 +152,8 @@ class simulated_cache {
         ++all.loads_at[index];
         outcome row{{}, std::to_string(all.rows_[each.key])};
         row.value.resize(all.value_size, ' ');
-        if (all.database_is_down || fault == loader_fault::fails)
+        if (all.database_is_down || fault == loader_fault::fails ||
+            fault == loader_fault::times_out)
           row = {{std::make_error_code(std::errc::io_error), "down"}, {}};
         after(time, [this, each, row] { machine.on_loaded(each, row, all.expiry); });
       }

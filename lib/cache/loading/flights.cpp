@@ -15,8 +15,10 @@ constexpr duration yield_margin = milliseconds{10};
 /// After a failed load, we leave each refresh to the other members for this long. Otherwise the
 /// member with the most requests could keep all on an old value, although only its loader fails.
 constexpr duration refresh_delay = milliseconds{250};
-/// After so many loads in a row have exceeded `load_timeout`, our loader is taken to hang.
-constexpr unsigned overdue_in_a_row_max = 3;
+/// A load that fails only after this time has held up the members that were waiting for it.
+constexpr duration slow_failure_min = milliseconds{500};
+/// After so many such failures without a success, we take no more tokens.
+constexpr unsigned slow_failures_max = 3;
 /// Each look at a flight's deadlines goes through all its callers, so close ones share a look.
 constexpr duration deadline_resolution = milliseconds{5};
 constexpr duration return_pause = milliseconds{100};
@@ -208,9 +210,9 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
     ours.pause = std::min(2 * ours.pause, pause_max);
     return set_alarm(ours);
   }
-  // While our loader hangs, a token would only make others wait. But an old answer is served only
-  // once the owner knows of a failure.
-  if (overdue_in_a_row_ >= overdue_in_a_row_max && !ours.stale) return go_on_alone(key, ours);
+  // While our loader hangs or times out, a token would only make others wait. But an old answer is
+  // served only once the owner knows of a failure.
+  if (slow_failures_ >= slow_failures_max && !ours.stale) return go_on_alone(key, ours);
   acquire(key, ours.held, seen.token ? seen.token->id : 0, false, ours.batch);
 }
 
@@ -329,7 +331,8 @@ void flights::on_loaded(load ended, result<std::string> outcome,
     if (!failed && ended.has_token) fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
-  overdue_in_a_row_ = 0;
+  if (!failed) slow_failures_ = 0;
+  if (failed && now_ >= ended.began + slow_failure_min) ++slow_failures_;
   latest_load_failed_ = failed;
   if (failed && stopped_) return give_up(std::move(ended));
   if (failed) out_.count_failed_load();
@@ -444,7 +447,7 @@ void flights::insist_on(const std::string& key, load_id token, std::string body,
 // a failure.
 void flights::give_up(load overdue) {
   if (!stopped_) out_.count_failed_load();
-  ++overdue_in_a_row_;
+  ++slow_failures_;
   latest_load_failed_ = true;
   if (!overdue.has_token) return on_loaded_alone(overdue, -forever, {});
   if (!stopped_ && (overdue.is_refresh || flights_.at(overdue.key).stale))

@@ -244,7 +244,7 @@ class flights {
   load_queue loads_{settings_};
   /// Our failed loads, with the time until which we leave their keys to those who wait for them.
   std::map<load_id, instant> yielded_;
-  unsigned overdue_in_a_row_ = 0;
+  unsigned slow_failures_ = 0;  ///< Since the last success. A load that is given up is one.
   bool latest_load_failed_ = false;
   instant hurry_until_{};  ///< The last deadline of a caller whose patience has ended.
   std::deque<finished_ptr> unsent_fills_;
