@@ -202,7 +202,8 @@ class LIFERING_API cache {
   /// errc::unreachable, timed_out, busy or stopped, the old value may still be there.
   ///
   /// A member that answers pings but no requests keeps its keys until it is mended or stopped.
-  /// Meanwhile this fails for those keys, and entries may not move.
+  /// Meanwhile this fails for those keys and for those of members that crash, and entries may not
+  /// move. It also fails while all members are joining, when nothing is cached.
   result<> remove(std::string_view key);
   pending_call remove(std::string_view key, callback<result<>> done);
 

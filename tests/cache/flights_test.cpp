@@ -342,6 +342,12 @@ TEST_CASE("while no member takes keys, a get takes only as long as its load") {
   }
   cache.world.run_for(1s);
   CHECK(ask_all(cache, 150ms) == "0 0 0 ");
+  std::string reason;
+  cache.world.submit_with(
+      0, {.kind = detail::operation::clear, .timeout_ms = 100, .waits_for_deadline = true},
+      [&](detail::outcome, const std::string& body) { reason = body; });
+  cache.world.run_for(150ms);
+  CHECK(reason == "no member takes keys, since all are joining or drained");
 }
 
 TEST_CASE("only the first gets wait for an owner that answers only pings, and it is named") {

@@ -85,9 +85,7 @@ void router::dispatch(call& next) {
   const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
                         (group_.unresponsive(current.owner()) || group_.lease_is_overdue() ||
                          shards_.is_unwanted(next.asked.shard));
-  if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) {
-    return finish(next, {.result = outcome::unavailable});
-  }
+  if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) return give_up(next);
   if (to == 0 || group_.congested(to)) {
     group_.watch(current.owner());
     return unsent_.push_back(next.asked.id);
@@ -132,8 +130,7 @@ void router::advance() {
 
 void router::supervise(call& pending) {
   const session_id at = pending.sent_to;
-  if (shared_.now >= pending.deadline)
-    return finish(pending, {.result = outcome_if_dropped(pending)});
+  if (shared_.now >= pending.deadline) return give_up(pending);
   if (at == 0 || at == group_.self()) return;
   group_.watch(at);
   const bool given_up =
@@ -144,6 +141,13 @@ void router::supervise(call& pending) {
     pending.sent_to = 0;
     unsent_.push_back(pending.asked.id);
   }
+}
+
+void router::give_up(call& pending) {
+  response answer{.result = outcome_if_dropped(pending)};
+  if (shards_.is_unwanted(pending.asked.shard))
+    answer.body = "no member takes keys, since all are joining or drained";
+  finish(pending, std::move(answer));
 }
 
 void router::finish(call& done, response answer) {

@@ -64,6 +64,7 @@ class router {
   session_id destination(const request& asked) const;
   void dispatch(call& next);
   void supervise(call& pending);
+  void give_up(call& pending);
   void finish(call& done, response answer);
   outcome outcome_if_dropped(const call& pending) const;
   call* find(call_id id);
