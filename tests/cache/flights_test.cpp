@@ -386,6 +386,28 @@ TEST_CASE("only the first gets wait for an owner that answers only pings, and it
   CHECK(cache.loads == loads);
 }
 
+TEST_CASE("gets don't queue for long behind a congested link to an owner, and it is named") {
+  simulated_cache cache(1, with_replicas(1), 2, {.near_time = 0ms});
+  shard_simulator& world = cache.world;
+  cache.value_size = 20'000;
+  const auto key = [&](int number) { return key_of(world, 0, std::to_string(number)); };
+  const bool hits = GENERATE(false, true);  // Then the responses congest it, and else the fills.
+  for (int i = 0; hits && i < 40; ++i)
+    cache.get(0, key(i));
+  world.run_for(200ms);
+  world.bytes_per_second = 200'000;
+  bool is_named = false;
+  for (int i = 0; i < 120; ++i) {
+    cache.get(1, key(hits ? i % 40 : i));
+    world.run_for(25ms);
+    is_named = is_named || !world.hosts[1].node->report_condition().value().unresponsive.empty();
+  }
+  world.run_for(1s);
+  REQUIRE(all_have_values(cache));
+  CHECK(std::ranges::all_of(cache.calls, [](auto& each) { return each->took < 1s; }));
+  CHECK(is_named);
+}
+
 TEST_CASE("a copy to a newcomer that answers only pings doesn't hold up the shard's changes") {
   simulated_cache cache(1, with_replicas(1), 1, {.near_time = 0ms});
   shard_simulator& world = cache.world;

@@ -53,8 +53,9 @@ struct LIFERING_API cache_node_options {
   std::chrono::milliseconds request_timeout{5000};
 
   /// If another node has not answered a ping for this long, reads stop waiting for it: they go to a
-  /// backup, or else get() loads the key. The same holds after twice this time for a node that
-  /// answers nothing but pings. set() and remove() wait until `request_timeout`. 10 ms to 1 h.
+  /// backup, or else get() loads the key. The same holds for a node that answers pings, but is
+  /// twice this time behind with requests. set() and remove() wait until `request_timeout`. 10 ms
+  /// to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
   /// A node may serve requests for this long after a majority of the nodes last answered its pings.

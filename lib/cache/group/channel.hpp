@@ -35,14 +35,11 @@ class channel {
     return sent_;
   }
 
-  /// Whether it acknowledges anything new.
-  bool on_ack(std::uint64_t sequence) {
-    const std::size_t before = backlog_;
+  void on_ack(std::uint64_t sequence) {
     while (!unacknowledged_.empty() && unacknowledged_.front().sequence <= sequence) {
       backlog_ -= cost(unacknowledged_.front().body);
       unacknowledged_.pop_front();
     }
-    return backlog_ != before;
   }
 
   /// Whether the message is the next in order, rather than a duplicate.
@@ -67,6 +64,7 @@ class channel {
   bool acknowledged(std::uint64_t sequence) const {
     return sequence <= sent_ - unacknowledged_.size();
   }
+  std::uint64_t last_sent() const { return sent_; }
   std::size_t backlog() const { return backlog_; }
 
  private:

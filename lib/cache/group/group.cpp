@@ -159,10 +159,10 @@ bool group::accept(session_id from, const message& incoming) {
     sender.note_round_trip(shared_.now - instant(answer->sent_at));
     lease_.on_pong(sender, *answer);
   } else if (const auto* receipt = std::get_if<ack>(&incoming.body)) {
-    if (sender.link.on_ack(receipt->sequence)) sender.ack_awaited_since.reset();
-  } else if (sender.link.accept(incoming)) {
-    if (std::holds_alternative<response>(incoming.body)) sender.ack_awaited_since.reset();
-    return true;
+    sender.link.on_ack(receipt->sequence);
+    if (sender.link.acknowledged(sender.awaited_ack)) sender.ack_awaited_since.reset();
+  } else {
+    return sender.link.accept(incoming);
   }
   return false;
 }

@@ -112,9 +112,11 @@ void lease::send_pings() {
       send_pong(id, other);
     const bool in_doubt = other.awaited_since || other.ack_awaited_since || !other.link.is_open();
     if (pinged && ours != state::voting && !in_doubt && !(asks_lender && id == lender())) continue;
+    duration interval = shared_.ping_interval();
+    // The last ping may have overtaken the messages whose acknowledgement it was to bring.
+    if (other.ack_awaited_since) interval = std::min(interval, shared_.stall_time() / 4);
     // If a large group is slow to answer because it is overloaded, we must not add to the load.
-    const duration interval =
-        other.awaited_since && !group_is_small() ? shared_.settings.lease : shared_.ping_interval();
+    if (other.awaited_since && !group_is_small()) interval = shared_.settings.lease;
     if (!pinged || now >= *pinged + interval) send_ping(id, other);
     next_ping_ = std::min(next_ping_, *pinged + interval);
   }
@@ -139,8 +141,10 @@ void lease::send_ping(session_id id, peer& other) {
   other.vote.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (!other.ack_awaited_since && other.link.backlog() != 0 &&
-      shared_.source == entry_source::loader)
+      shared_.source == entry_source::loader) {
     other.ack_awaited_since = shared_.now;
+    other.awaited_ack = other.link.last_sent();
+  }
   if (other.link.is_open()) {
     const bool borrows = id == lender() && !group_is_small() && !rests_;
     routes_.transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count()), borrows}});

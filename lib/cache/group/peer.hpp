@@ -22,7 +22,7 @@ struct peer {
     return awaited_since && now >= *awaited_since + time;
   }
 
-  /// Whether it has acknowledged nothing for that long, although we have asked it to.
+  /// Whether it has owed us an acknowledgement for that long, although we have asked for it.
   bool stalled_for(duration time, instant now) const {
     return ack_awaited_since && now >= *ack_awaited_since + time;
   }
@@ -37,10 +37,11 @@ struct peer {
   instant added;
   instant heard;
   std::optional<instant> awaited_since{};  ///< The first ping since it was last heard.
-  /// The first ping since its last response or new acknowledgement, while it owes us one. Pings
-  /// travel apart, so they may pass where nothing else does. Kept only by the embedded cache.
+  /// The first ping since which it has not acknowledged all that we had sent by then. Pings travel
+  /// apart, so they may pass a link that is blocked or congested. Kept only by the embedded cache.
   std::optional<instant> ack_awaited_since{};
-  duration round_trip{};  ///< Of recent pings, which don't queue behind other messages.
+  std::uint64_t awaited_ack = 0;  ///< The last message before that ping.
+  duration round_trip{};          ///< Of recent pings, which don't queue behind other messages.
 
   /// For `routes`.
   struct route_state {
