@@ -408,6 +408,29 @@ TEST_CASE("gets don't queue for long behind a congested link to an owner, and it
   CHECK(is_named);
 }
 
+TEST_CASE("a newcomer that waits for a sick member's report doesn't empty the others' cache") {
+  auto node = with_replicas(2);
+  node.shard_bits = 8;  // So that a report is a large packet.
+  node.partition_timeout = 2s;
+  simulated_cache cache(GENERATE(1U, 2U, 3U), node, 4, {});
+  shard_simulator& world = cache.world;
+  const std::string key = key_of(world, 0);
+  cache.get(0, key);
+  world.run_for(200ms);
+  world.hosts[2].loses_large_packets = true;
+  world.start(4);
+  world.run_for(300ms);
+  REQUIRE(world.hosts[4].node->describe().nodes == 5);
+  REQUIRE(!world.hosts[4].node->describe().serving);
+  cache.crash(3);
+  world.run_for(3s);
+  world.heal();
+  world.run_until_balanced();
+  cache.get(0, key);
+  world.run_for(200ms);
+  CHECK(cache.loads == 1);
+}
+
 TEST_CASE("a copy to a newcomer that answers only pings doesn't hold up the shard's changes") {
   simulated_cache cache(1, with_replicas(1), 1, {.near_time = 0ms});
   shard_simulator& world = cache.world;

@@ -70,6 +70,7 @@ session_list failure_detector::lost_majority() {
   for (auto& [id, other] : peers_) {
     if (gossip_.lists(other.address)) other.evidence.announced = shared_.now;
   }
+  if (!view_.has_quorum_sets() && !view_.agreed()) newcomer_waited_at_ = shared_.now;
   if (!stuck_for(shared_.settings.partition_timeout)) return {};
 
   session_list lost;
@@ -79,6 +80,9 @@ session_list failure_detector::lost_majority() {
     if (shared_.now < other.evidence.announced + shared_.reconnect_time()) return {};
     lost.push_back(id);
   }
+  // A newcomer has no lease until all have reported, which one sick member can prevent. If all
+  // answer it, the others have their majority, and its branch would only make them drop everything.
+  if (lost.empty() && shared_.now < newcomer_waited_at_ + shared_.reconnect_time()) return {};
   for (const auto& [id, gone] : view_.tombstones()) {
     if (!gone.fenced()) lost.push_back(id);
   }

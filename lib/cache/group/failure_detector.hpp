@@ -49,6 +49,7 @@ class failure_detector {
   lease& lease_;
   std::optional<instant> stuck_since_;
   instant no_removal_until_{};
+  instant newcomer_waited_at_{};  ///< When we last lacked a report for our first view.
 };
 
 }  // namespace lifering::cache_detail
