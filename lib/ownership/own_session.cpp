@@ -67,7 +67,9 @@ bool own_session::refuse() {
 }
 
 void own_session::note_request(duration took, bool was_answered) {
-  duration& slowest = was_answered ? slowest_answer_ : slowest_failure_;
+  // The read after a failed write may have waited for the end of an outage. If the store is slow,
+  // the write that follows shows it.
+  duration& slowest = was_answered && !is_version_unknown_ ? slowest_answer_ : slowest_failure_;
   slowest = std::max(slowest, std::min<duration>(took, timeout()));  // We may have been paused.
 }
 
