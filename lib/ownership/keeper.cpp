@@ -392,6 +392,10 @@ void keeper::give_up_if_stuck(time_point now) {
   if (!gives_up_at_ && !leases_.to_give(now).empty()) gives_up_at_ = now + patience();
   if (now < gives_up_at_.value_or(base::never)) return;
   gives_up_at_ = base::never;
+  if (counters_.active > 0) {
+    out_.notices.push_back({notice::kind::release_gave_up,
+                            "No release succeeds any more, so the remaining keys are lost."});
+  }
   leases_.held().for_each([&](shard_id id) {
     shard& home = shards_[id];
     home.phase = shard_phase::closing;
@@ -474,7 +478,9 @@ void keeper::settle_release(key_state& key, time_point now) {
   const shard& home = shards_[key.shard];
   const bool is_deactivated = tenure.going_since && !tenure.is_idle;
   if (is_deactivated || (leases_.is_leaving() && home.phase != shard_phase::open)) {
-    if (tenure.release_attempts > 0 && !tenure.release_by)
+    // While no release succeeds, the fault is not this key's, and give_up_if_stuck() decides.
+    const bool is_outage = !is_deactivated && pace_.succeeded_at() < home.going_since;
+    if (tenure.release_attempts > 0 && (!tenure.release_by || is_outage))
       tenure.release_by = now + settings_.release_timeout;
     // While other calls succeed, this one may only be waiting for its turn at the database.
     if (tenure.release_by && tenure.running && !is_deactivated)

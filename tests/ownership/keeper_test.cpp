@@ -273,7 +273,8 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
     CHECK(world.calls(handler_kind::lose) == 0);
   }
   SECTION("a leave gives the key up") {
-    CHECK(time_to_leave(world, holder) < 8200ms);
+    CHECK(time_to_leave(world, holder) < 16200ms);
+    CHECK(holder.has_noticed(notice::kind::release_gave_up));
     CHECK(holder.keys.count().lost_in_leave == 1);
   }
   SECTION("so does deactivate()") {
@@ -305,6 +306,15 @@ TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
+  SECTION("all fail for longer than release_timeout, as in a failover") {
+    const handler_behaviour does = GENERATE(handler_behaviour{5ms, false}, handler_behaviour{12s});
+    world.application = [&](handler_kind kind, const std::string&) {
+      return kind == handler_kind::release ? does : handler_behaviour{};
+    };
+    world.after(12s, [&] { world.application = {}; });
+    CHECK(time_to_leave(world, holder) < 14100ms);
+    CHECK(holder.keys.count().lost_in_leave == 0);
+  }
   SECTION("the database comes back") {
     world.after(5s, [&] { world.application = {}; });
     CHECK(time_to_leave(world, holder) < 7100ms);
