@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Makes the container images and the Debian packages from nothing, and tries them. A warning of the compiler stops that, since some are
 # found only with the -O3 of these builds. Then it runs the README's two commands on a fresh Debian 13, and the short tests with the
-# oldest versions that we support, which need micromamba. Run it as root before a release.
+# oldest versions that we support, and builds a program through Conan, vcpkg and Bazel. The last two steps need micromamba. Run it as root
+# before a release.
 #
 #   bash tests/release.sh
 #
@@ -40,7 +41,7 @@ build_image() {
 }
 
 heading "Tools"
-bash cmake/install-deps.sh release
+bash cmake/install-deps.sh build release
 
 base=${LIFERING_BASE:-lifering-base}
 if [[ -z ${LIFERING_BASE:-} ]] && ! buildah inspect --type image "$base" &>/dev/null; then
@@ -84,6 +85,12 @@ cp /etc/resolv.conf /etc/hosts "$scratch/debian-13/etc"
 copy_sources "$scratch/debian-13/lifering"
 unshare --mount bash -ec 'mount -t proc proc "$0/proc" && mount --rbind /dev "$0/dev"
   chroot "$0" env PATH=/usr/sbin:/usr/bin bash -ec "cd /lifering; bash examples/demo.sh; bash tests/run.sh"' "$scratch/debian-13"
+
+# Exit code 77 says that the step was skipped, which it has printed.
+for tool in conan vcpkg bazel; do
+  heading "A program through $tool"
+  bash tests/package/through.sh "$tool" "$scratch/recipes" || (($? == 77))
+done
 
 heading "The short tests with the oldest versions"
 copy_sources "$scratch/oldest/lifering"

@@ -33,6 +33,7 @@ QUESTIONS = [
     ("TTL for cache entries", "TTL"),
     ("callback when a node dies", "get notified"),
     ("FetchContent", "Add it to your build"),
+    ("install with vcpkg", "Conan, vcpkg and Bazel"),
     ("Why is a member missing?", "Why is a member missing?"),
     ("graceful shutdown on SIGTERM", "Signals and shutdown"),
     ("broadcast a message to all members", "messenger"),

@@ -12,6 +12,7 @@ lifering_add_test(package.includes_follow_the_plan
 lifering_add_test(package.include_check_can_fail
   COMMAND ${CMAKE_COMMAND} -D CHECK=${checks}/check_includes.cmake -D SCRATCH=${scratch}/includes
     -P ${here}/check_includes_test.cmake)
+lifering_add_test(package.recipes_follow_the_tree LABELS long COMMAND python3 -B ${here}/recipes_test.py)
 
 # --- The installed copy, static and shared ---
 #

@@ -16,6 +16,7 @@ same() {
 }
 
 same "the first heading of CHANGELOG.md" "$(sed -n 's/^## \([0-9.]*\).*/\1/p' "$root/CHANGELOG.md" | head -n 1)" "$version"
+same "the port for vcpkg" "$(sed -n 's/.*"version": "\(.*\)".*/\1/p' "$root/cmake/recipes/vcpkg/vcpkg.json")" "$version"
 same "lifering-agent --version" "$("$agent" --version)" "lifering-agent $version"
 if [[ -n $prefix ]]; then
   library=$(find "$prefix" -name 'liblifering.so')

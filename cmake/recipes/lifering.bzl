@@ -1,0 +1,130 @@
+"""lifering for Bazel: @lifering for the core, and @lifering//:cache and so on for the other parts.
+
+It does what the CMakeLists.txt in lib/ do. Sources are found by their folders, so a new file needs no entry here.
+tests/package/recipes_test.py notices a folder, a layer or a part that is missing.
+"""
+
+load("@rules_cc//cc:cc_library.bzl", "cc_library")
+
+# The user's flags reach our sources too. cmake/functions.cmake and cmake/development.cmake say why these are overridden.
+_FLAGS = [
+    "-std=c++20",
+    "-w",
+    "-fexceptions",
+    "-frtti",
+    "-fno-fast-math",
+    "-fno-associative-math",
+    "-fno-reciprocal-math",
+    "-ffp-contract=off",
+    "-UASIO_NO_EXCEPTIONS",
+    "-DASIO_STANDALONE",
+    "-DASIO_HEADER_ONLY",
+    "-DASIO_DISABLE_STD_ALIGNED_ALLOC",
+]
+
+_ASIO = "@asio//:asio_no_openssl"
+
+def _layer(name, patterns, exclude = []):
+    """Returns one source file that includes all of these, since a layer compiles four times as fast that way."""
+    files = ["generated/private_asio.hpp"] + native.glob(patterns, exclude, allow_empty = False)
+    native.genrule(
+        name = name + "_layer",
+        outs = ["generated/%s.cpp" % name],
+        cmd = "printf '#include \"%s\"\\n' " + " ".join(files) + " >$@",
+    )
+    return "generated/%s.cpp" % name
+
+def _library(name, srcs, uses = [], **arguments):
+    """A library that users link. `uses` names those from outside, whose headers and definitions stay inside."""
+    cc_library(
+        name = name,
+        srcs = srcs,
+        copts = _FLAGS,
+        implementation_deps = [":internals"] + uses,
+        linkstatic = True,
+        visibility = ["//visibility:public"],
+        **arguments
+    )
+
+def _part(name, srcs, uses = [], base = ":lifering"):
+    _library(name, srcs, uses, deps = [base], defines = ["LIFERING_" + name.upper()])
+
+def _core():
+    native.genrule(
+        name = "private_asio",
+        srcs = ["cmake/private_asio.cmake"],
+        outs = ["generated/private_asio.hpp"],
+        cmd = "sed -n '/^foreach/,/)/p' $< | grep -o 'asio[a-z_]*' | sed 's/.*/#define & lifering_&/' >$@",
+    )
+    messages = ["generated/wire/lifering.pb.", "generated/wire/record.pb."]
+    native.genrule(
+        name = "messages",
+        srcs = ["lib/wire/lifering.proto", "lib/wire/record.proto"],
+        outs = [file + ending for file in messages for ending in ["cc", "h"]],
+        cmd = "$(execpath @protobuf//:protoc) --proto_path=$$(dirname $(execpath lib/wire/record.proto))" +
+              " --cpp_out=$(RULEDIR)/generated/wire $(SRCS)",
+        tools = ["@protobuf//:protoc"],
+    )
+    cc_library(
+        name = "internals",
+        textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
+        includes = ["generated", "lib"],
+    )
+    layers = ["base", "ring", "swim", "wire", "net", "cluster", "client", "testing"]
+    _library(
+        "lifering",
+        [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in layers] + [":messages"],
+        uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
+        hdrs = native.glob(["include/**/*.hpp"]),
+        includes = ["include"],
+        linkopts = ["-pthread"],
+    )
+
+def _control():
+    # A line `@name@` of page.html stands for that file, and the whole page for `@page@` in page.cpp.in.
+    native.genrule(
+        name = "page",
+        srcs = native.glob(["lib/control/page/*"]) + ["lib/control/page.cpp.in"],
+        outs = ["generated/page.cpp"],
+        cmd = """
+            template=$(execpath lib/control/page.cpp.in)
+            folder=$${template%.cpp.in}
+            {
+              sed 's/@page@.*//; T; q' $$template | head -c -1
+              while IFS= read -r line; do
+                if [[ $$line == @*@ ]]; then cat "$$folder/$${line//@}"; echo; else printf '%s\\n' "$$line"; fi
+              done <$$folder/page.html
+              sed -n '/@page@/,$$ { s/.*@page@//; p }' $$template
+            } >$@""",
+    )
+    _part(
+        "control",
+        [_layer("control", ["lib/control/**/*.cpp"]), ":page"],
+        uses = ["@libmicrohttpd", "@libsodium", "@nlohmann_json//:json"],
+    )
+
+def _cache():
+    layers = [
+        _layer("cache_shards", ["lib/cache/%s/*.cpp" % folder for folder in ["store", "wire", "group", "shards"]]),
+        _layer("cache_loading", ["lib/cache/loading/*.cpp"]),
+        _layer("cache_node", ["lib/cache/shell/*.cpp"], exclude = ["lib/cache/shell/cache*.cpp"]),
+        _layer("cache", ["lib/cache/shell/cache*.cpp"]),
+    ]
+    _part("cache", layers, uses = [_ASIO, "@libsodium"])
+
+def _ownership():
+    shell = ["lib/ownership/ownership.cpp", "lib/ownership/shell.cpp", "lib/ownership/stores/file.cpp"]
+    _part("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = shell), _layer("ownership", shell)])
+    _part("postgres", ["lib/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
+    for store in ["etcd", "kubernetes"]:
+        _part(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
+
+def lifering_targets():
+    """Defines all targets."""
+    _core()
+    _control()
+    _cache()
+    _ownership()
+    shell = ["lib/balancer/balancer.cpp"]
+    _part("balancer", [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)])
+    _part("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])

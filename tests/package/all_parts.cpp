@@ -1,0 +1,41 @@
+// A user's program that links every part. through.sh builds it with each package manager.
+#include <iostream>
+#include <lifering/balancer.hpp>
+#include <lifering/cache.hpp>
+#include <lifering/compat.hpp>
+#include <lifering/control.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/ownership/etcd.hpp>
+#include <lifering/ownership/kubernetes.hpp>
+#include <lifering/ownership/postgres.hpp>
+
+#if !defined(LIFERING_CACHE) || !defined(LIFERING_OWNERSHIP) || defined(ASIO_HEADER_ONLY)
+#error "A recipe must pass on the macros of the parts, and none of Asio."
+#endif
+
+int main() {
+  lifering::cluster cluster({.name = "a", .cluster = "recipes", .bind = "127.0.0.1:0"});
+  cluster.start();
+  lifering::cache_node caches(cluster);
+  lifering::cache doubles(caches, "doubles", [](const std::string& key) { return key + key; });
+  lifering::ownership tenants(cluster, lifering::file_lease_store("leases"), {});
+  lifering::balancer balancer(cluster);
+
+  bool all_hold = true;
+  const auto check = [&](const char* what, bool holds) {
+    std::cout << (holds ? "ok: " : "NOT SO: ") << what << '\n';
+    all_hold = all_hold && holds;
+  };
+  check("the cache loads a key", doubles.get("a").or_throw() == "aa");
+  check("a key is held", !!tenants.enter("acme", std::chrono::minutes{1}).or_throw().guard);
+  check("other placements are known", lifering::compat::is_name("maglev"));
+  const std::string_view page = lifering::to_html();
+  check("the status page has its scripts",
+        page.find("function") != page.npos && page.find(".js@") == page.npos);
+  check("the lease stores can be made",
+        lifering::etcd_lease_store() && lifering::postgres_lease_store("host=127.0.0.1") &&
+            lifering::kubernetes_lease_store(
+                {.server = "https://127.0.0.1:1", .lease_namespace = "default"}));
+  cluster.leave().or_throw();
+  return all_hold ? 0 : 1;
+}
