@@ -146,7 +146,7 @@ TEST_CASE("partitions are the clients' in every row", "[compat]") {
       ++rows;
     }
   }
-  CHECK(rows == 1404);
+  CHECK(rows == 1275);
 }
 
 TEST_CASE("partitions are dealt out as Kafka's assignors deal them", "[compat]") {

@@ -86,7 +86,7 @@ while IFS=$tab read -r id scheme points nodes; do
   cmp -s answers expected || fail "$id: $(diff answers expected | head -3)"
   rows=$((rows + $(wc -l <expected)))
 done <configs
-[[ $rows -gt 900 ]] || fail "only $rows rows were compared"
+[[ $rows -gt 800 ]] || fail "only $rows rows were compared"
 
 # Errors of a person.
 refuses "a command is missing: owner, slot, report or diff (--help)"

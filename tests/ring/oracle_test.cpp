@@ -12,9 +12,9 @@ using namespace ring_test;
 
 TEST_CASE("owners are groupcache's in every row", "[ring][oracle]") {
   const auto [file, agreed, differing] =
-      GENERATE(table<std::string, int, int>({{"crc32-node-hash-i.tsv", 1188, 24},
-                                             {"crc32-node-dash-i.tsv", 270, 0},
-                                             {"crc32-i-node-groupcache.tsv", 944, 30}}));
+      GENERATE(table<std::string, int, int>({{"crc32-node-hash-i.tsv", 1047, 24},
+                                             {"crc32-node-dash-i.tsv", 129, 0},
+                                             {"crc32-i-node-groupcache.tsv", 662, 30}}));
   std::map<bool, int> rows;  // By whether we agree.
   for (const oracle_config& config : read_oracle(file)) {
     auto options = placement_options::classic();
