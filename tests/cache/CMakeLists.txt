@@ -31,7 +31,7 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
       pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
-    list(APPEND cases drain metrics pins)
+    list(APPEND cases changed_address drain metrics pins)
   endif()
   foreach(case IN LISTS cases)
     lifering_add_test(cache.${case}

@@ -16,6 +16,28 @@ TEST_CASE("a cache can be made for a member that has stopped, but not before its
   CHECK(values.get("key").or_throw() == "key");
 }
 
+TEST_CASE("each option that is out of its range is named") {
+  const std::pair<const char*, std::optional<problem>> rows[] = {
+      {"memory", cache_node_options{.memory = 65535}.validate()},
+      {"name", cache_node_options{.name = ""}.validate()},
+      {"bind", cache_node_options{.bind = "host:1"}.validate()},
+      {"advertise", cache_node_options{.advertise = "0.0.0.0:1"}.validate()},
+      {"advertise", cache_node_options{.advertise = "10.0.0.1:0"}.validate()},
+      {"replicas", cache_node_options{.replicas = 9}.validate()},
+      {"shard_bits", cache_node_options{.shard_bits = 17}.validate()},
+      {"request_timeout", cache_node_options{.request_timeout = 0ms}.validate()},
+      {"peer_timeout", cache_node_options{.peer_timeout = 9ms}.validate()},
+      {"lease", cache_node_options{.lease = 99ms}.validate()},
+      {"partition_timeout", cache_node_options{.lease = 2s, .partition_timeout = 3s}.validate()},
+      {"requests_max", cache_node_options{.requests_max = 0}.validate()},
+      {"expiry", cache_options{.expiry = -1ms}.validate()},
+      {"near_time", cache_options{.near_time = 61s}.validate()},
+      {"load_timeout", cache_options{.load_timeout = 9ms}.validate()},
+      {"loaders", cache_options{.loaders = 0}.validate()}};
+  for (const auto& [name, found] : rows)
+    CHECK_THAT(found.value_or(problem{}).text, Catch::Matchers::ContainsSubstring(name));
+}
+
 TEST_CASE("two members share their loads, their changes and, when one leaves, its entries") {
   testing::network network;
   std::atomic<int> loads = 0;

@@ -22,6 +22,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import namespaces
 from servers import HOST, PATIENCE, eventually
 
 MIB = 1 << 20
@@ -59,9 +60,9 @@ class Instances(dict):
         self.count = count
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n, *more, files=None, wait=True, clients=None):
+    def start(self, n, *more, files=None, wait=True, clients=None, host=HOST):
         clients = clients or f"{HOST}:1130{n}"
-        command = f"--name {n} --cluster test --clients {clients} --peers {HOST}:1131{n} --bind {HOST}:1132{n}"
+        command = f"--name {n} --cluster test --clients {clients} --peers {host}:1131{n} --bind {host}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
         limit = ["prlimit", f"--nofile={files}"] if files else []
         self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
@@ -492,6 +493,22 @@ def translated_addresses():
         fill("a")
         expect(hits(3, "a"), 500)
         assert relayed and stat(3, "curr_items") > 0
+
+
+def changed_address():
+    """An instance that listens on all addresses tells its peers the one that its host has now."""
+    def advertised():
+        control = http.client.HTTPConnection(HOST, 11330, timeout=PATIENCE)
+        control.request("GET", "/members")
+        return json.load(control.getresponse())["members"][0]["services"]["memcache"]
+
+    namespaces.isolate(needs_root=False)
+    namespaces.make_bridge()
+    with Instances(count=0) as instances:
+        instances.start(0, "--control", f"{HOST}:11330", host="0.0.0.0")
+        expect(advertised(), f"{namespaces.NODE}:11310")
+        namespaces.run("ip -batch -", "address flush dev hub\naddress add 10.9.0.7/24 dev hub\n")
+        eventually(lambda: advertised() == "10.9.0.7:11310")
 
 
 def fill(value):

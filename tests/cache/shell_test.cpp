@@ -2,6 +2,7 @@
 // and give back what a call has taken. The simulator has a shell of its own, so it can't show that.
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <unistd.h>
 
 #include <future>
 #include <lifering/cluster/keyring.hpp>
@@ -112,6 +113,46 @@ TEST_CASE("a node's connections end within seconds if their path breaks, and del
   CHECK(ends >= 2);  // The one that has dialed, and the one that has accepted.
 }
 
+TEST_CASE("silent connections to a node displace the oldest of their kind") {
+  group all;
+  caching_member& a =
+      all.add({.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off});
+  const auto port = endpoint::parse(a.member.self().services.at("cache")).value().port;
+  const sockaddr_in to{AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}, {}};
+  const auto is_closed = [](int socket) {
+    char ignored[256];
+    return ::recv(socket, ignored, sizeof ignored, MSG_DONTWAIT) == 0;
+  };
+  std::vector<int> silent(129);
+  for (int& each : silent) {
+    each = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    REQUIRE(::connect(each, reinterpret_cast<const sockaddr*>(&to), sizeof to) == 0);
+  }
+  CHECK(eventually([&] { return is_closed(silent[0]); }, 15s));  // The handshake may take 20 s.
+  CHECK(!is_closed(silent[1]));
+  std::ranges::for_each(silent, ::close);
+}
+
+TEST_CASE("a loader's error reaches the caller with its code, however it is reported") {
+  group all;
+  caching_member& a = all.add(all.options_of("a"));
+  const auto denied = std::make_error_code(std::errc::permission_denied);
+  const auto start = [&](const pending_load& load) {
+    if (load.key() == "thrown") throw std::system_error(denied);
+    if (load.key() == "number") throw 7;
+    if (load.key() == "failed") load.fail("", denied);
+    if (load.key() == "large") load.finish(std::string(17 << 20, 'v'));
+    if (load.key() != "dropped") load.finish("only the first answer counts");
+  };
+  cache values(*a.node, "failing", async_loader{start}, {.load_timeout = 1min});
+  CHECK(values.get("thrown").error == denied);
+  CHECK(values.get("number").error == std::errc::io_error);
+  CHECK(values.get("failed").message == denied.message());
+  CHECK(values.get("large").error == std::errc::value_too_large);
+  CHECK(values.get("dropped").error == errc::canceled);
+  CHECK(values.stats().load_failures == 5);
+}
+
 TEST_CASE("the nodes follow their members' zones, weights and phases, and clear() reaches all") {
   group all;
   cache_node_options twice = patient_node();
@@ -175,6 +216,22 @@ TEST_CASE("each change waits until the near copies have expired") {
   CHECK(time_of([&] { return values.clear(); }) >= 85ms);
 }
 
+TEST_CASE("a large near copy that has expired is used again only while its value is the same") {
+  group all;
+  caching_member& a = all.add(all.options_of("a"));
+  caching_member& b = all.add(all.options_of("b"));
+  const std::string key = key_of(b);
+  for (const char letter : {'x', 'y'}) {
+    const std::string large(5000, letter);
+    b.values->set(key, large).or_throw();
+    for (int round = 0; round < 3; ++round) {
+      CHECK(a.values->get(key).or_throw() == large);
+      std::this_thread::sleep_for(2ms);  // Twice the near time.
+    }
+  }
+  CHECK(all.loads == 0);
+}
+
 TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that nobody waits") {
   group all;
   const cache_options ahead{.expiry = 400ms, .refresh_ahead = 200ms, .load_timeout = 1min};
@@ -197,9 +254,17 @@ TEST_CASE("a cache and a node wait for the callbacks of the calls that their des
   };
   caching_member& a =
       all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 300ms});
-  a.values->remove("key", slow);
+  std::error_code last_error;
+  cache& ending = *a.values;
+  ending.remove("key", [&](const result<>& ended) {
+    last_error = ended ? make_error_code(errc::stopped)
+                       : ending.get("other").error;  // Unless the machine stalls.
+    slow(ended);
+  });
   a.values.reset();
   CHECK(returned == 1);
+  CHECK(last_error == errc::stopped);
+  CHECK(!std::ranges::count(extension(a.member).service_metrics(), "cache_hits", &metric::name));
   a.node->wait_balanced(1min, slow);
   a.node.reset();
   CHECK(returned == 2);

@@ -270,6 +270,28 @@ TEST_CASE("a member that can't reach a holder by gossip is degraded, and names i
   CHECK(eventually([&] { return !a.report().degraded; }));
 }
 
+TEST_CASE("a key whose release fails in a drain is named, and so is the member that it waits for") {
+  world here;
+  std::atomic<bool> fails = true;
+  const auto release = [&](const tenure&) {
+    if (fails) throw std::runtime_error("no database");
+  };
+  const lifering::ownership_options settings{.lease = 1s, .release_timeout = 100ms};
+  instance a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
+  REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
+  REQUIRE(lifering::routing(a.member, "ownership").pin("key", "a", patience));
+  REQUIRE(comes_to_hold(a, "key"));
+  a.member.drain();
+  CHECK(eventually([&] { return a.report().summary.ends_with("release fails for \"key\""); }));
+  CHECK(!a.report().settled_in);
+  CHECK(eventually([&] {
+    return std::ranges::any_of(lifering::extension(b.member).service_metrics(), [](auto& each) {
+      return each.name == "ownership_waiting_for" && each.label("member") == "a";
+    });
+  }));
+  fails = false;
+}
+
 TEST_CASE("a member gives way 15 s after it has last heard a peer, however slow gossip is",
           "[long]") {
   const auto time_to_give_way = [] {
