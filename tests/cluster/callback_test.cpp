@@ -172,6 +172,15 @@ TEST_CASE("a mistake of the caller is thrown, and the callback is not called", "
   CHECK_FALSE(called);
 }
 
+TEST_CASE("a blocking call on the protocol's thread throws instead of waiting for itself",
+          "[callback]") {
+  std::promise<std::error_code> thrown;
+  cluster member(member_options("a"));
+  lifering::cluster_detail::post_to_protocol_thread(
+      member.start(), [&] { thrown.set_value(thrown_by([&] { return member.agreed(); })); });
+  CHECK(thrown.get_future().get() == errc::would_deadlock);
+}
+
 TEST_CASE("the changes of a member and of its pins have callback forms", "[callback]") {
   cluster first(member_options("a"));
   cluster second(member_options("b"));
@@ -186,15 +195,32 @@ TEST_CASE("the changes of a member and of its pins have callback forms", "[callb
   CHECK(pins.pins().empty());
   pins.pin("", "a", into(done));
   CHECK(done.get().error == errc::empty_key);
+  pins.dedicate("a", true, into(done));
+  CHECK(done.get());
+  CHECK(first.self().claims_on().dedicated);
+  pins.dedicate("a", false, patience, into(done));
+  CHECK(done.get());
+  CHECK(!first.self().claims_on().dedicated);
+  monitor(second).forget("a", into(done));
+  CHECK(done.get().error == errc::unknown_member);
   second.drain(into(done));
   CHECK(done.get());
   CHECK(second.ring().find("b") == nullptr);
+  std::future<lifering::result<lifering::member_names>> agreed;
+  second.agreed(patience, into(agreed));
+  CHECK(agreed.get());
+  CHECK(first.ring().find("b") == nullptr);
   second.update({.metadata = "new"}, into(done));
   CHECK(done.get());
   CHECK(second.self().metadata == "new");
   std::future<lifering::result<lifering::inspection>> found;
   monitor(second).inspect(first.self().address, into(found));
   CHECK(found.get().value.name == "a");
+  std::future<lifering::result<lifering::leave_report>> left;
+  second.leave(into(left));
+  left.wait();
+  second.agreed(into(agreed));
+  CHECK(agreed.get().error == errc::stopped);
   second.stop();
   second.serve(into(done));
   CHECK(done.get().error == errc::stopped);
@@ -251,6 +277,28 @@ TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[ca
     REQUIRE(on.is_done());
     CHECK_FALSE(on.member);
   }
+}
+
+TEST_CASE("stop() in a callback doesn't wait for a listener, which may be waiting for it",
+          "[callback]") {
+  std::promise<void> entered, stopped, returned;
+  std::future_status waited = std::future_status::timeout;
+  cluster member(member_options("a"));
+  member.on_event([&, is_first = true](const event&) mutable {
+    if (!std::exchange(is_first, false)) return;
+    entered.set_value();
+    waited = stopped.get_future().wait_for(patience);
+  });
+  member.start();
+  entered.get_future().wait();
+  call_later(member, [&] {
+    member.stop();
+    stopped.set_value();
+    returned.set_value();
+  });
+  returned.get_future().wait();
+  member.stop();
+  CHECK(waited == std::future_status::ready);
 }
 
 TEST_CASE("a listener may destroy the object before start() has returned", "[callback]") {

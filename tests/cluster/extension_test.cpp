@@ -40,6 +40,17 @@ TEST_CASE("a part hears of a leave, and may detach itself then", "[extension]") 
   CHECK(host.service_metrics().empty());
 }
 
+TEST_CASE("a part that has thrown can still be detached", "[extension]") {
+  scripted_part own;
+  own.when_measured = [] { throw std::runtime_error("broken"); };
+  cluster member(member_options("a"));
+  const extension host(member);
+  host.attach(own);
+  CHECK_THROWS_WITH(host.service_metrics(), "broken");
+  std::async(std::launch::async, [&] { host.detach(own); }).get();
+  CHECK(host.service_metrics().empty());
+}
+
 TEST_CASE("a slow part holds up only its caller and its own removal", "[extension]") {
   std::promise<void> entered, released;
   scripted_part slow, other;

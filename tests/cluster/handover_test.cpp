@@ -188,7 +188,9 @@ TEST_CASE("a member that doesn't confirm the ring is named at the deadline", "[h
 
 TEST_CASE("a second leave shares the first, and shortens its wait for a frozen peer",
           "[handover]") {
-  cluster first(never_failing_options("a"));
+  auto options = never_failing_options("a");
+  options.protocol.probe_interval = 1min;  // A leave doesn't wait for a suspect.
+  cluster first(options);
   first.start();
   freezable_member second(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
@@ -202,8 +204,10 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   first.leave(10min, into(unhurried));
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
-  auto error = first.leave(100ms).error;
-  CHECK(error == errc::timed_out);
+  std::future<lifering::result<lifering::leave_report>> hurried;
+  first.leave(100ms, into(hurried));
+  REQUIRE(hurried.wait_for(patience) == std::future_status::ready);
+  CHECK(hurried.get().error == errc::timed_out);
   CHECK(first.self().state == lifering::member_state::left);
   CHECK(unhurried.wait_for(patience) == std::future_status::ready);
 }

@@ -2,6 +2,7 @@
 #include <future>
 
 #include "cluster/facade_support.hpp"
+#include "support/attempts.hpp"
 #include "support/catch.hpp"
 
 namespace readiness_test {
@@ -52,6 +53,29 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   member.stop();
   becomes("this member is not running");
   CHECK(seen.all_of<end_event>().size() == 1);
+}
+
+TEST_CASE("a part's report and its end take effect at once, on an idle member too", "[readiness]") {
+  std::atomic<bool> is_ready = false;
+  lifering::part queue;
+  auto options = member_options("a");
+  options.protocol.probe_interval = 1min;
+  cluster member(options);
+  const lifering::extension host(member);
+  member.on_event([&](const readiness_event& now) { is_ready = now.readiness.ready; });
+  member.start();
+  // The member's own timer would notice each change, but only once a second.
+  CHECK(is_once_quicker_than(2s, [&] {
+    const auto began = std::chrono::steady_clock::now();
+    for (int round = 0; round < 5; ++round) {
+      REQUIRE(eventually([&] { return is_ready.load(); }));
+      host.attach(queue, "queue");
+      host.report(queue, lifering::service_report{.available = false});
+      REQUIRE(eventually([&] { return !is_ready; }));
+      host.detach(queue);
+    }
+    return std::chrono::steady_clock::now() - began;
+  }));
 }
 
 TEST_CASE("a part that becomes available for its hand-over doesn't make the member ready",

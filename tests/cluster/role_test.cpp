@@ -111,7 +111,7 @@ TEST_CASE("agreement counts the peers that have our ring, and those not heard si
   };
   CHECK(eventually(all_agree));
   both.second.update({.weight = 3});
-  CHECK(eventually([&] { return find_member(both.first, "b")->weight == 3; }));
+  CHECK(eventually([&] { return find_member(both.first, "b").value().weight == 3; }));
   CHECK(eventually(all_agree));
   const auto before = *monitor(both.first).agreement().agreed_for;
   CHECK(eventually([&] {

@@ -358,6 +358,16 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   CHECK(routing(a).pins().size() == count);
 }
 
+TEST_CASE("another placement than slots refuses pins and dedications", "[routing]") {
+  auto options = member_options("a");
+  options.placement = lifering::placement_options::classic();
+  lifering::cluster member(options);
+  const lifering::routing pins(member.start());
+  CHECK(pins.pin("key", "a").error == lifering::errc::invalid_placement);
+  CHECK(pins.dedicate("a", true).error == lifering::errc::invalid_placement);
+  CHECK(pins.pins().empty());
+}
+
 TEST_CASE("a named ring has the members of one service, and events of its own",
           "[cluster][routing]") {
   std::mutex mutex;
