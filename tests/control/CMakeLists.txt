@@ -7,7 +7,7 @@ endif()
 
 lifering_test(control_access SOURCES access_test.cpp LAYERS base control LINKS lifering::lifering)
 lifering_test(control
-  SOURCES operations_test.cpp cli_test.cpp client_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
   LABELS process long

@@ -168,6 +168,21 @@ TEST_CASE("a shell makes the member's name, and nothing else, of a command that 
         (name.starts_with('-') ? "<why><--><" : "<why><") + name + ">\n");
 }
 
+TEST_CASE("a rolling restart doesn't begin if a name is unsafe in a command, or no peer serves") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agent first("a", {}, {"--control", at});
+  agent second("b;reboot", {first.address()});
+  const auto is_refused = [&](const agent::words& words, const char* reason) {
+    return eventually([&] { return ask_at(at, words).err.find(reason) != std::string::npos; });
+  };
+  CHECK(is_refused({"rolling", "--", "ssh", "{name}"}, "is not safe in a command"));
+  second.ask("drain");
+  CHECK(is_refused({"rolling", "--", "false"}, "b;reboot is draining"));
+  CHECK(is_refused({"rolling", "a", "--", "false"}, "only a owns keys"));
+  CHECK(first.count_events("updated", "a") == 0);
+}
+
 TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
   const auto nested = [](std::size_t depth) {
     return R"({"a":)" + std::string(depth, '[') + std::string(depth, ']') + R"(,"b":1,"c":2})";

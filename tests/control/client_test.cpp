@@ -279,7 +279,13 @@ TEST_CASE("a callback learns of the first table, its timeout, a cancellation or 
     CHECK(wait(1h).wait_for(0s) == std::future_status::ready);
   }
   SECTION("the client is destroyed") {
+    std::error_code last;
+    client->wait_for_table(1h, [&last, &ending = *client](const auto&) {
+      std::this_thread::sleep_for(100ms);  // It may use the client until it returns.
+      ending.wait_for_table(1h, [&last](const auto& ended) { last = ended.error; });
+    });
     client.reset();
+    CHECK(last == lifering::errc::stopped);
     REQUIRE(patient.wait_for(0s) == std::future_status::ready);
     CHECK(patient.get().error == lifering::errc::stopped);
   }

@@ -121,6 +121,17 @@ TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[op
   CHECK(std::filesystem::status(c.file).permissions() == std::filesystem::perms{0600});
 }
 
+TEST_CASE("the list of keys has the mode and the ids of each member") {
+  operated_member a(operated_options("a")), b(operated_options("b"));
+  b.member.join(seeds_of(a.member)).or_throw();
+  const auto lists = [&](const std::string& part) {
+    return eventually([&] { return (*b.routes)({"GET", "/keys"}).body.find(part) != part.npos; });
+  };
+  const std::string first_id = a.keys->ids().at(0);
+  CHECK(
+      lists(R"({"name":"a","encryption":"require","keys":[")" + first_id + R"("],"problem":""})"));
+}
+
 TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes no key",
                  "[operations]") {
   const auto make_read_only = [this] { c.scratch.set_mode(0400); };

@@ -1,0 +1,221 @@
+// What each route answers and changes, on members in memory. The fields are those of the guide's
+// page on HTTP, on which `lifering` and the status page rely.
+#include <lifering/control.hpp>
+#include <lifering/testing.hpp>
+
+#include "cluster/facade_support.hpp"
+#include "support.hpp"
+
+namespace routes_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::member_phase;
+using parameters = decltype(lifering::control::request::query);
+using texts = std::vector<std::string>;
+
+/// "b" and "c" offer the service "db". "c" has no routes.
+struct trio {
+  trio() {
+    for (cluster* each : {&a, &b, &c})
+      each->start();
+    for (cluster* each : {&a, &b, &c})
+      REQUIRE(monitor(*each).wait_for(3, patience));
+    REQUIRE(a.agreed(patience));
+  }
+
+  lifering::options options(const std::string& name) {
+    auto given = network.attach(never_failing_options(name));
+    given.placement.segments = 10;
+    if (name != "a") given.services = {{"db", name + ":5432"}};
+    return given;
+  }
+
+  /// Asks "a" until it doesn't say 503, as it may if the machine stalls.
+  json ask(const std::string& method, const std::string& path, const parameters& query = {}) {
+    lifering::control::response got;
+    eventually([&] { return (got = of_a({method, path, query})).status != 503; });
+    INFO(path << ": " << got.body);
+    REQUIRE(got.status == 200);
+    return json::parse(got.body);
+  }
+
+  lifering::testing::network network;
+  cluster a{options("a")}, b{options("b")}, c{options("c")};
+  lifering::control::handler of_a{a}, of_b{b};
+};
+
+texts column(const json& rows, const char* name) {
+  texts all;
+  for (const json& each : rows.items())
+    all.push_back(each[name].text());
+  return all;
+}
+
+TEST_CASE("the views of a ring have its members and their shares, and those that have just gone") {
+  trio all;
+  const auto overview = [&](const parameters& query) { return all.ask("GET", "/overview", query); };
+  CHECK(column(overview({{"ring", "db"}})["members"], "name") == texts{"b", "c"});
+  CHECK(all.ask("GET", "/ring", {{"ring", "db"}})["shares"].size() == 2);
+  const json owner = all.ask("GET", "/owner", {{"key", "k"}, {"ring", "db"}, {"n", "1"}});
+  CHECK(owner["service"].text() == all.a.ring("db").owner("k")->name + ":5432");
+  CHECK(owner["owners"].size() == 1);
+  const json sought = overview({{"find", "c"}});
+  CHECK(sought["matches"].number() == 1);
+  CHECK(column(sought["members"], "name") == texts{"a", "c", "b"});
+  CHECK(sought["rings"][0].text() == "db");
+
+  REQUIRE(all.c.leave(patience));
+  REQUIRE(eventually([&] { return monitor(all.a).tombstones().size() == 1; }));
+  CHECK(column(all.ask("GET", "/members")["members"], "state") == texts{"alive", "alive", "left"});
+  const json rows = overview({{"find", "c"}})["members"];
+  CHECK(rows[1]["share"].number() == 0);
+  CHECK(rows[1]["full_share"].number() > 0.2);
+  CHECK(rows[0]["share"].number() + rows[2]["share"].number() == 1);
+}
+
+TEST_CASE("pins and dedications are made, listed and undone on the ring that is named") {
+  trio all;
+  CHECK(all.ask("POST", "/pin", {{"key", "\xff"}, {"member", "a"}})["owner"].text() == "a");
+  all.ask("POST", "/pin", {{"key", "ø"}, {"member", "c"}, {"ring", "db"}});
+  all.ask("POST", "/dedicate", {{"member", "b"}});
+  const json listed = all.ask("GET", "/pins");
+  CHECK(column(listed["pins"], "key") == texts{"\\xff", "ø"});
+  CHECK(column(listed["pins"], "ring") == texts{"", "db"});
+  CHECK(column(listed["pins"], "owner") == texts{"a", "c"});
+  CHECK(listed["dedicated"][0].text() == "b");
+  CHECK(stat(all.a, "routing_dedicated") == 1);
+  CHECK(column(all.ask("GET", "/pins", {{"ring", "db"}})["pins"], "member") == texts{"c"});
+
+  CHECK(!all.ask("POST", "/unpin", {{"key", "ø"}})["was_pinned"].boolean());
+  CHECK(all.ask("POST", "/unpin", {{"key", "ø"}, {"ring", "db"}})["was_pinned"].boolean());
+  all.ask("POST", "/dedicate", {{"member", "b"}, {"off", "true"}});
+  CHECK(all.ask("GET", "/pins")["pins"].size() == 1);
+  CHECK(all.ask("GET", "/pins")["dedicated"].size() == 0);
+
+  const freezer frozen(all.c);
+  const auto unconfirmed = [&] {
+    return all.of_a({"POST", "/pin", {{"key", "k"}, {"member", "a"}, {"timeout_ms", "200"}}});
+  };
+  CHECK(unconfirmed().status == 503);
+  CHECK(eventually(
+      [&] { return unconfirmed().body.find(R"("lagging":["c"])") != std::string::npos; }));
+}
+
+TEST_CASE("a member changes the phase of another, but not of a later instance") {
+  trio all;
+  for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
+    all.ask("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
+    CHECK(all.b.self().phase == phase);
+    all.ask("GET", "/confirmed", {{"name", "b"}});
+    CHECK(all.c.ring().size() == (phase == member_phase::serving ? 3 : 2));
+  }
+  const std::string late = "draining " + std::to_string(all.b.self().epoch - 1);
+  const auto replies = messenger(all.a).query({"lifering.phase", late, {"b"}}, patience);
+  CHECK(replies.or_throw().answers.at("b") == "restarted");
+  CHECK(all.b.self().phase == member_phase::serving);
+
+  const freezer frozen(all.c);
+  all.b.drain();
+  CHECK(eventually([&] {
+    const auto got = all.of_a({"GET", "/confirmed", {{"name", "b"}, {"timeout_ms", "100"}}});
+    return got.status == 503 && got.body.find(R"(\"c\" did not confirm)") != got.body.npos;
+  }));
+}
+
+TEST_CASE("what the parts and the balancers of any member report reaches the operator") {
+  struct holder : lifering::part {
+    std::optional<lifering::held_keys> list_keys(std::size_t limit) override {
+      return {{"jobs", limit + 1, {{"\xff", "releasing", 1500ms, 2, true}}}};
+    }
+  } jobs;
+  trio all;
+  for (cluster* each : {&all.a, &all.b})
+    lifering::extension(*each).attach(jobs, "jobs");
+  CHECK(all.of_a({"GET", "/held", {{"limit", "7"}}})
+            .body.starts_with(
+                R"({"groups":[{"name":"jobs","total":8,"keys":)"
+                R"([{"key":"\\xff","stage":"releasing","age":1.5,"guards":2,"stuck":true}]}]})"));
+
+  for (cluster* each : {&all.b, &all.c}) {
+    const auto balancer = [paused = false](const lifering::incoming_query& asked) mutable {
+      if (asked.payload != "status") paused = asked.payload == "pause";
+      asked.respond(paused ? "is paused" : "");
+    };
+    messenger(*each).on_query("lifering.balancer.operator", balancer);
+  }
+  CHECK(all.ask("POST", "/balancer/pause")["members"].number() == 2);
+  const lifering::extension host(all.b);
+  host.report(jobs, {{.available = false, .waiting_for = {"c"}, .summary = "2 keys"}});
+  host.set_segment_bits("db", 2).or_throw();
+  for (const char* part : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
+                           R"(The balancer of \"b\" and \"c\" is paused.)",
+                           R"(\"db\" has 4 shards)", "shard_bits = 7"}) {
+    INFO(part << " in " << all.of_a({"GET", "/status"}).body);
+    CHECK(eventually([&] {
+      return all.of_a({"GET", "/status"}).body.find(part) != std::string::npos;
+    }));
+  }
+  all.ask("POST", "/balancer/resume");
+  CHECK(all.ask("GET", "/status")["balancer"].size() == 0);
+}
+
+TEST_CASE("a leave that has lost keys is no success") {
+  lifering::part jobs;
+  trio all;
+  const lifering::extension host(all.a);
+  host.attach(jobs, "jobs");
+  host.report(jobs, {{.settled_in = member_phase::draining,
+                      .handed_over = {lifering::errc::keys_lost, "2 keys are lost"}}});
+  const auto got = all.of_a({"POST", "/leave"});
+  CHECK(got.status == 409);
+  CHECK_THAT(got.body, ContainsSubstring("2 keys are lost"));
+}
+
+TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing") {
+  trio all;
+  const std::tuple<lifering::control::request, int, const char*> rows[] = {
+      {{"GET", "/nothing"}, 404, "there are GET /, GET /members"},
+      {{"GET", "/drain"}, 405, "takes POST"},
+      {{"GET", "/owner"}, 400, "write /owner?key="},
+      {{"GET", "/owner", {{"key", "k"}, {"n", "1025"}}}, 400, "up to 1024"},
+      {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(the named rings are \"db\")"},
+      {{"POST", "/drain", {{"wait", "yes"}}}, 400, "true or false"},
+      {{"POST", "/drain", {{"name", "b"}}}, 400, "has no parameter"},
+      {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "takes no body"},
+      {{"POST", "/leave", {{"timeout_ms", "600001"}}}, 400, "up to 600000"},
+      {{"POST", "/log", {{"level", "loud"}}}, 400, "debug, info"},
+      {{"POST", "/pin", {{"key", ""}, {"member", "a"}}}, 400, "empty"},
+      {{"POST", "/pin", {{"key", "k"}, {"member", "z"}}}, 404, "z"},
+      {{"POST", "/forget", {{"name", "b"}}}, 404, "members --all"},
+      {{"POST", "/phase", {{"name", "b"}, {"phase", "joining"}}}, 400, "draining or serving"},
+      {{"POST", "/phase", {{"name", "z"}, {"phase", "draining"}}}, 404, "no present member"},
+      {{"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}}, 409, "no control address"},
+      {{"POST", "/balancer/pause"}, 409, "no member has"}};
+  for (const auto& row : rows) {
+    lifering::control::response got;
+    eventually([&] { return (got = all.of_a(std::get<0>(row))).status != 503; });
+    CHECK_THAT(got.body, ContainsSubstring(std::get<2>(row)));
+    CHECK(got.status == std::get<1>(row));
+  }
+  CHECK(all.a.ring().size() == 3);
+}
+
+TEST_CASE(
+    "a handler refuses requests while 64 are waiting, and has their places again afterwards") {
+  std::atomic<int> served = 0, refused = 0;
+  const auto count = [&](const auto& got) { ++(got.status == 200 ? served : refused); };
+  trio all;
+  {
+    const freezer frozen(all.a);
+    for (int i = 0; i < 70; ++i)
+      all.of_a({"POST", "/drain"}, count);
+    CHECK(eventually([&] { return refused == 6; }));
+  }
+  REQUIRE(eventually([&] { return served == 64; }));
+  CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));
+}
+
+}  // namespace
+}  // namespace routes_test
