@@ -162,8 +162,7 @@ void crowd::on_completed(node_id at, const swim::completed& what) {
   counted.leaves.push_back(all.world.now() - engines_[at].leave_began);
   if (what.error) ++counted.leaves_timed_out;
   for (node_id peer = 1; peer <= all.size() && !what.error; ++peer) {
-    if (all.running(peer) && in_view(at, peer) &&
-        (serves(published(peer, at)) || serves(in_view(peer, at))))
+    if (all.running(peer) && (serves(published(peer, at)) || serves(in_view(peer, at))))
       ++counted.leaves_too_early;
   }
   all.world.after(1ms, [this, at] { all.leave(at); });

@@ -96,7 +96,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Publishes the batch on this thread, however long the build takes.
   void publish_now(batch next);
 
-  /// See swim::config::record_in_rings.
+  /// See swim::config::record_in_rings. For a member that the published rings lack, this is the
+  /// first record that they will have, since those rings can't route to it by any earlier one.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
   /// Publishes the gathered batch if it is due.

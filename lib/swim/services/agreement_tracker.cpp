@@ -14,7 +14,7 @@ void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
 }
 
 void agreement_tracker::on_new_instance(row_id id) noexcept {
-  if (id < has_record_.size()) has_record_[id] = false;
+  if (id < in_rings_.size()) in_rings_[id] = 0;
   restart_idle_rounds();
 }
 
@@ -46,25 +46,34 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 
 // Commands.
 
-void agreement_tracker::await_current_record() {
-  if (std::exchange(awaited_, shared_.self) != shared_.self) has_record_.clear();
+/// Incarnations begin anew in each epoch, so those of an earlier one say nothing.
+void agreement_tracker::follow_epoch() {
+  if (epoch_ == shared_.self->epoch) return;
+  epoch_ = shared_.self->epoch;
+  in_rings_.clear();
+  for (waiter& each : waiters_)
+    each.incarnation = shared_.self->incarnation;
 }
 
 void agreement_tracker::on_packet(row_id by, const packet& content) {
-  if (waiters_.empty() || by == no_row || content.from.ring_incarnation < awaited_->incarnation)
-    return;
+  if (waiters_.empty() || by == no_row) return;
   const auto* request = std::get_if<ping>(&content.body);
-  if (request != nullptr && request->target_epoch != awaited_->epoch) return;
-  has_record_.resize(shared_.table.id_limit());
-  has_record_[by] = true;
+  if (request != nullptr && request->target_epoch != epoch_) return;
+  in_rings_.resize(shared_.table.id_limit());
+  in_rings_[by] = std::max(in_rings_[by], content.from.ring_incarnation);
 }
 
-bool agreement_tracker::has_confirmed(row_id id, confirmation wanted) const noexcept {
+bool agreement_tracker::has_confirmed(row_id id, const waiter& to) const noexcept {
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
   // No peer has a record of a member that is held down or refused.
-  if (waiters_.empty() || shared_.out_of_ring()) return agrees;
-  return id < has_record_.size() && has_record_[id] &&
-         (agrees || wanted == confirmation::own_record);
+  if (shared_.out_of_ring()) return agrees;
+  return id < in_rings_.size() && in_rings_[id] >= to.incarnation &&
+         (agrees || to.wanted == confirmation::own_record);
+}
+
+bool agreement_tracker::needs_ping(row_id id) const noexcept {
+  if (waiters_.empty()) return agreement_of(id) != peer_agreement::agrees;
+  return std::ranges::any_of(waiters_, [&](const waiter& to) { return !has_confirmed(id, to); });
 }
 
 template <class Predicate>
@@ -73,7 +82,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
     if (!is_meant(each)) continue;
     completed result{each.id, error};
     for (const row_id id : shared_.table.others()) {
-      if (has_confirmed(id, each.wanted)) {
+      if (has_confirmed(id, each)) {
         ++result.count;
       } else {
         result.names.emplace_back(shared_.table.at(id).subject->name());
@@ -86,8 +95,9 @@ void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
 }
 
 void agreement_tracker::wait(const agree_command& command) {
-  waiters_.push_back({command.id, shared_.now + command.deadline, command.wanted});
-  await_current_record();
+  follow_epoch();
+  waiters_.push_back(
+      {command.id, shared_.now + command.deadline, command.wanted, shared_.self->incarnation});
   if (!shared_.active()) return stop();
   if (waiters_.size() > 1) return;
   waiting_since_ = shared_.now;
@@ -104,10 +114,10 @@ void agreement_tracker::stop() {
 
 void agreement_tracker::check() {
   if (waiters_.empty()) return;
-  if (awaited_->epoch != shared_.self->epoch) await_current_record();  // Incarnations begin anew.
+  follow_epoch();
   complete_if({}, [this](const waiter& each) {
     return std::ranges::all_of(shared_.table.others(),
-                               [&](row_id id) { return has_confirmed(id, each.wanted); });
+                               [&](row_id id) { return has_confirmed(id, each); });
   });
 }
 
@@ -121,14 +131,11 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
   const auto first = static_cast<std::size_t>(shared_.random.below(rows));
   const bool is_overdue =
       !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
-  confirmation wanted = confirmation::own_record;
-  for (const waiter& each : waiters_)
-    wanted = std::max(wanted, each.wanted);
   std::size_t sent = 0;
   for (std::size_t i = 0; i < rows && sent < most; ++i) {
     const auto id = static_cast<row_id>((first + i) % rows);
     const row& peer = shared_.table.at(id);
-    if (id == shared_.self_row || !peer.present() || has_confirmed(id, wanted)) continue;
+    if (id == shared_.self_row || !peer.present() || !needs_ping(id)) continue;
     ++sent;
     packet& made = shared_.send_ping(*peer.subject, sequence_);
     // A command usually waits for peers to learn of a change of our own record. Attaching the

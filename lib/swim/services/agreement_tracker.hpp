@@ -54,11 +54,13 @@ class agreement_tracker {
     command_id id;
     base::time_point deadline;
     confirmation wanted;
+    std::uint64_t incarnation;  ///< Of our record when the command began to wait.
   };
 
   peer_agreement agreement_of(row_id id) const noexcept;
-  bool has_confirmed(row_id id, confirmation wanted) const noexcept;
-  void await_current_record();
+  bool has_confirmed(row_id id, const waiter& to) const noexcept;
+  bool needs_ping(row_id id) const noexcept;
+  void follow_epoch();
   void restart_idle_rounds() noexcept;
   std::size_t ping_unconfirmed(std::size_t most);
   template <class Predicate>
@@ -66,8 +68,9 @@ class agreement_tracker {
 
   shared_state& shared_;
   std::vector<waiter> waiters_;
-  record_ptr awaited_;            ///< Our record when the latest command began to wait.
-  std::vector<bool> has_record_;  ///< By row: whether the peer's rings have reached `awaited_`.
+  /// By row: the highest of our incarnations in `epoch_` that the peer's rings are known to have.
+  std::vector<std::uint64_t> in_rings_;
+  std::uint64_t epoch_ = 0;
   base::time_point ring_changed_ = shared_.now;
   base::time_point waiting_since_{};
   base::time_point last_round_{};

@@ -160,6 +160,20 @@ TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[sw
   v.run_for(1s);
   REQUIRE(v.at(0).done.size() == 1);
   CHECK(v.at(0).done.front().names == std::vector<std::string>{"m2", "m3", "m4"});
+
+  // A wait for a later change doesn't make an earlier wait begin again.
+  v.at(0).done.clear();
+  const record_ptr awaited = v.machine(0).self();
+  v.command(0, agree_command{command_id{52}, 10s, wanted});
+  v.command(0, drain());
+  v.command(0, agree_command{command_id{53}, 10s, wanted});
+  in_rings = awaited;
+  v.run_for(1s);
+  const auto has_ended = [&](command_id id) {
+    return std::ranges::count(v.at(0).done, id, &completed::command) == 1;
+  };
+  CHECK(has_ended(command_id{52}));
+  CHECK_FALSE(has_ended(command_id{53}));
 }
 
 TEST_CASE("a member learns of its failure once, before any peer takes it back", "[swim]") {
