@@ -1,6 +1,5 @@
 // The routes for pins, dedicated members and held keys, and the parameter that selects a named
 // ring.
-#include <algorithm>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
@@ -8,22 +7,24 @@
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
+#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// Answers a request that has changed a pin, once all members have the new ring. If the answer is
-/// about a key, its owner at that time is added.
-response reply_when_agreed(cluster& of, const request& asked, json answer) {
-  const auto agreed = of.agreed(timeout_of(asked));
+/// Answers a request that has changed the records of these members, once all rings have the change.
+/// If the answer is about a key, its owner at that time is added.
+response reply_when_confirmed(cluster& of, const request& asked, const member_names& changed,
+                              json answer) {
+  std::string problem;
+  for (const std::string& name : changed)
+    if (problem.empty()) problem = unconfirmed_change(of, name, timeout_of(asked));
   if (answer.contains("key")) {
     const auto owner = routing(of, answer.value("ring", "")).owner(answer.value("key", ""));
     answer["owner"] = owner ? json(owner->name) : json();
   }
-  answer["lagging"] = agreed.value.empty() ? agreed.or_throw() : agreed.value;
-  if (agreed) return reply(answer);
-  answer["error"] =
-      "the change is made, but the new ring was not confirmed by " + base::name_list(agreed.value);
+  if (problem.empty()) return reply(answer);
+  answer["error"] = "the change is made, but " + problem;
   return reply(answer, 503);
 }
 
@@ -115,8 +116,9 @@ response post_pin(context& on, const request& asked) {
   accept_only(asked, {"key", "member", "ring", "timeout_ms"});
   const auto ring = ring_name_of(on, asked);
   const auto& key = parameter(asked, "key");
-  routing(on.cluster, ring).pin(key, parameter(asked, "member"), timeout_of(asked)).or_throw();
-  return reply_when_agreed(on.cluster, asked, {{"key", key}, {"ring", ring}});
+  const auto& name = parameter(asked, "member");
+  routing(on.cluster, ring).pin(key, name, timeout_of(asked)).or_throw();
+  return reply_when_confirmed(on.cluster, asked, {name}, {{"key", key}, {"ring", ring}});
 }
 
 response post_unpin(context& on, const request& asked) {
@@ -124,10 +126,12 @@ response post_unpin(context& on, const request& asked) {
   const auto ring = ring_name_of(on, asked);
   const auto& key = parameter(asked, "key");
   const routing pins(on.cluster, ring);
-  const bool was_pinned = std::ranges::count(pins.pins(), key, &pin_status::key) != 0;
+  member_names holders;
+  for (const pin_status& pin : pins.pins())
+    if (pin.key == key) holders.push_back(pin.member);
   pins.unpin(key, timeout_of(asked)).or_throw();
-  return reply_when_agreed(on.cluster, asked,
-                           {{"key", key}, {"ring", ring}, {"was_pinned", was_pinned}});
+  return reply_when_confirmed(on.cluster, asked, holders,
+                              {{"key", key}, {"ring", ring}, {"was_pinned", !holders.empty()}});
 }
 
 response post_dedicate(context& on, const request& asked) {
@@ -135,7 +139,8 @@ response post_dedicate(context& on, const request& asked) {
   const auto& name = parameter(asked, "member");
   const bool dedicated = !flag_of(asked, "off");
   routing(on.cluster).dedicate(name, dedicated, timeout_of(asked)).or_throw();
-  return reply_when_agreed(on.cluster, asked, {{"member", name}, {"dedicated", dedicated}});
+  return reply_when_confirmed(on.cluster, asked, {name},
+                              {{"member", name}, {"dedicated", dedicated}});
 }
 
 }  // namespace lifering::control

@@ -56,4 +56,9 @@ bool services_are_settled(const cluster& member);
 /// differ are asked again until they agree or a change has had enough time to spread.
 cluster_status survey(cluster& asker, absence counted = absence::recent);
 
+/// Waits until the rings of all members have the last change of the named member's record. Returns
+/// the reason if that doesn't happen in time, and an empty text otherwise.
+std::string unconfirmed_change(cluster& asker, const std::string& name,
+                               std::chrono::milliseconds timeout);
+
 }  // namespace lifering::control

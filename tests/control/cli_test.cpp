@@ -308,7 +308,7 @@ TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes par
              ContainsSubstring("stopped at a-front-end: false exited with 1"));
 }
 
-TEST_CASE("a drain and a rolling restart go on while other rings keep changing", "[long]") {
+TEST_CASE("drains, pins and a rolling restart go on while other rings keep changing", "[long]") {
   const scratch_folder folder;
   const auto at = folder / "a.sock";
   agents all;
@@ -334,6 +334,29 @@ TEST_CASE("a drain and a rolling restart go on while other rings keep changing",
   CHECK_THAT(among_changes({"ready", "b", "--wait"}),
              ContainsSubstring("every member has the new"));
   CHECK_THAT(among_changes({"ready", "--wait"}), ContainsSubstring("every member has the new"));
+  CHECK_THAT(among_changes({"dedicate", "b"}), ContainsSubstring("takes only the keys"));
+  CHECK_THAT(among_changes({"pin", "acme", "b"}), ContainsSubstring("The pin survives"));
+  CHECK_THAT(among_changes({"unpin", "acme"}), ContainsSubstring("no longer pinned"));
   CHECK_THAT(among_changes({"rolling", "--json", "b", "--", "false"}),
              ContainsSubstring("stopped at b: false exited with 1"));
+}
+
+TEST_CASE("a drain doesn't succeed if the member serves again before all have confirmed it",
+          "[long]") {
+  const scratch_folder folder;
+  const auto at = folder / "a.sock";
+  agents all;
+  for (const std::string name : {"a", "b", "slow"}) {
+    all.push_back(std::make_unique<agent>(
+        name, all.empty() ? agent::words{} : agent::words{all[0]->address()},
+        agent::words{"--control", folder / name + ".sock", "--tolerated-outage", "60000"}));
+  }
+  await_agreement(all, 3);
+  all[2]->own().signal(SIGSTOP);
+  process drain({LIFERING_CLI, "--at", at, "drain", "b", "--wait", "--timeout=8"});
+  REQUIRE(eventually_logs(*all[1], "drain"));
+  CHECK_FALSE(drain.wait(std::chrono::seconds(4)) == 0);  // By now it waits for the confirmation.
+  REQUIRE(ask_at(folder / "b.sock", {"ready"}).code == 0);
+  all[2]->own().signal(SIGCONT);
+  CHECK(drain.wait(agent_patience) == 75);
 }

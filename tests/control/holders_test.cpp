@@ -85,6 +85,12 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   CHECK(fails_saying(named, rolling));  // This time it doesn't begin.
   CHECK_FALSE(std::filesystem::exists(restarted));
 
+  // That holds up no member that has no part in the move.
+  lifering::cluster c(options_of("c"));
+  c.start();
+  REQUIRE(lifering::testing::eventually([&] { return b.members().size() == 3; }, patience));
+  CHECK(ask({"drain", "c", "--wait", "--timeout=50"}).code == 0);
+
   is_database_down = false;
   CHECK(ask({"drain", "a", "--wait", "--timeout=50"}).code == 0);
   CHECK(on_a.status().released == 1);

@@ -30,9 +30,11 @@ std::string unfinished_part(const invocation& call, const std::string& name,
   for (const auto& each : status.at("members"))
     if (each.at("name") == name) now = each.value("phase", "");
   if (now != phase) return name + " is " + now;
-  for (const char* list : {"silent", "unsettled"})
-    if (!status.at(list).empty()) return problems_and_reports_of(status);
-  return unconfirmed_change(call, name);
+  for (const char* list : {"silent", "unsettled"}) {
+    for (const auto& each : status.at(list))
+      if (each == name) return problems_and_reports_of(status);
+  }
+  return unconfirmed_change(call, name, phase);
 }
 
 /// Changes the phase of the named member, through the member that we ask.

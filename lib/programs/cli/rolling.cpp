@@ -31,6 +31,7 @@ json member_in(const json& status, const std::string& name) {
 /// Views differ for as long as a cluster keeps changing, as it does under a balancer or while
 /// members warm up. That must not hold a restart up, so each step waits for its own change only.
 bool is_healthy(const json& status) {
+  // All members with another view make one problem together.
   const bool is_excused = status.value("changing", false) && !status.at("differing").empty();
   return status.at("problems").size() == (is_excused ? 1 : 0);
 }
@@ -185,7 +186,7 @@ std::string rolling_restart::obstacle(const json& old, bool is_restarted) const 
       return name + " is " + now.value("phase", "");
   }
   if (is_restarted && latest_.value("well", false)) return "";
-  return unconfirmed_change(call_, old.value("name", ""));
+  return unconfirmed_change(call_, old.value("name", ""), is_restarted ? "serving" : "draining");
 }
 
 void rolling_restart::await(const json& old, bool is_restarted) {

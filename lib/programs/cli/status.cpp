@@ -57,10 +57,13 @@ std::string problems_and_reports_of(const json& status) {
   return text;
 }
 
-std::string unconfirmed_change(const invocation& call, const std::string& name) try {
+std::string unconfirmed_change(const invocation& call, const std::string& name,
+                               const std::string& phase) try {
   const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));
-  call.member.get("/confirmed", {{"name", name}, {"timeout_ms", std::to_string(timeout.count())}});
-  return "";
+  const json confirmed = call.member.get(
+      "/confirmed", {{"name", name}, {"timeout_ms", std::to_string(timeout.count())}});
+  // The member may have restarted meanwhile, or have been told otherwise.
+  return confirmed.at("phase") == phase ? "" : name + " is " + confirmed.value("phase", "");
 } catch (const failure& error) {
   return error.what();
 }
