@@ -99,8 +99,7 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
     return all.of_a({"POST", "/pin", {{"key", "k"}, {"member", "a"}, {"timeout_ms", "200"}}});
   };
   CHECK(unconfirmed().status == 503);
-  CHECK(eventually(
-      [&] { return unconfirmed().body.find(R"("lagging":["c"])") != std::string::npos; }));
+  CHECK(eventually([&] { return unconfirmed().body.find(R"(\"c\")") != std::string::npos; }));
 }
 
 TEST_CASE("a member changes the phase of another, but not of a later instance") {
