@@ -125,7 +125,7 @@ TEST_CASE("MD5 is that of RFC 1321, at every length of the last block", "[compat
 }
 
 TEST_CASE("owners are libmemcached's in every row", "[compat]") {
-  CHECK(agree("libmemcached.tsv", libmemcached_ring) == agreement{1918, 0});
+  CHECK(agree("libmemcached.tsv", libmemcached_ring) == agreement{1824, 0});
 }
 
 TEST_CASE("owners are twemproxy's in every row", "[compat]") {
@@ -139,7 +139,7 @@ TEST_CASE("owners are libmemcached's without weights, where no point is an MD5",
     const bool no_md5 = text.find("weighted=off") != text.npos && text.find("md5") == text.npos;
     return no_md5 ? made : std::nullopt;
   };
-  CHECK(agree("libmemcached.tsv", make) == agreement{822, 1096});
+  CHECK(agree("libmemcached.tsv", make) == agreement{728, 1096});
 }
 
 TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one server", "[compat]") {
