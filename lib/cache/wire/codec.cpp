@@ -16,6 +16,7 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t list_size_max = 1 << 16;
+constexpr std::size_t room_after_value = 1024;
 
 struct writer {
   std::string& out;
@@ -27,6 +28,9 @@ struct writer {
   }
   void put(std::string_view text) {
     put_varint(text.size());
+    // Otherwise the few bytes after a large value would double the buffer. Once glibc has freed
+    // such a block, each thread's arena keeps up to twice its size.
+    if (text.size() > out.capacity()) out.reserve(out.size() + text.size() + room_after_value);
     out += text;
   }
   void put(const std::string& text) { put(std::string_view(text)); }

@@ -186,6 +186,7 @@ std::size_t framing::consume(std::span<char> input, std::vector<message>& messag
 void framing::send_frame(std::string_view body) {
   append_number(output_, body.size() + (encrypted_ ? tag_size : 0));
   const std::size_t start = output_.size();
+  if (body.size() > output_.capacity()) output_.reserve(start + body.size() + tag_size);
   output_ += body;
   if (!encrypted_) return;
   output_.append(tag_size, '\0');
