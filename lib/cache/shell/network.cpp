@@ -23,6 +23,9 @@ constexpr std::size_t connections_max = 3 * nodes_max;
 constexpr std::size_t read_size_min = 256;
 constexpr std::size_t read_size_max = 64 << 10;
 constexpr std::size_t idle_buffer_max = 2 << 20;
+/// A connection gives its buffers back when it has sent no large message for this long. Growing
+/// large buffers again and again would fragment the heap.
+constexpr duration shrink_interval = std::chrono::seconds{5};
 
 }  // namespace
 
@@ -60,7 +63,8 @@ struct network::connection {
   std::size_t read_size = read_size_min;
   bool shrinks = false;  ///< Begins again with a small buffer when `input` is next empty.
   std::size_t written = 0;
-  bool blocked = false;  ///< Waits until the stream takes more.
+  bool has_sent_much = false;  ///< At once, in this `shrink_interval`.
+  bool blocked = false;        ///< Waits until the stream takes more.
   bool closed = false;
 };
 
@@ -92,6 +96,7 @@ void network::maintain(std::set<std::string> addresses,
   // If our own thread is late, an answer may be waiting unread. So deadlines are judged by the time
   // of the previous call, after which we have polled the streams again.
   const instant polled = std::exchange(maintained_at_, clock_now());
+  const bool shrinks = polled / shrink_interval != maintained_at_ / shrink_interval;
   for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
     const bool overdue = !link->frames.is_believed() && polled > link->deadline;
     const bool unwanted = link->dialed && !wanted_.contains(link->address);
@@ -99,8 +104,10 @@ void network::maintain(std::set<std::string> addresses,
       events_.on_fault("the node at " + link->address +
                        " doesn't answer; it is frozen, cut off, or behind a firewall");
     }
-    link->shrinks = true;
-    link->frames.release_buffers();
+    if (shrinks && !std::exchange(link->has_sent_much, false)) {
+      link->shrinks = true;
+      link->frames.release_buffers();
+    }
     if (overdue || unwanted || !link->frames.key_is_current()) close(link);
   }
   port_->listen();
@@ -227,6 +234,7 @@ void network::flush() {
 void network::write(const connection_ptr& link) {
   std::string& bytes = link->frames.output();
   if (bytes.empty() || link->blocked || link->closed) return;
+  if (bytes.size() > read_size_max) link->has_sent_much = true;
   std::error_code error;
   link->written += link->bytes->write_some(std::string_view(bytes).substr(link->written), error);
   if (error) return close(link);
