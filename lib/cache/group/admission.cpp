@@ -53,7 +53,11 @@ void admission::note_crashes() {
     if (!view_.contains(id)) crashes_.emplace(std::move(name), shared_.now);
   }
   for (const participant& each : view_.current().members) {
-    if (!each.leaving) staying_.emplace(each.id, each.name);
+    if (each.leaving) {
+      crashes_.erase(each.name);  // A rollout often follows a crash loop, and must not wait.
+    } else {
+      staying_.emplace(each.id, each.name);
+    }
   }
 }
 

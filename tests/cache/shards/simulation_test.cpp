@@ -955,6 +955,23 @@ TEST_CASE("either of two nodes takes over at once when the other crashes") {
   world.verify(loss::forbidden);
 }
 
+TEST_CASE("a name that has crashed twice waits for its admission, until it has left in order") {
+  shard_simulator world(1, simulated(2), 3);
+  const auto is_admitted_soon_after_a_restart = [&] {
+    world.crash(2);
+    world.run_for(500ms);
+    world.start(2);
+    world.run_for(3 * world.settings.lease);
+    return world.hosts[0].node->members().current().members.size() == 3;
+  };
+  CHECK(is_admitted_soon_after_a_restart());
+  CHECK_FALSE(is_admitted_soon_after_a_restart());
+  world.run_until_balanced();
+  world.hosts[2].leaving = true;
+  world.run_until_balanced();
+  CHECK(is_admitted_soon_after_a_restart());
+}
+
 TEST_CASE("a drained node takes the entries of the last other node") {
   shard_simulator world(1, simulated(1), 2);
   world.submit(0, "key", "value");
