@@ -281,7 +281,8 @@ class LIFERING_API cluster {
   ///   - until our seeds have first answered or refused, but for 10 s after start() at most. We
   ///     would otherwise take every key for our own;
   ///   - while our peers refuse us, or our protocol is more than 3 s behind its schedule;
-  ///   - with `options::serve_alone` off, while we are isolated or all our peers have failed.
+  ///   - with `options::serve_alone` off, while we are isolated or all our peers have failed,
+  ///     unless we hold keys by a lease of `ownership`.
   lifering::readiness readiness() const;
 
   // The next three functions change this member, and gossip tells the peers. They return when
