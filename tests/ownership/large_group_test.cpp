@@ -49,6 +49,20 @@ TEST_CASE("the lists for a rollout don't grow with the group") {
   CHECK(lists_in_a_rollout(64, 7) < 1.5 * small);
 }
 
+TEST_CASE("the bystanders take turns after every change, and don't fall into step") {
+  simulator world(1);
+  large_group group(world, group_size, like_a_thousand);
+  for (int change = 0; change < 2; ++change) {
+    world.leave(member_with_shards(world));
+    world.run_for(2s);
+    for (int second = 0; second < 25; ++second) {
+      world.stores[0].load = {};
+      world.run_for(1s);
+      CHECK(world.stores[0].load.lists < group_size / 3);
+    }
+  }
+}
+
 TEST_CASE("in a rollout, outdated lists fail no request and cause no complaint") {
   with_seeds(2, [](simulator& world) {
     large_group group(world, group_size, like_a_thousand);
