@@ -107,7 +107,9 @@ std::string reachability::find_copy(const session_table& sessions, time_point li
     const std::uint64_t process = each.announced.process;
     const bool is_absent = !is_overdue.contains(process);
     misses_a_lease_ |= is_absent || is_overdue.at(process);
-    if (is_absent) absent_for_[process] = before[process] + step;
+    // A member that drains has most likely ended its session, and gossip is late to say so.
+    const bool drains = each.contact->phase == member_phase::draining;
+    if (is_absent) absent_for_[process] = before[process] + (drains ? step / 4 : step);
     if (seniority(each.announced, each.contact->name) < oldest) {
       oldest = seniority(each.announced, each.contact->name);
       decisive = &each;
