@@ -181,9 +181,8 @@ bool flag_of(const request& asked, const std::string& name) {
 }
 
 std::chrono::milliseconds timeout_of(const request& asked) {
-  constexpr std::uint64_t timeout_max = 600'000;
   return std::chrono::milliseconds(
-      number_of(asked, "timeout_ms", default_timeout.count(), timeout_max));
+      number_of(asked, "timeout_ms", default_timeout.count(), timeout_ms_max));
 }
 
 void accept_only(const request& asked, std::initializer_list<std::string_view> names) {

@@ -62,6 +62,8 @@ std::uint64_t number_of(const request& asked, const std::string& name, std::uint
                         std::uint64_t max);
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
 bool flag_of(const request& asked, const std::string& name);
+inline constexpr std::uint64_t timeout_ms_max = 600'000;
+
 /// The value of the parameter `timeout_ms`, or the cluster's default timeout if there is none.
 std::chrono::milliseconds timeout_of(const request& asked);
 /// Throws if the request has a body, or a parameter that is not in `names`. Ignoring those would be
