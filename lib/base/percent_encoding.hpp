@@ -10,13 +10,17 @@ namespace lifering::base {
 inline constexpr std::string_view unreserved_characters =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~";
 
-/// The text with each other byte written as %HH.
-inline std::string percent_encoded(std::string_view text) {
+inline bool is_unreserved(char byte) {
+  return unreserved_characters.find(byte) != std::string_view::npos;
+}
+
+/// The text with each byte that is not kept written as %HH.
+inline std::string percent_encoded(std::string_view text, bool (*is_kept)(char) = is_unreserved) {
   constexpr std::string_view digits = "0123456789ABCDEF";
   std::string encoded;
   for (const char each : text) {
     const auto byte = static_cast<unsigned char>(each);
-    if (unreserved_characters.find(each) != std::string_view::npos) {
+    if (is_kept(each)) {
       encoded += each;
     } else {
       encoded += {'%', digits[byte >> 4U], digits[byte & 15U]};

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/counter.hpp"
+#include "base/percent_encoding.hpp"
 #include "cluster/monitor/measurements.hpp"
 #include "cluster/validation.hpp"
 #include "wire/envelope.hpp"
@@ -186,17 +187,8 @@ std::string heading(const std::string& name, std::string_view help, bool counter
 /// so all bytes that are not ASCII are written as %XX, and so are control characters other than
 /// the line feed, for which the format has an escape.
 std::string ascii_only(std::string_view text) {
-  constexpr std::string_view digits = "0123456789ABCDEF";
-  std::string result;
-  for (const char c : text) {
-    const auto byte = static_cast<unsigned char>(c);
-    if ((c == '\n' || (byte >= 0x20 && byte < 0x7f)) && c != '%') {
-      result += c;
-    } else {
-      result += {'%', digits[byte >> 4], digits[byte & 15]};
-    }
-  }
-  return result;
+  return base::percent_encoded(
+      text, [](char c) { return c == '\n' || (c >= ' ' && c <= '~' && c != '%'); });
 }
 
 std::string labels_and_value(const metric& row, std::string_view common_labels = {}) {
