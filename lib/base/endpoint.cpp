@@ -1,7 +1,6 @@
 #include <arpa/inet.h>
 
 #include <algorithm>
-#include <cstring>
 #include <lifering/cluster/endpoint.hpp>
 
 #include "base/text.hpp"

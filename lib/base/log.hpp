@@ -5,7 +5,6 @@
 #include <chrono>
 #include <lifering/cluster/options.hpp>
 #include <memory>
-#include <string>
 #include <string_view>
 #include <utility>
 

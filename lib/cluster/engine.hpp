@@ -7,8 +7,6 @@
 #include <condition_variable>
 #include <functional>
 #include <lifering/cluster.hpp>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
 #include <map>
 #include <memory>
 #include <optional>

@@ -4,7 +4,6 @@
 
 #include "cluster/request.hpp"
 #include "cluster/routing/pins.hpp"
-#include "cluster/validation.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {

@@ -2,9 +2,6 @@
 
 #include <asio/executor_work_guard.hpp>
 #include <asio/io_context.hpp>
-#include <utility>
-
-#include "base/thread.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

@@ -1,6 +1,5 @@
 // The public structs as text for people, such as `{name: "a", state: alive}`.
 #include <lifering/cluster/message.hpp>
-#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <sstream>
 

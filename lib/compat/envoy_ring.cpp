@@ -1,7 +1,6 @@
 // The placement of Envoy's ring_hash load balancer (its file ring_hash_lb.cc). gRPC uses the same
 // algorithm (gRPC proposal A42).
 #include <algorithm>
-#include <charconv>
 
 #include "base/text.hpp"
 #include "compat/envoy.hpp"

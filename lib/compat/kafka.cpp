@@ -1,6 +1,5 @@
 // The placement `kafka`. It maps a key to a partition as Kafka's producers do, and assigns the
 // partitions to nodes as Kafka's consumer groups do.
-#include <algorithm>
 #include <lifering/ring/hash.hpp>
 
 #include "compat/even_slots.hpp"

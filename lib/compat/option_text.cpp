@@ -1,10 +1,7 @@
 // Reads, writes and validates the options of foreign placements, including lists and \xHH escapes.
 #include "compat/option_text.hpp"
 
-#include <algorithm>
 #include <charconv>
-
-#include "base/text.hpp"
 
 namespace lifering::compat {
 

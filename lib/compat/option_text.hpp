@@ -9,7 +9,6 @@
 #pragma once
 
 #include <algorithm>
-#include <cstdint>
 #include <lifering/compat.hpp>
 #include <optional>
 #include <string>

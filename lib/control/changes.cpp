@@ -1,5 +1,4 @@
 // The routes that change this member.
-#include <algorithm>
 #include <lifering/detail/extension.hpp>
 #include <sstream>
 #include <thread>

@@ -1,6 +1,5 @@
 #include "control/diagnosis.hpp"
 
-#include <algorithm>
 #include <lifering/error.hpp>
 
 #include "base/text.hpp"

@@ -1,6 +1,5 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
-#include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <utility>
 

@@ -1,8 +1,6 @@
 #include "control/peer_service.hpp"
 
 #include <algorithm>
-#include <functional>
-#include <lifering/detail/extension.hpp>
 
 #include "base/text.hpp"
 

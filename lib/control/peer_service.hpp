@@ -7,7 +7,6 @@
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <span>
 #include <string>
 #include <vector>
 

@@ -12,7 +12,6 @@
 #include <set>
 #include <stdexcept>
 #include <string>
-#include <vector>
 
 #include "base/fork.hpp"
 #include "base/mutex.hpp"

@@ -3,9 +3,6 @@
 #include <algorithm>
 #include <chrono>
 #include <functional>
-#include <string>
-#include <system_error>
-#include <vector>
 
 #include "base/text.hpp"
 #include "net/address.hpp"

@@ -2,7 +2,6 @@
 // so that an operator can find out why a process doesn't become a member.
 #pragma once
 
-#include <algorithm>
 #include <cstddef>
 #include <lifering/cluster/metrics.hpp>
 #include <utility>

@@ -1,6 +1,5 @@
 #include "ownership/reachability.hpp"
 
-#include <algorithm>
 #include <string_view>
 #include <tuple>
 #include <utility>

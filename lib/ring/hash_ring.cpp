@@ -2,7 +2,6 @@
 // new list of nodes, and publishes that snapshot to the readers in one step.
 #include <unistd.h>
 
-#include <algorithm>
 #include <chrono>
 #include <lifering/ring.hpp>
 #include <optional>

@@ -7,7 +7,6 @@
 // nodes in a thousand.
 #include "ring/rendezvous.hpp"
 
-#include <algorithm>
 #include <array>
 #include <cstring>
 

@@ -17,7 +17,6 @@
 
 #include <array>
 #include <bit>
-#include <compare>
 #include <cstdint>
 
 #include "base/wide.hpp"

@@ -12,7 +12,6 @@
 // fenced too, which outlasts whatever it has lent.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <optional>
 

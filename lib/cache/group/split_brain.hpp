@@ -8,7 +8,6 @@
 #pragma once
 
 #include <set>
-#include <vector>
 
 #include "cache/group/failure_detector.hpp"
 

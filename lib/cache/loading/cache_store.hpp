@@ -5,8 +5,6 @@
 // before them leaves no trace afterwards.
 #pragma once
 
-#include <cstddef>
-#include <optional>
 #include <string>
 #include <string_view>
 

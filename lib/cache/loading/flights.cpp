@@ -1,7 +1,6 @@
 #include "cache/loading/flights.hpp"
 
 #include <algorithm>
-#include <iterator>
 
 #include "cache/loading/cache_store.hpp"
 

@@ -28,7 +28,6 @@
 #include <set>
 #include <string>
 #include <unordered_map>
-#include <utility>
 #include <vector>
 
 #include "cache/loading/load_queue.hpp"

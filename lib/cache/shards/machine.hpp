@@ -11,7 +11,6 @@
 #include <vector>
 
 #include "cache/shards/router.hpp"
-#include "cache/store/key_hash.hpp"
 
 namespace lifering::cache_detail {
 

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <asio/post.hpp>
 #include <future>
-#include <lifering/detail/extension.hpp>
 #include <utility>
 
 namespace lifering::cache_detail {

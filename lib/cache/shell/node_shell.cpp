@@ -4,7 +4,6 @@
 #include <asio/post.hpp>
 #include <future>
 #include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
 #include <map>
 #include <set>
 

@@ -10,7 +10,6 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/extension.hpp>
-#include <memory>
 #include <mutex>
 #include <optional>
 #include <string>

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <algorithm>
-#include <chrono>
 #include <cstdint>
 #include <lifering/cache/options.hpp>
 #include <lifering/ring/claims.hpp>

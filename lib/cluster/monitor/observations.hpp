@@ -7,7 +7,6 @@
 #include <lifering/cluster/metrics.hpp>
 #include <map>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "base/mutex.hpp"

@@ -1,7 +1,5 @@
 #include "cluster/monitor/status_log.hpp"
 
-#include <algorithm>
-
 #include "base/text.hpp"
 
 namespace lifering::cluster_detail {

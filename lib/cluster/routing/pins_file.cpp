@@ -2,7 +2,6 @@
 
 #include <asio/post.hpp>
 #include <system_error>
-#include <utility>
 
 #include "base/replace_file.hpp"
 #include "base/text.hpp"

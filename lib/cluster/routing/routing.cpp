@@ -5,7 +5,6 @@
 
 #include "cluster/request.hpp"
 #include "cluster/routing/pins.hpp"
-#include "cluster/validation.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {

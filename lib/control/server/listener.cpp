@@ -6,7 +6,6 @@
 
 #include <cerrno>
 #include <lifering/cluster/endpoint.hpp>
-#include <system_error>
 
 #include "base/socket_address.hpp"
 #include "base/sockets.hpp"

@@ -2,7 +2,6 @@
 
 #include <asio/error.hpp>
 #include <chrono>
-#include <system_error>
 #include <utility>
 
 #include "base/sockets.hpp"

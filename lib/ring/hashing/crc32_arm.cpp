@@ -4,8 +4,6 @@
 #include <arm_acle.h>
 #include <sys/auxv.h>
 
-#include <cstring>
-
 #include "ring/hashing/crc32.hpp"
 #include "ring/hashing/crc32_table.hpp"
 

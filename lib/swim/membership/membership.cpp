@@ -1,7 +1,6 @@
 #include "swim/membership/membership.hpp"
 
 #include <algorithm>
-#include <array>
 #include <span>
 #include <utility>
 

@@ -1,6 +1,5 @@
 #include "swim/state/shared_state.hpp"
 
-#include <algorithm>
 #include <utility>
 
 #include "base/check.hpp"

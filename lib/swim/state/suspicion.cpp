@@ -1,7 +1,5 @@
 #include "swim/state/suspicion.hpp"
 
-#include <algorithm>
-
 #include "base/integer_log.hpp"
 
 namespace lifering::swim {
