@@ -24,30 +24,22 @@
 // computes a consistent-hash *ring* from that view. Lookups read the ring and send nothing.
 //
 // What you can rely on:
-//   - The ring depends only on the names, weights, zones and pins of the serving members. Members
-//     with equal views therefore name the same owner for every key, on any machine.
+//   - The ring depends only on the names, weights, zones, pins and claims of the serving members.
+//     Members with equal views therefore name the same owner for every key, on any machine.
 //   - When a member joins or goes, only the keys that it gains or had change their owner. No key
 //     moves when a member is merely suspected, or restarts under its name before it is declared
 //     failed.
 //   - A crash is reported as `failed`, and leave() as `left`. A member rejoins by itself after a
 //     pause, a partition, a start before its seeds, or a change of its host's address.
-//   - If two processes have one name, the first stays for as long as it answers, and the second is
-//     refused. If both were admitted on two sides of a partition, one of them gets the event
-//     `superseded` and stops when the sides meet.
 //
 // What you cannot rely on: there is no consensus, so two members can both believe that they own a
 // key. That lasts for tenths of a second while an update spreads, and for as long as a partition
 // lasts. Your service must tolerate a request for a key that has moved. If a key must be on one
 // member at a time, use <lifering/ownership.hpp>.
 //
-// Other headers:
-//   <lifering/callback.hpp>           the forms that don't block, for any event loop
-//   <lifering/asio.hpp>               the same with completion tokens of Asio or Boost.Asio
-//   <lifering/cluster/messenger.hpp>  messages and queries between members
-//   <lifering/cluster/monitor.hpp>    metrics, health, connectivity and tools for operators
-//   <lifering/cluster/routing.hpp>    pins, dedicated members, and the events of named rings
-//   <lifering/testing.hpp>            a network in memory, for the tests of your service
-//   <lifering/error.hpp>              which errors are returned and which are thrown
+// <lifering/callback.hpp> and <lifering/asio.hpp> have the forms that don't block, and
+// <lifering/testing.hpp> a network in memory for your tests. In <lifering/cluster/...>, see
+// messenger.hpp for messages, monitor.hpp for metrics and health, and routing.hpp for pins.
 #pragma once
 
 #include <chrono>
@@ -144,7 +136,12 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// <lifering/cluster/event.hpp> describes. A slow listener delays later events, but not the
 /// protocol. If a listener throws, the exception is caught, logged and counted.
 ///
-/// Errors. Besides the errors that each function lists:
+/// Names. If two processes have one name, the first stays for as long as it answers, and the second
+/// is refused. If both were admitted on two sides of a partition, one of them gets the event
+/// `superseded` and stops when the sides meet.
+///
+/// Errors. <lifering/error.hpp> says which are returned and which are thrown. Besides those that
+/// each function lists:
 ///   - Before start(), functions that act on the cluster throw errc::not_started.
 ///   - After stop() or the event `superseded`, they return errc::stopped, or do nothing if they
 ///     return no result. A call that is waiting at that moment returns errc::canceled.
@@ -163,8 +160,8 @@ class LIFERING_API cluster {
 
   /// Stops without leaving, which peers see as a crash, so call leave() first. It waits for a
   /// running listener and for the callbacks of pending calls, and no listener runs afterwards. It
-  /// also waits for the log's sink, but for 4 s at most; see log_sink. May be called from a
-  /// listener or a callback of this object.
+  /// also waits for the log's sink, for as long as log_sink says. May be called from a listener
+  /// or a callback of this object.
   ~cluster();
 
   cluster(const cluster&) = delete;

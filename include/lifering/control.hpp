@@ -3,26 +3,16 @@
 //
 //     options.control = "/run/lifering/shop.sock";   // or "127.0.0.1:7947"
 //
-// That starts a built-in server, and needs nothing from this header. Include this header only to
-// serve the same routes from an HTTP server of your own (see control::handler). The routes are:
+// That starts a built-in server, and needs nothing from this header. It serves a status page at /,
+// a readiness probe at /ready, Prometheus' metrics at /metrics, the ring's table for clients and
+// proxies, and all that the command `lifering` asks. examples/guide/http.md describes the routes,
+// their JSON and the server's limits. Include this header only to serve the same routes from an
+// HTTP server of your own; see control::handler.
 //
-//     GET  /  /members  /ring  /owner?key=  /events  /metrics  /ready  /status  /why?target=  /keys
-//          /services  /ring/table  /held
-//     POST /drain  /ready  /leave  /join?seed=  /forget?name=  /log?level=  /keys/rotate  /phase
-//
-// examples/guide/http.md describes all routes, their JSON and the server's limits.
-//
-// Who may use the built-in server:
-//   - A Unix socket has mode 0660 less the umask. Whoever can connect may do everything.
-//   - On TCP, GET /ready answers anybody. For all else the client must be in `options::allow`.
-//   - GET /metrics needs no token. The other routes need `options::control_token`, or for GET
-//     `options::control_read_token`, on loopback too. While neither is set, they answer loopback
-//     only, which includes every user of the host and whatever a sidecar proxy lets in.
-//   - Pages of other sites in a browser can neither read nor change anything.
-//
-// Members also pass commands to each other, so whoever controls one member can drain any other, and
-// can rotate the cluster's key if the encryption mode is `require`. In the other modes, anybody who
-// reaches the gossip port can pose as a member and drain this one, but nobody can change its key.
+// Whoever controls one member can drain any other, and rotate the cluster's key. So use a Unix
+// socket, whose file mode decides who may connect, or set `options::control_token`. Without a
+// token, other hosts get only /ready and /metrics, but every user of this host may do everything.
+// examples/guide/security.md says exactly who may ask what.
 //
 // Threads: the thread "lifering-http" serves all connections, and starts a short-lived thread for
 // each authorised request that may have to wait. The cluster's destructor cancels such requests and
@@ -51,8 +41,8 @@ LIFERING_API std::string to_json(const member& subject);
 LIFERING_API std::string to_json(const event& change);
 
 /// The HTML of the status page. The text stays valid until the program ends. In the browser, the
-/// page fetches `members`, `ring`, `owner` and `events` relative to its own URL, so you can serve
-/// it under any path that ends in a slash.
+/// page fetches `overview`, `services`, `owner` and `events` relative to its own URL, so you can
+/// serve it under any path that ends in a slash.
 LIFERING_API std::string_view to_html() noexcept;
 
 namespace control {

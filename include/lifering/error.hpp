@@ -31,17 +31,17 @@ namespace lifering {
 /// The error codes. Unless a code says otherwise, the call that failed has changed nothing.
 enum class errc {
   // Invalid arguments and options.
-  empty_name = 1,       ///< A member or node needs a name of 1 to 255 bytes.
-  name_too_long,        ///< The name has more than 255 bytes.
-  empty_cluster_id,     ///< A cluster id of 1 to 64 bytes is required.
-  cluster_id_too_long,  ///< The cluster id has more than 64 bytes.
-  zone_too_long,        ///< The zone has more than 64 bytes.
-  service_too_long,     ///< The service address has more than 255 bytes.
-  metadata_too_large,   ///< The metadata exceeds 512 bytes.
+  empty_name = 1,       ///< A member or node needs a name.
+  name_too_long,        ///< See member::name for the limit.
+  empty_cluster_id,     ///< A cluster id is required.
+  cluster_id_too_long,  ///< See options::cluster for the limit.
+  zone_too_long,        ///< See member::zone for the limit.
+  service_too_long,     ///< See member::service and service_map for the limits.
+  metadata_too_large,   ///< See member::metadata for the limit.
   message_too_large,    ///< A message is too large for the function that was to send it.
   invalid_address,      ///< Not an address that a member can have.
   invalid_seed,         ///< Not `HOST:PORT`, `HOST`, `[IPV6]:PORT`, `srv:SERVICE`.
-  invalid_weight,       ///< Not 0 and not within 0.01 to 1000000.
+  invalid_weight,       ///< A number that `weight` can't hold.
   invalid_option,       ///< An option is out of range, or conflicts with another option.
   invalid_placement,    ///< An unknown placement, or one with impossible parameters.
   too_many_points,      ///< The ring would need more points than the limit.
@@ -81,7 +81,7 @@ enum class errc {
   invalid_claim,    ///< A pinned key or a claimed segment is outside its range.
   too_many_claims,  ///< The member's record has no room for more pins or claims.
   pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
-  too_many_rings,   ///< This member uses 64 named rings already.
+  too_many_rings,   ///< This member keeps as many named rings as cluster::ring() allows.
 
   // Ownership.
   keys_lost,  ///< The member has left, but had to drop the state of some keys without storing it.

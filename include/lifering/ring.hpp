@@ -4,7 +4,7 @@
 //     ring.add({"10.0.0.1:6379"});
 //     ring.add({"10.0.0.2:6379"});
 //
-//     auto view = ring.view();                        // takes about 2 ns, and no lock
+//     auto view = ring.view();                        // takes no lock
 //     if (const auto* node = view.owner("user:12345")) send_to(node->name);
 //
 // Every key is hashed to a 32-bit number, its token. The tokens form a circle, and the ring's
@@ -18,16 +18,12 @@
 //   - A `ring_snapshot` shares ownership of a state, and can be copied and kept as long as you
 //     like.
 //
-// Readers never wait. Taking or releasing a view takes no lock, does no atomic read-modify-write on
-// shared memory and allocates nothing. The exceptions are a thread's first view and the ninth view
-// that a thread holds at the same time, which may each allocate once. If the ring changes at the
-// very moment when a view is taken, the reader tries again. A reader that sleeps while it holds a
-// view blocks nobody; it only keeps that one state in memory.
-//
-// Reading threads may start and end at any time. After fork(), the child may read, change and
-// destroy the ring, provided that no other thread was changing the ring during the fork. States
-// that the parent's other threads were viewing stay allocated in the child until the ring is
-// destroyed.
+// What you can rely on:
+//   - Rings with the same nodes and placement name the same owner for every key, on any machine,
+//     and in whatever order the nodes came.
+//   - When a node is added or removed, only the keys that it gains or had change their owner. The
+//     placements of <lifering/compat.hpp> may move more.
+//   - Readers never wait, and a reader that sleeps while it holds a view blocks nobody.
 //
 // "Checked" in the comments below means that a violation ends the process with a message, in
 // release builds too.
@@ -456,6 +452,11 @@ struct ring_change {
 /// ring_table::bytes(). Many changes in one assign() cost at most as much as building the ring
 /// once. With a foreign placement, every added or removed node causes a full build. A change of
 /// zones or epochs alone copies only the list of nodes.
+///
+/// Reading threads may start and end at any time. After fork(), the child may read, change and
+/// destroy the ring, provided that no other thread was changing the ring during the fork. States
+/// that the parent's other threads were viewing stay allocated in the child until the ring is
+/// destroyed.
 class LIFERING_API hash_ring {
  public:
   /// An empty ring with the default placement of a cluster, placement_options::slots(). So it names
@@ -500,8 +501,10 @@ class LIFERING_API hash_ring {
 
   // Reading.
 
-  /// Borrows the current state; see ring_view. A thread's first view, and the ninth that it holds
-  /// at the same time, may allocate about 200 bytes. If that allocation fails, the process ends.
+  /// Borrows the current state; see ring_view. Taking or releasing a view takes no lock and does no
+  /// atomic read-modify-write on shared memory. If the ring changes at that very moment, the call
+  /// tries again. It allocates nothing, except that a thread's first view, and the ninth that it
+  /// holds at the same time, may allocate about 200 bytes. If that fails, the process ends.
   ring_view view() const noexcept;
 
   /// Returns the current state as a snapshot that you can keep; see ring_snapshot.

@@ -1,5 +1,9 @@
 // Events tell the application what has changed in the cluster; see cluster::on_event().
 //
+//     cluster.on_event([](const lifering::member_event& event) {
+//       if (event.kind == lifering::event_kind::failed) close_connections_to(event.subject.name);
+//     });
+//
 // For one cluster object, these rules hold:
 //   - Events are delivered one at a time, never under a lock, and are numbered from 1 without gaps.
 //   - The first event about a member is `joined`. After `suspected` comes `recovered`, `failed`,
@@ -8,10 +12,9 @@
 //     after the member events that caused it. If `options::ring_gather` delays a new ring, it
 //     delays these member events too.
 //   - Each ring event's `before` is the previous ring event's `after`.
-//   - If the listeners fall further behind than `limits.event_queue` allows, or the rings of the
-//     waiting events take more than 64 MiB, waiting events are merged. The field `merged` of member
-//     events and ring events says so. Intermediate states are then lost, but the last state is
-//     always right.
+//   - If the listeners fall further behind than `limits.event_queue` allows, waiting events are
+//     merged. The field `merged` of member events and ring events says so. Intermediate states are
+//     then lost, but the last state is always right.
 //   - `declared_failed` is delivered before all waiting events and messages, because the
 //     application may be serving stale data.
 //   - start() causes a ring event, if we own keys, then a connectivity event, and then a readiness
@@ -79,6 +82,7 @@ struct ring_event {
 
   /// How many rings between these two were skipped because the listeners were too slow. If it is
   /// not 0, any key may have moved away and back, and `moved` is the sum of all steps, at most 1.
+  /// Rings are also skipped if those of the waiting events would take more than 64 MiB.
   std::uint32_t merged = 0;
 
   std::string service{};  ///< The service of a named ring, or empty for the main ring.
@@ -118,7 +122,8 @@ enum class end_cause : std::uint8_t {
 
 /// This member is out of the cluster, and won't return by itself. A service should finish its
 /// requests and end, as it does after SIGTERM. It need not call leave() any more. There is no such
-/// event for stop(). It is not repeated, so register your listener before start().
+/// event for stop(). A listener that is added later gets it too, unless the member has joined
+/// again.
 struct end_event {
   std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
   std::chrono::system_clock::time_point time;  ///< When the member ended.

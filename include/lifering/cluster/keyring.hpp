@@ -6,9 +6,7 @@
 // Everything that a member sends is then encrypted with XChaCha20-Poly1305, under a key that all
 // members share. Without it nobody can read, forge or change a packet. A member takes each once.
 //
-// Encryption has these limits. Any holder of the key can pose as any member. The sizes, times and
-// addresses of packets stay visible, and so does the cluster id. Whoever learns a key can read all
-// recorded packets that were encrypted with it.
+// Any holder of the key can pose as any member. examples/guide/security.md has the other limits.
 #pragma once
 
 #include <cstddef>

@@ -50,9 +50,9 @@ class LIFERING_API monitor {
 
   /// How far the protocol is behind its schedule. It has a task that is due once a second, and this
   /// is how long that task is overdue. So the value is normally 0, and starts to grow within a
-  /// second after the protocol's thread has stopped making progress for any
-  /// reason. Use it for a liveness check; cluster::readiness() is false above 3 s. It is 0 before
-  /// start() and after stop(). Takes no lock.
+  /// second after the protocol's thread has stopped making progress for any reason. Use it for a
+  /// liveness check; see also cluster::readiness(). It is 0 before start() and after stop(). Takes
+  /// no lock.
   std::chrono::milliseconds protocol_lag() const noexcept;
 
   /// The counters and gauges of the cluster object and of all parts that are built on it, such as

@@ -343,7 +343,7 @@ struct LIFERING_API options {
   /// Where this member answers HTTP, for the `lifering` program, curl, Prometheus, probes and
   /// browsers: `IP:PORT`, or the path of a Unix socket, which contains a `/` or ends in `.sock`.
   /// start() checks and opens it, and the destructor closes it. Needs the library
-  /// lifering::control; lifering/control.hpp says who may ask what. Empty: nowhere.
+  /// lifering::control; see <lifering/control.hpp>. Empty: nowhere.
   control_address control{};
 
   /// The named ring that a request to `control` means if it names none. Set it if the application

@@ -61,7 +61,7 @@ class LIFERING_API routing {
   // Reading.
 
   /// This ring as it is now. Unlike cluster::ring(service), this and the following functions don't
-  /// count against the 64 named rings that a member can keep, so the name may come from a request.
+  /// count against the limit of named rings, so the name may come from a request.
   /// For a ring that is not kept, they take a lock, and some milliseconds after a change.
   ring_snapshot snapshot() const;
 

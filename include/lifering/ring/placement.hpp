@@ -30,6 +30,7 @@ enum class segment_count : bool { many, any };
 }  // namespace ring_detail
 
 /// The available placements. If you have no other system to agree with, choose `slots`.
+/// examples/guide/measurements.md says how even and how fast each is.
 ///
 /// In `classic`, `mixed` and `slots`, nodes own shares in proportion to their weights. Adding a
 /// node, removing it or changing its weight moves keys only to that node or away from it. These
@@ -41,19 +42,17 @@ enum class placement_kind : std::uint8_t {
   ///
   /// Choose it to agree with other programs, and then give the nodes exactly the names that those
   /// programs use, often `ip:port`. Its shares are uneven, because CRC-32 maps similar texts to
-  /// related values: the busiest of 100 nodes easily gets twice its share. Short, similar keys such
-  /// as partition numbers also fall close together. On average, 64 such keys leave 5 of 16 nodes
-  /// without any key, compared with 0.3 nodes under `slots`.
+  /// related values. Short, similar keys such as partition numbers also fall close together. On
+  /// average, 64 such keys leave 5 of 16 nodes without any key, compared with 0.3 under `slots`.
   classic,
 
   /// Like `classic`, but mix32() is applied to the hash of every label and of every key. The points
-  /// are then spread as if they were random. With 150 points for each node, the busiest of 100
-  /// nodes gets about a fifth more than its share.
+  /// are then spread as if they were random, which makes the shares more even.
   mixed,
 
   /// Weighted rendezvous hashing over a fixed number of slots, with the winners kept in a table.
-  /// This is the default of a cluster and of a hash_ring. The busiest of 100 nodes gets about 3 %
-  /// more than its share, and a lookup is one hash and one table read. It works as follows:
+  /// This is the default of a cluster and of a hash_ring. Its shares are the most even, and a
+  /// lookup is one hash and one table read. It works as follows:
   ///
   ///   1. The circle is cut into 2^`segments` equal slots, called segments. A key's token is
   ///      `mix32(crc32(key))`, and the top `segments` bits of the token are its segment's number.
