@@ -96,8 +96,7 @@ pending_call extension::confirmed(std::chrono::milliseconds timeout,
 
 std::string extension::reason_out_of_touch() const {
   const engine& on = engine::of(*cluster_);
-  return cluster_detail::reason_out_of_touch(on.current_situation(), on.options().serve_alone,
-                                             true);
+  return cluster_detail::reason_out_of_touch(on.current_situation(), on.options(), true);
 }
 
 void extension::attach(part& added, std::string name) const {

@@ -30,8 +30,9 @@ struct situation {
 /// Completes "this member is ..." with the reason why its view of the cluster can't be trusted, or
 /// returns an empty string. A member that must not serve alone doesn't trust its view while it is
 /// isolated, and `distrusts_isolation` asks for that anyway.
-inline std::string reason_out_of_touch(const situation& now, bool may_serve_alone,
+inline std::string reason_out_of_touch(const situation& now, const options& given,
                                        bool distrusts_isolation) {
+  const bool may_serve_alone = given.serve_alone || now.holds_lease;
   if (now.is_stuck) return "stuck: its protocol makes no progress";
   if (!now.is_running) return "not running";
   if (!now.phase) return "out of the cluster";
@@ -48,8 +49,7 @@ inline readiness readiness_in(const situation& now, const options& given) {
   const auto not_ready = [](const std::string& reason) {
     return readiness{false, "this member is " + reason};
   };
-  const bool may_serve_alone = given.serve_alone || now.holds_lease;
-  if (const auto reason = reason_out_of_touch(now, may_serve_alone, false); !reason.empty())
+  if (const auto reason = reason_out_of_touch(now, given, false); !reason.empty())
     return not_ready(reason);
   if (now.awaits_seeds && now.connectivity == connectivity::alone)
     return not_ready("joining: no seed has answered yet");

@@ -72,7 +72,9 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   CHECK(readiness_in(now, given).ready == given.serve_alone);
   now.holds_lease = true;
   CHECK(readiness_in(now, given));
-  CHECK(reason_out_of_touch(now, given.serve_alone, true) == "isolated");
+  CHECK(reason_out_of_touch(now, given, true) == "isolated");
+  now.connectivity = connectivity::alone;  // Proxies need the table of the last survivor.
+  CHECK(reason_out_of_touch(now, given, true).empty());
   now.connectivity = connectivity::refused;
   CHECK_FALSE(readiness_in(now, given));
 }
