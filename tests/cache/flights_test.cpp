@@ -652,6 +652,21 @@ TEST_CASE("those who wait for a value that fits in no store load it side by side
   CHECK(ask_all(cache, 1300ms) == "0 0 0 ");
 }
 
+TEST_CASE("a removal goes to the next owner if the first freezes with it, but a set doesn't") {
+  const auto kind = GENERATE(detail::operation::clear, detail::operation::write);
+  simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
+  shard_simulator& world = cache.world;
+  world.run_for(1s);
+  world.hosts[world.owner_of("key")].frozen = true;
+  std::optional<detail::outcome> ended;
+  world.submit_with((world.owner_of("key") + 1) % 3,
+                    {.kind = kind, .timeout_ms = 20'000, .key = "key", .waits_for_deadline = true},
+                    [&](detail::outcome result, const std::string&) { ended = result; });
+  world.run_for(15s);
+  const bool is_removal = kind == detail::operation::clear;
+  CHECK(ended == (is_removal ? detail::outcome::done : detail::outcome::unknown));
+}
+
 TEST_CASE("a load that ends while the owner pauses doesn't leave its key blocked") {
   simulated_cache cache(1, with_replicas(GENERATE(1U, 2U)), 3, {});
   shard_simulator& world = cache.world;
