@@ -23,7 +23,7 @@ struct table {
   std::map<std::uint32_t, std::vector<member_number>> shared;  ///< By segment; no list is empty.
   std::uint64_t tag = 0;                                       ///< 0 in no table of a member.
   std::uint64_t fingerprint = 0;
-  bool minority = false;  ///< Its member is alone, or on the smaller side of a partition.
+  bool minority = false;  ///< It is empty, or its member may be cut off from a larger side.
   std::string cluster;    ///< Its member's cluster id, percent-encoded; see http_response.
 };
 

@@ -177,7 +177,8 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
       std::to_address(latest.members.begin()) == std::to_address(members.begin());
   if (is_unchanged && latest.asked_at < latest.checked_at + minority_check_interval)
     return latest.edition;
-  const bool minority = alone || is_in_minority(cluster_, members, name);
+  // New members that don't reach the running ones have an empty ring, while those still serve.
+  const bool minority = alone || ring.empty() || is_in_minority(cluster_, members, name);
   latest.checked_at = latest.asked_at;
   if (is_unchanged && latest.minority == minority) return latest.edition;
   // A ring is published a moment before its members, so the two may not fit each other yet.

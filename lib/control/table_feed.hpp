@@ -42,7 +42,7 @@ struct table_source {
 
   ring_snapshot ring{};
   member_list members{};
-  bool minority = false;  ///< This member is alone, or on the smaller side of a partition.
+  bool minority = false;  ///< See "flags" in examples/guide/ring-table.md.
   std::chrono::steady_clock::time_point asked_at{};
   std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
   std::vector<std::uint16_t> owners{};                 ///< The owner's number, for each segment.

@@ -493,6 +493,21 @@ TEST_CASE("of two equal sides, only the one with the first name is no minority",
   }));
 }
 
+TEST_CASE("a client prefers a ring with owners to the empty one of newcomers that are apart") {
+  served_cluster running, newcomers;
+  for (const char name : {'a', 'b'})
+    running.start(running.options(name));
+  for (const char name : {'x', 'y'}) {
+    auto options = newcomers.options(name);
+    options.phase = lifering::member_phase::joining;
+    newcomers.start(options);
+  }
+  running.await_rings_of(2);
+  REQUIRE(eventually([&] { return newcomers.members.at('x').members().size() == 2; }));
+  const lifering::ring_client client(following("xa"));
+  CHECK(eventually([&] { return client.ring().members().size() == 2; }));
+}
+
 TEST_CASE("a client behind one address uses a minority's table only after many such answers") {
   const scratch_folder folder;
   const lifering::control::listener listener(folder / "s");

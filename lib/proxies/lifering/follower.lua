@@ -213,7 +213,7 @@ function Follower.metrics(states, now)
   gauge("lifering_table_members", "The members in the table.", function(state)
     return state.table and #state.table.members or 0
   end)
-  gauge("lifering_table_minority", "1 if the table is from a member that is alone or in a minority.", function(state)
+  gauge("lifering_table_minority", "1 if the table is empty, or from a member that is alone or in a minority.", function(state)
     return state.table and state.table.minority and 1 or 0
   end)
   for name, state in pairs(states) do
