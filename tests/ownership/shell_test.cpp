@@ -50,6 +50,12 @@ bool comes_to_hold(instance& member, const std::string& key) {
   return eventually([&] { return bool(member.keys->enter(key).value.guard); }, patience);
 }
 
+/// A ring is published a moment before its members, and a member without a lease is in neither.
+bool comes_to_pin(instance& asker, const std::string& to) {
+  const lifering::routing pins(asker.member, "ownership");
+  return eventually([&] { return bool(pins.pin("key", to, patience)); }, patience);
+}
+
 TEST_CASE("a new member waits for one lease, and its tokens begin at the wall clock") {
   const auto wall_clock = [] {
     return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch() / 1ms);
@@ -225,17 +231,16 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
              return holder && holder->name == to.member.name();
            });
   };
-  const lifering::routing pins(a.member, "ownership");
-  REQUIRE(pins.pin("key", "b", patience));
+  REQUIRE(comes_to_pin(a, "b"));
   CHECK(moves(a, b));
-  REQUIRE(pins.pin("key", "a", patience));
+  REQUIRE(comes_to_pin(a, "a"));
   CHECK(moves(b, a));
   a.member.drain();
   CHECK(moves(a, b));
   CHECK(eventually([&] { return a.report().settled_in == lifering::member_phase::draining; }));
   CHECK(eventually([&] { return hints > 0; }));
   a.member.serve();
-  REQUIRE(pins.unpin("key", patience));
+  REQUIRE(lifering::routing(a.member, "ownership").unpin("key", patience));
   b.member.update({.weight = 0});
   CHECK(eventually([&] { return a.keys->status().shards == 16; }, patience));
 
@@ -279,7 +284,7 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   const lifering::ownership_options settings{.lease = 1s, .release_timeout = 100ms};
   instance a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
-  REQUIRE(lifering::routing(a.member, "ownership").pin("key", "a", patience));
+  REQUIRE(comes_to_pin(a, "a"));
   REQUIRE(comes_to_hold(a, "key"));
   a.member.drain();
   CHECK(eventually([&] { return a.report().summary.ends_with("release fails for \"key\""); }));
