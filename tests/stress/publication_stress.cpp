@@ -80,6 +80,10 @@ struct outcome {
   std::size_t retired_most = 0;
 };
 
+/// The writer's scan takes time. Meanwhile each of the three readers may move its hazard pointer to
+/// a state that it loaded before the publication, and so be found at two replaced states.
+constexpr std::size_t retired_max = 2 * 3;
+
 /// Three readers beside a writer that publishes as fast as it can, until so many publications or
 /// the first unsound read.
 template <class Rules>
@@ -160,21 +164,20 @@ TEST_CASE("no reader ever sees a freed state", "[ring][stress]") {
   const outcome seen = run<publication_rules>(publications);
   CHECK(seen.unsound == 0);
   CHECK(seen.reads > 0);
-  // Three readers pin three states at most.
-  CHECK(seen.retired_most <= 3);
+  CHECK(seen.retired_most <= retired_max);
 }
 
 TEST_CASE("no reader sees a freed state, however late it pins", "[ring][stress]") {
   const outcome seen = run<with_delays>(publications);
   CHECK(seen.unsound == 0);
-  CHECK(seen.retired_most <= 3);
+  CHECK(seen.retired_most <= retired_max);
 }
 
 TEST_CASE("no reader sees a freed state with full fences in place of membarrier",
           "[ring][stress]") {
   const outcome seen = run<with_full_fences>(publications);
   CHECK(seen.unsound == 0);
-  CHECK(seen.retired_most <= 3);
+  CHECK(seen.retired_most <= retired_max);
 }
 
 TEST_CASE("without the reader's second load, a reader sees a freed state", "[ring][stress]") {

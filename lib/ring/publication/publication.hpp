@@ -111,7 +111,7 @@ class publication {
   }
 
   /// The number of replaced states that are not yet freed. After a publish() it is at most the
-  /// number of views that exist.
+  /// number of views that existed, plus one for each reader that was pinning a state meanwhile.
   std::size_t retired() const noexcept { return retired_.size(); }
 
  private:
