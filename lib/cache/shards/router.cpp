@@ -135,12 +135,13 @@ void router::supervise(call& pending) {
   group_.watch(at);
   const bool given_up =
       !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.unresponsive(at));
+  const bool is_read = pending.asked.kind == operation::read;
   // A second erasure can only cause a miss, and where there is a loader, a miss changes no answer.
   const bool is_repeatable =
-      pending.asked.kind == operation::clear && shared_.source == entry_source::loader;
-  if (pending.asked.kind != operation::read && !(is_repeatable && given_up)) {
-    if (given_up) finish(pending, {.result = outcome::unknown});
-  } else if (given_up || (!group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
+      is_read || (pending.asked.kind == operation::clear && shared_.source == entry_source::loader);
+  if (given_up && !is_repeatable) return finish(pending, {.result = outcome::unknown});
+  if (given_up ||
+      (is_read && !group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
     pending.sent_to = 0;
     unsent_.push_back(pending.asked.id);
   }
