@@ -98,9 +98,10 @@ set(rules
   "tests/cluster                 : std impure system public base ring swim wire net cluster local support catch asio"
   "tests/programs                : std impure system public local support catch"
   "tests/hosts                   : std impure system public base swim wire local support catch"
+  "tests/bench/bench_cache_group.cpp : std impure system cache_shards"
   "tests/bench/bench_cluster.cpp : std impure system public cluster asio"
   "tests/bench/bench_holders.cpp : std impure ownership"
-  "tests/bench                   : std impure system public base ring cache_shards swim wire sim local support benchmark")
+  "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
 set(value_headers balancer callback claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
 set(impure_headers
