@@ -485,8 +485,12 @@ class Operator:
 
     @step(POD)
     def drain_repeatedly(self, position):
+        """It drains four times, and then for as long as the heap grows. The tables and buffers of a young pod take
+        several moves to reach their size, so only a growth that doesn't end is a leak."""
         pod, heaps = self.pod(position), []
-        for _ in range(4 if len(self.world.ready()) > 1 else 0):
+        for drains in range(12 if len(self.world.ready()) > 1 else 0):
+            if drains >= 4 and not any(checks.leaks_in_moves(pod.name, heaps)):
+                break
             self.run_command(position, "drain --wait --timeout 120")
             if self.is_only_step:
                 heaps.append((now(), pod.heap()))
