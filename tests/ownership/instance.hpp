@@ -47,8 +47,10 @@ struct instance {
       : member([&] {
           auto options = in.network.options(name);
           options.protocol = in.protocol;
-          options.log = in.log.sink();
-          options.level = lifering::log_level::warning;
+          options.log = [&in](lifering::log_level level, std::string_view line) {
+            in.log.sink()(level, std::string(to_string(level)).append(" ").append(line));
+          };
+          options.level = lifering::log_level::info;
           return options;
         }()) {
     member.start();
@@ -58,6 +60,15 @@ struct instance {
 
   lifering::service_report report() const {
     return lifering::extension(member).service_reports().at("ownership");
+  }
+
+  /// The metric "ownership_NAME". The name of a counter ends in "_total".
+  std::uint64_t metric(const std::string& name) const {
+    for (const lifering::metric& each : lifering::extension(member).service_metrics()) {
+      if (each.name + (each.counter ? "_total" : "") == "ownership_" + name)
+        return static_cast<std::uint64_t>(each.value);
+    }
+    throw std::out_of_range("there is no metric " + name);
   }
 
   lifering::cluster member;

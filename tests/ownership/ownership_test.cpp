@@ -5,7 +5,6 @@
 
 #include <future>
 #include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
 #include <thread>
 
 #include "ownership/instance.hpp"
@@ -66,7 +65,7 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   instance a(here, "a", here.handlers_of("a"));
   CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
   CHECK(!a.report().available);
-  CHECK(eventually([&] { return here.log.says("The lease store fails: the store in memory"); }));
+  CHECK(a.keys->wait_balanced(0ms).message.starts_with("not balanced yet: not serving"));
   here.store->start();
   REQUIRE(a.keys->wait_balanced(patience));
   CHECK(a.report().available);
@@ -79,30 +78,15 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
   SECTION("by stop()") {
     a.member.stop();
     CHECK(eventually([&] { return a.keys->status().released == 1; }));
+    lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It has left at once.
+    CHECK(late.enter("key", patience).error == errc::stopped);
+    CHECK(lifering::extension(a.member).service_reports().at("late").available);
   }
   SECTION("by the destructor") {
     a.keys.reset();
     CHECK(a.member.self().services.empty());
   }
   CHECK(here.journal.lines() == lines{"a acquire", "a release"});
-}
-
-TEST_CASE("an outage of the store pauses or loses the keys, and leaves the member ready") {
-  const bool can_pause = GENERATE(true, false);
-  world here;
-  instance a(here, "a", here.handlers_of("a"), {.lease = 500ms}, can_pause);
-  const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
-  REQUIRE(eventually([&] { return a.report().available; }));
-  here.store->stop();
-  CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
-  CHECK(a.report().available);
-  CHECK(eventually(
-      [&] { return a.keys->enter("key", 10ms).message.find("is stopped") != std::string::npos; }));
-  here.store->start();
-  const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
-  CHECK((later->fencing_token() == guard->fencing_token()) == can_pause);
-  CHECK(here.journal.says("a lose") == !can_pause);
-  CHECK(guard->stop_token().stop_requested() == !can_pause);
 }
 
 TEST_CASE("the last survivor is ready while it has its lease, although it must not serve alone") {
@@ -128,7 +112,6 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   world here;
   std::promise<void> unblock;
   std::promise<lifering::key_handler::completion> deferred;
-  std::promise<std::error_code> ended;
   const auto acquire = [&, blocker = unblock.get_future().share()](
                            const tenure& held, lifering::key_handler::completion done) {
     if (held.key() == "throws") throw std::runtime_error("no database");
@@ -144,17 +127,15 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
   CHECK(a.keys->enter("forgets", patience).error == errc::canceled);
   CHECK(a.keys->keep_active("later"));
   const auto done = deferred.get_future().get();
-
-  const auto note = [&](lifering::result<lifering::entry> got) { ended.set_value(got.error); };
-  a.keys->enter("later", patience, note).cancel();
-  CHECK(ended.get_future().get() == errc::canceled);
-
+  CHECK(!a.keys->enter("later", 10ms));
   done();
   CHECK(a.keys->enter("later", patience));
   unblock.set_value();
   CHECK(eventually([&] { return a.keys->status().acquired == 22; }, patience));
   CHECK_THAT(lifering::to_prometheus(lifering::monitor(a.member).stats()),
              Catch::Matchers::ContainsSubstring("ownership_active_keys{group=\"ownership\"} 22"));
+  const lifering::held_keys listed = lifering::extension(a.member).list_held_keys(5).at(0);
+  CHECK((listed.service == "ownership" && listed.total == 22 && listed.keys.size() == 5));
 }
 
 using entry_result = lifering::result<lifering::entry>;
@@ -265,7 +246,7 @@ TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or wit
   CHECK(ended.get() == (enters ? errc::unreachable : errc::timed_out));
   call(1h).cancel();
   CHECK(ended.get() == errc::canceled);
-  const lifering::pending_call last = call(1h);
+  const lifering::pending_call last = call(std::chrono::milliseconds::max());
   if (GENERATE(true, false)) {
     here.store->start();
     CHECK(!ended.get());
@@ -311,15 +292,6 @@ TEST_CASE("thousands of keys are acquired from several threads at once", "[long]
   CHECK(a.keys->status().acquired == 3000);
 }
 
-TEST_CASE("on a cluster that has stopped, the object has left at once") {
-  world here;
-  lifering::cluster member(here.network.options("a"));
-  member.start();
-  member.stop();
-  lifering::ownership keys(member, here.store, {});
-  CHECK(keys.enter("key", patience).error == errc::stopped);
-}
-
 TEST_CASE("a forked child can destroy the object") {
   if (is_sanitized) return;  // The sanitizers' own locks don't survive a fork with threads.
   world here;
@@ -343,10 +315,33 @@ TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
     return thrown_by([&] { return lifering::ownership(a.member, store, {}, settings).status(); });
   };
   CHECK(constructing(here.store, {}) == errc::name_in_use);
+  a.member.update({.services = {{"web", "10.0.0.1:80"}}});
+  CHECK(constructing(here.store, {.name = "web"}) == errc::name_in_use);
   CHECK(constructing(nullptr, {.name = "jobs"}) == errc::invalid_option);
   CHECK(constructing(here.store, {.name = "jobs", .lease = 99ms}) == errc::invalid_option);
   CHECK(!constructing(here.store, {.name = "jobs"}));
   CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
+}
+
+TEST_CASE("the options have the ranges that the header names") {
+  using options = lifering::ownership_options;
+  const auto has_range = [](auto option, auto least, auto most) {
+    const auto is_valid = [&](auto value) {
+      options given;
+      given.*option = value;
+      return !given.validate();
+    };
+    return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
+  };
+  CHECK(has_range(&options::shard_bits, 1U, 16U));
+  CHECK(has_range(&options::lease, 100ms, 60'000ms));
+  CHECK(has_range(&options::release_timeout, 1ms, 3'600'000ms));
+  CHECK(has_range(&options::handler_timeout, 1ms, 3'600'000ms));
+  CHECK(has_range(&options::idle_timeout, 10ms, 31'556'952'000ms));
+  CHECK(has_range(&options::threads_max, 1U, 10'000U));
+  for (const std::size_t size : {0U, 1U, 64U, 65U})
+    CHECK(!options{.name = std::string(size, 'n')}.validate() == (size == 1 || size == 64));
+  CHECK(to_string(options{}) == "\"ownership\" with 2^10 shards and a lease of 4000 ms");
 }
 
 TEST_CASE("a bad key is returned as an error, since it comes from a client") {

@@ -4,7 +4,6 @@
 #include <future>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/routing.hpp>
-#include <map>
 #include <thread>
 
 #include "ownership/instance.hpp"
@@ -14,37 +13,6 @@
 
 namespace lifering_test::tenants::shell {
 namespace {
-
-using std::chrono::milliseconds;
-
-/// Shows each call to `before`, which may throw.
-struct watched_store final : lifering::lease_store {
-  using records = lifering::result<std::vector<lifering::lease_record>>;
-
-  records list(const std::string& group, milliseconds timeout) override {
-    before(group, timeout);
-    return inner.list(group, timeout);
-  }
-  records get(const std::string& group, const std::vector<std::string>& keys,
-              milliseconds timeout) override {
-    before(group, timeout);
-    return inner.get(group, keys, timeout);
-  }
-  lifering::result<std::optional<std::string>> write(const std::string& group,
-                                                     const lifering::lease_record& record,
-                                                     milliseconds timeout) override {
-    before(group, timeout);
-    return inner.write(group, record, timeout);
-  }
-  lifering::result<bool> erase(const std::string& group, const std::string& key,
-                               const std::string& version, milliseconds timeout) override {
-    before(group, timeout);
-    return inner.erase(group, key, version, timeout);
-  }
-
-  std::function<void(const std::string&, milliseconds)> before;
-  lifering::testing::memory_lease_store inner;
-};
 
 bool comes_to_hold(instance& member, const std::string& key) {
   return eventually([&] { return bool(member.keys->enter(key).value.guard); }, patience);
@@ -90,20 +58,31 @@ TEST_CASE("a key's state is destroyed and its stop is requested, however its ten
   here.store->start();
 }
 
-TEST_CASE("an outage calls `pause` and its end `resume`, and either of them keeps the key") {
-  const lines given = GENERATE(lines{"pause", "resume"}, lines{"resume"});
+TEST_CASE("an outage leaves the member ready, and either `pause` or `resume` keeps its keys") {
+  const lines given =
+      GENERATE(lines{"pause", "resume"}, lines{"pause"}, lines{"resume"}, lines{"lose"});
+  const bool is_lost = given[0] == "lose";
   world here;
-  const auto noting = [&](const char* what) {
-    return [&, what](const tenure&) { here.journal.sink()(0, what); };
+  const auto noting = [&](const std::string& what) -> lifering::key_handler {
+    if (std::ranges::count(given, what) == 0) return {};
+    return [&here, what](const tenure&) { here.journal.sink()(0, what); };
   };
-  lifering::ownership_handlers handlers{.lose = noting("lose"), .resume = noting("resume")};
-  if (given.size() == 2) handlers.pause = noting("pause");
-  instance a(here, "a", handlers, {.lease = 500ms}, false);
+  instance a(here, "a", {{}, {}, noting("lose"), noting("pause"), noting("resume")},
+             {.lease = 500ms}, false);
   const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  REQUIRE(eventually([&] { return a.report().available; }));
   here.store->stop();
-  CHECK(eventually([&] { return !a.keys->status().serving && !guard->valid(); }, patience));
+  CHECK(eventually(
+      [&] { return a.keys->enter("key", 10ms).message.find("is stopped") != std::string::npos; }));
+  CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
+  CHECK(eventually([&] { return a.metric("serving") == 0; }));
+  CHECK(a.report().available);
   here.store->start();
-  CHECK(eventually([&] { return guard->valid() && here.journal.says("resume"); }, patience));
+  const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
+  CHECK((later->fencing_token() != guard->fencing_token()) == is_lost);
+  CHECK(eventually([&] { return guard->valid() != is_lost; }));
+  CHECK(guard->stop_token().stop_requested() == is_lost);
+  CHECK((a.metric("lost_total") > 0) == is_lost);
   lines called = here.journal.lines();
   called.resize(given.size());  // A stall of the machine may have added a pause.
   CHECK(called == given);
@@ -112,7 +91,9 @@ TEST_CASE("an outage calls `pause` and its end `resume`, and either of them keep
 TEST_CASE("a handler's error reaches the caller with its code, however it is reported") {
   world here;
   const auto full = std::make_error_code(std::errc::no_space_on_device);
+  std::optional<lifering::key_handler::completion> kept;
   const auto acquire = [&](const tenure& held, lifering::key_handler::completion done) {
+    if (held.key() == "code") kept = done;  // Nobody waits for that after an exception.
     if (held.key() == "code") throw std::system_error(full);
     if (held.key() == "no code") throw std::system_error(std::error_code());
     if (held.key() == "number") throw 7;
@@ -150,14 +131,19 @@ TEST_CASE("`release` is not called if the lease has ended since that call was de
 TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is called") {
   world here;
   lifering::guard late;
-  std::atomic<bool> was_valid = false;
-  instance a(here, "a", {.release = [&](const tenure&) { was_valid = late->valid(); }},
-             {.lease = 500ms, .release_timeout = 200ms});
+  std::atomic<bool> was_valid = false, could_write = false;
+  const auto release = [&](const tenure& held) {
+    was_valid = late->valid();
+    could_write = held.valid();
+  };
+  instance a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 200ms});
   late = a.keys->enter("key", patience).or_throw().guard;
   CHECK(a.keys->deactivate("key"));
   CHECK(eventually([&] { return a.keys->status().active_keys == 0; }, patience));
   CHECK(!was_valid);
   CHECK(late->stop_token().stop_requested());
+  // A stall may invalidate the tenure of any one `release`.
+  CHECK(eventually([&] { return a.keys->enter("k") && a.keys->deactivate("k") && could_write; }));
 }
 
 TEST_CASE("threads_max calls of `acquire` run at once") {
@@ -180,39 +166,21 @@ TEST_CASE("threads_max calls of `acquire` run at once") {
 
 TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
   world here;
-  const auto acquire = [](const tenure& held) {
+  std::promise<void> unblock;
+  const auto acquire = [blocker = unblock.get_future().share()](const tenure& held) {
+    blocker.wait();
     static_cast<void>(eventually([&] { return held.stop_token().stop_requested(); }, patience));
   };
-  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 20ms});
+  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 100ms});
   CHECK(a.keys->keep_active("key"));
   CHECK(eventually([&] { return here.log.says("\"key\" is stuck"); }, 20s));
+  CHECK(eventually([&] {
+    const lifering::service_report report = a.report();
+    return !report.settled_in && a.metric("stuck_keys") == 1 &&
+           report.summary.starts_with("1 active keys, 0 shards moving, the key \"key\" is stuck");
+  }));
+  unblock.set_value();
   CHECK(eventually([&] { return a.keys->status().stuck_keys == 0; }, 20s));
-}
-
-TEST_CASE("the name and shard_bits reach the ring and the store, which gets a timeout each time") {
-  world here;
-  const auto store = std::make_shared<watched_store>();
-  std::atomic<int> wrong_calls = 0;
-  std::atomic<int> calls = 0;
-  store->before = [&](const std::string& group, milliseconds timeout) {
-    wrong_calls += group.find("test") == group.npos || group.find("jobs") == group.npos ||
-                   timeout <= 0ms || timeout > 2500ms;
-    if (++calls <= 2) throw std::runtime_error("thrown by the store");
-  };
-  here.store_of_next = store;
-  instance a(here, "a", {},
-             {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
-  CHECK(eventually([&] { return a.keys->status().shards == 8; }, patience));
-  CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
-  CHECK(lifering::extension(a.member).default_ring().empty());
-  CHECK(a.keys->status().store_errors == 2);
-  CHECK(eventually([&] { return here.log.says("thrown by the store"); }));
-
-  store->inner.wipe();
-  CHECK(eventually([&] { return here.log.says("has lost acknowledged writes"); }, patience));
-  CHECK(comes_to_hold(a, "key"));
-  a.keys.reset();
-  CHECK(wrong_calls == 0);
 }
 
 TEST_CASE("a key follows pins, weights and phases, and leaves a member that has lost the store") {
@@ -243,6 +211,7 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   REQUIRE(lifering::routing(a.member, "ownership").unpin("key", patience));
   b.member.update({.weight = 0});
   CHECK(eventually([&] { return a.keys->status().shards == 16; }, patience));
+  CHECK(eventually([&] { return b.keys->status().serving && !b.report().holds_lease; }));
 
   const lifering::guard last = a.keys->enter("key", patience).or_throw().guard;
   link_of_a->stop();
@@ -250,6 +219,7 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   CHECK(comes_to_hold(b, "key"));
   CHECK(!last->valid());
   CHECK(eventually([&] { return b.keys->status().members == 1; }));
+  CHECK(eventually([&] { return here.log.says("info ownership: The lease of"); }));
   link_of_a->start();
 }
 
@@ -289,6 +259,10 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   a.member.drain();
   CHECK(eventually([&] { return a.report().summary.ends_with("release fails for \"key\""); }));
   CHECK(!a.report().settled_in);
+  CHECK(eventually([&] {
+    return a.metric("shards_moving") == 1 && b.metric("shards_moving") == 1 &&
+           b.report().waiting_for == lifering::member_names{"a"};
+  }));
   CHECK(eventually([&] {
     return std::ranges::any_of(lifering::extension(b.member).service_metrics(), [](auto& each) {
       return each.name == "ownership_waiting_for" && each.label("member") == "a";
@@ -332,26 +306,6 @@ TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
   CHECK(has_returned);
 }
 
-TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
-  world here;
-  std::promise<void> unblock;
-  std::atomic<int> begun = 0, returned = 0;
-  const auto store = std::make_shared<watched_store>();
-  store->before = [&, blocker = unblock.get_future().share()](auto&&...) {
-    ++begun;
-    blocker.wait_for(patience);
-    ++returned;
-  };
-  here.store_of_next = store;
-  instance a(here, "a", {}, {.lease = 100ms});
-  REQUIRE(eventually([&] { return begun > 0; }));
-  a.keys.reset();
-  CHECK(returned == 0);
-  unblock.set_value();
-  CHECK(eventually([&] { return returned == 1 && store.use_count() == 2; }));
-  CHECK(begun == 1);
-}
-
 TEST_CASE("an object that is destroyed or can't be announced leaves nothing in its member") {
   world here;
   instance a(here, "a", {});
@@ -381,22 +335,13 @@ TEST_CASE("the metrics are the counters of the status") {
   for (const char* key : {"1", "2"})
     CHECK(a.keys->deactivate(key));
   CHECK(eventually([&] {
-    std::map<std::string, std::uint64_t> shown;
-    for (const lifering::metric& each : lifering::extension(a.member).service_metrics())
-      shown[each.name] = static_cast<std::uint64_t>(each.value);
     const lifering::ownership_status is = a.keys->status();
-    const std::map<std::string, std::uint64_t> expected{
-        {"ownership_serving", 1},
-        {"ownership_members", 1},
-        {"ownership_active_keys", 5},
-        {"ownership_shards", 16},
-        {"ownership_acquired", is.acquired},
-        {"ownership_released", 2},
-        {"ownership_lost", is.lost},
-        {"ownership_handler_failures", is.failed},
-        {"ownership_store_requests", is.store_requests},
-        {"ownership_store_errors", 0}};
-    return is.acquired >= 7 && is.failed >= 3 && std::ranges::includes(shown, expected);
+    return a.metric("serving") == 1 && a.metric("members") == 1 && a.metric("active_keys") == 5 &&
+           a.metric("shards") == 16 && a.metric("released_total") == 2 && is.acquired >= 7 &&
+           a.metric("acquired_total") == is.acquired && is.failed >= 3 &&
+           a.metric("handler_failures_total") == is.failed && is.store_requests > 0 &&
+           a.metric("store_requests_total") == is.store_requests &&
+           to_string(is) == "serving as one of 1 members, 5 active keys, 0 shards moving";
   }));
 }
 

@@ -1,16 +1,16 @@
-// The stores that need no server, and the conformance test itself. servers_test.py has the others.
-
+// The stores that need no server, the conformance test itself, and how ownership calls a store.
+// servers_test.py has the other stores.
 #include <atomic>
 #include <filesystem>
-#include <lifering/ownership.hpp>
-#include <lifering/testing.hpp>
-#include <map>
+#include <future>
 #include <thread>
 
+#include "ownership/instance.hpp"
 #include "support/catch.hpp"
 #include "support/scratch.hpp"
+#include "support/thrown_by.hpp"
 
-namespace lifering_test::stores {
+namespace lifering_test::tenants::stores {
 namespace {
 
 using lifering::lease_record;
@@ -19,130 +19,193 @@ using lifering::testing::check_lease_store;
 using lifering::testing::memory_lease_store;
 using std::chrono::milliseconds;
 
+enum class flaw { none, lies, double_create, old_version, split_erase, one_page, torn_list };
+
 /// A store in memory with one of the mistakes that real stores invite.
 struct flawed_store final : lifering::lease_store {
-  enum class flaw {
-    recreates_on_update,
-    erases_any_version,
-    erases_in_two_steps,
-    reads_a_cache,
-    lists_one_page,
-    erases_without_timeout
-  };
   using records = result<std::vector<lease_record>>;
 
-  flawed_store(std::shared_ptr<lease_store> of, flaw with) : inner(std::move(of)), has(with) {}
+  explicit flawed_store(flaw with = flaw::none) : has(with) {}
 
   records list(const std::string& group, milliseconds timeout) override {
-    records all = inner->list(group, timeout);
-    if (has == flaw::lists_one_page && all.value.size() > 100) all.value.resize(100);
+    before(group, timeout);
+    records all = inner.list(group, timeout);
+    if (has == flaw::one_page && all.value.size() > 100) all.value.resize(100);
+    if (has == flaw::torn_list && all.value.size() == 3) all.value[0].value = "-1";
+    if (has == flaw::lies) all.value.emplace_back();
     return all;
   }
   records get(const std::string& group, const std::vector<std::string>& keys,
               milliseconds timeout) override {
-    if (has != flaw::reads_a_cache || !cache.contains(keys))
-      cache[keys] = inner->get(group, keys, timeout);
-    return cache[keys];
+    before(group, timeout);
+    records found = inner.get(group, keys, timeout);
+    if (has == flaw::lies) found.value.emplace_back();
+    return found;
   }
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            milliseconds timeout) override {
-    if (has == flaw::erases_in_two_steps) std::this_thread::sleep_for(round_trip);
-    auto written = inner->write(group, record, timeout);
-    if (written.value || has != flaw::recreates_on_update) return written;
-    return inner->write(group, {record.key, "", record.value}, timeout);
+    before(group, timeout);
+    if (has == flaw::split_erase) std::this_thread::sleep_for(round_trip);
+    auto written = inner.write(group, record, timeout);
+    const bool creates = record.version.empty();
+    if (has == flaw::old_version && !creates) written.value = record.version;
+    if (has == flaw::lies && written.value) return {};
+    if (has == flaw::lies || (has == flaw::double_create && creates && !written.value))
+      written.value.emplace("made up");
+    return written;
   }
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      milliseconds timeout) override {
-    if (has == flaw::erases_without_timeout) is_frozen.wait(true);
-    const records now = inner->get(group, {key}, timeout);
-    if (has == flaw::erases_in_two_steps && !now.value.empty() && now.value[0].version == version) {
+    before(group, timeout);
+    const records now = inner.get(group, {key}, timeout);
+    if (has == flaw::split_erase && !now.value.empty() && now.value[0].version == version) {
       std::this_thread::sleep_for(round_trip);
-      const records later = inner->get(group, {key}, timeout);
-      if (!later.value.empty()) return inner->erase(group, key, later.value[0].version, timeout);
+      const records later = inner.get(group, {key}, timeout);
+      if (!later.value.empty()) return inner.erase(group, key, later.value[0].version, timeout);
     }
-    const bool ignores = has == flaw::erases_any_version && !now.value.empty();
-    return inner->erase(group, key, ignores ? now.value[0].version : version, timeout);
+    return {{}, inner.erase(group, key, version, timeout).value != (has == flaw::lies)};
   }
 
   static constexpr std::chrono::microseconds round_trip{200};
-  static inline std::atomic<bool> is_frozen = false;
 
-  const std::shared_ptr<lease_store> inner;
-  const flaw has;
-  std::map<std::vector<std::string>, records> cache;
+  memory_lease_store inner;
+  flaw has;
+  /// Sees each call first, and may throw or block.
+  std::function<void(const std::string&, milliseconds)> before = [](auto&&...) {};
 };
 
 TEST_CASE("the store in memory passes the conformance test, and flawed ones don't") {
-  using flaw = flawed_store::flaw;
   const auto store = std::make_shared<memory_lease_store>();
   CHECK(check_lease_store([&] { return store->connect(); }).empty());
-  for (const auto& [with, fault] :
-       {std::pair{flaw::recreates_on_update, "created an erased record"},
-        {flaw::erases_any_version, "erase with an old version"},
-        {flaw::reads_a_cache, "another had replaced"},
-        {flaw::lists_one_page, "all of 301"}}) {
-    const auto faults =
-        check_lease_store([&, with = with] { return std::make_shared<flawed_store>(store, with); });
-    CHECK_THAT(faults.at(0), Catch::Matchers::ContainsSubstring(fault));
+  for (const auto& [with, fault] : {std::pair{flaw::double_create, "not exactly one succeeds"},
+                                    {flaw::old_version, "a version that it had before"},
+                                    {flaw::torn_list, "records of different moments"},
+                                    {flaw::one_page, "all of 301"}}) {
+    const auto flawed = std::make_shared<flawed_store>(with);
+    CHECK_THAT(Catch::Detail::stringify(check_lease_store([&] { return flawed; })),
+               Catch::Matchers::ContainsSubstring(fault));
   }
   store->stop();
   CHECK(check_lease_store([&] { return store->connect(); }).at(0).ends_with("is stopped"));
+  CHECK(store->list("group", patience).error == errc::unreachable);
+}
+
+TEST_CASE("the conformance test believes none of the answers that a store gives it") {
+  const auto check = GENERATE(
+      table<std::string, int>({{"reading", 11}, {"conditions", 11}, {"groups", 5}, {"sizes", 2}}));
+  const auto name = std::get<0>(check);
+  for (int lie = 1; lie <= std::get<1>(check); ++lie) {
+    CAPTURE(name, lie);
+    const auto store = std::make_shared<flawed_store>();
+    store->before = [&, calls = 0](const std::string& group, milliseconds) mutable {
+      if (!group.starts_with("check-" + name)) throw std::runtime_error("left out");
+      store->has = ++calls == lie ? flaw::lies : flaw::none;
+    };
+    CHECK(std::ranges::any_of(check_lease_store([&] { return store; }),
+                              [&](const std::string& fault) { return fault.starts_with(name); }));
+  }
 }
 
 TEST_CASE("the conformance test finds an erase that is a read followed by a delete", "[long]") {
-  const auto store = std::make_shared<memory_lease_store>();
+  const auto store = std::make_shared<flawed_store>(flaw::split_erase);
   std::vector<std::string> faults;
   // The clients may happen to run one after another on a busy machine.
-  REQUIRE(lifering::testing::eventually([&] {
-    faults = check_lease_store([&] {
-      return std::make_shared<flawed_store>(store, flawed_store::flaw::erases_in_two_steps);
-    });
+  REQUIRE(eventually([&] {
+    faults = check_lease_store([&] { return store; });
     return !faults.empty();
   }));
   CHECK_THAT(faults[0], Catch::Matchers::ContainsSubstring("compare and delete in one step"));
 }
 
 TEST_CASE("the conformance test finds a call that ignores its timeout", "[long]") {
-  const auto store = std::make_shared<memory_lease_store>();
-  const auto faults = check_lease_store(
-      [&] {
-        return std::make_shared<flawed_store>(store, flawed_store::flaw::erases_without_timeout);
-      },
-      [](bool is_frozen) {
-        flawed_store::is_frozen = is_frozen;
-        flawed_store::is_frozen.notify_all();
-      });
+  const auto store = std::make_shared<flawed_store>();
+  std::atomic<bool> is_frozen = false;
+  store->before = [&](auto&&...) { is_frozen.wait(true); };
+  const auto freeze = [&](bool freezes) {
+    is_frozen = freezes;
+    is_frozen.notify_all();
+  };
+  const auto faults = check_lease_store([&] { return store; }, freeze);
   REQUIRE(faults.size() == 1);
   CHECK(faults[0].starts_with("timeouts: "));
-  CHECK(faults[0].ends_with(" erase()"));
+  CHECK(faults[0].ends_with(" by list() get() write() erase()"));
 }
 
 TEST_CASE("the store in a file passes the conformance test, and leaves no old files", "[long]") {
   namespace fs = std::filesystem;
   const scratch_folder folder;
   const std::string path = folder / "not/there/yet";
-  CHECK(check_lease_store([&] { return lifering::file_lease_store(path); }) ==
-        std::vector<std::string>{});
-  for (const auto& group : fs::directory_iterator(path))
+  CHECK(check_lease_store([&] { return lifering::file_lease_store(path); }) == lines{});
+  for (const auto& group : fs::directory_iterator(path)) {
     CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
-
-  const auto refused =
-      lifering::file_lease_store("/dev/null/leases")->list("g", milliseconds(1000));
+    CHECK(lifering::file_lease_store(path)->list(group.path().filename(), patience).value.empty());
+  }
+  CHECK(thrown_by([] { return lifering::file_lease_store(""); }) == errc::invalid_option);
+  const auto refused = lifering::file_lease_store("/dev/null/leases")->list("g", 1s);
   CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring("can't use /dev/null/leases"));
 }
 
-TEST_CASE("the store in a file removes the drafts of writers that have crashed") {
+TEST_CASE("the store in a file removes the drafts of crashed writers, and doesn't guess") {
   namespace fs = std::filesystem;
   const scratch_folder folder;
   const auto store = lifering::file_lease_store(folder.path);
-  const milliseconds timeout(60'000);
-  REQUIRE(store->write("group", {"a", "", "value"}, timeout).or_throw());
+  REQUIRE(store->write("group", {"a", "", "value"}, patience).or_throw());
   const fs::path group = *fs::directory_iterator(folder.path);
   std::ofstream(group / "records.2.crashed") << "half a rec";
-  REQUIRE(store->write("group", {"b", "", "value"}, timeout).or_throw());
+  REQUIRE(store->write("group", {"b", "", "value"}, patience).or_throw());
   CHECK(std::distance(fs::directory_iterator(group), {}) == 2);
-  CHECK(lifering::file_lease_store(folder.path)->list("group", timeout).or_throw().size() == 2);
+  CHECK(lifering::file_lease_store(folder.path)->list("group", patience).or_throw().size() == 2);
+  std::ofstream(group / "current.9.second") << "";
+  CHECK(store->list("group", 1ms).error == errc::timed_out);
+}
+
+TEST_CASE("the name and shard_bits reach the ring and the store, which gets a timeout each time") {
+  world here;
+  const auto store = std::make_shared<flawed_store>();
+  std::atomic<int> calls = 0, wrong_calls = 0;
+  store->before = [&](const std::string& group, milliseconds timeout) {
+    wrong_calls += group.find("test") == group.npos || group.find("jobs") == group.npos ||
+                   timeout <= 0ms || timeout > 2500ms;
+    if (++calls <= 2) throw std::runtime_error("thrown by the store");
+  };
+  here.store_of_next = store;
+  instance a(here, "a", {},
+             {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
+  CHECK(eventually([&] { return a.keys->status().shards == 8; }, patience));
+  CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
+  CHECK(lifering::extension(a.member).default_ring().empty());
+  CHECK(a.metric("store_errors_total") == 2);
+  for (const char* line : {"warning jobs: The lease store fails: thrown by the store",
+                           "info jobs: The lease store answers", "info jobs: We have a lease"})
+    CHECK(eventually([&] { return here.log.says(line); }));
+
+  store->inner.wipe();
+  CHECK(eventually([&] { return here.log.says("error jobs: The lease store has"); }, patience));
+  CHECK(a.metric("store_rollbacks_total") > 0);
+  CHECK(a.keys->enter("key", patience));
+  a.keys.reset();
+  CHECK(wrong_calls == 0);
+}
+
+TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
+  world here;
+  std::promise<void> unblock;
+  std::atomic<int> begun = 0, returned = 0;
+  const auto store = std::make_shared<flawed_store>();
+  store->before = [&, blocker = unblock.get_future().share()](auto&&...) {
+    ++begun;
+    blocker.wait_for(patience);
+    ++returned;
+  };
+  here.store_of_next = store;
+  instance a(here, "a", {}, {.lease = 100ms});
+  REQUIRE(eventually([&] { return begun > 0; }));
+  a.keys.reset();
+  CHECK(returned == 0);
+  unblock.set_value();
+  CHECK(eventually([&] { return returned == 1 && store.use_count() == 2; }));
+  CHECK(begun == 1);
 }
 
 }  // namespace
-}  // namespace lifering_test::stores
+}  // namespace lifering_test::tenants::stores
