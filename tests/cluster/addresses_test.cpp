@@ -117,10 +117,8 @@ TEST_CASE("a seed that has no address yet is looked for again", "[cluster][addre
   options.name_server = names.address();
   cluster joiner(options);
   joiner.start();
-  std::error_code error;
   const auto port = std::to_string(monitor(seed).local_address().port);
-  error = joiner.join({"late.test:" + port}).error;
-  CHECK(error == errc::no_seed_answered);
+  CHECK(joiner.join({"late.test:" + port}).error == errc::no_seed_answered);
   names.add_v4("late.test", "127.0.0.1");
   CHECK(monitor(joiner).wait_for(2, patience));
 }
@@ -152,15 +150,13 @@ TEST_CASE("a sender outside of the allowed networks is ignored, by packet or by 
   closed.start();
   cluster outside(member_options("outside"));
   outside.start();
-  auto error = outside.join(seeds_of(closed), 1s).error;
-  CHECK(error == errc::no_seed_answered);
+  CHECK(outside.join(seeds_of(closed), 1s).error == errc::no_seed_answered);
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK(closed.members().size() == 1);
   CHECK(stat(closed, "streams_accepted") == 0);
 
   // Nor are connections opened to an address outside of them.
-  error = closed.join(seeds_of(outside), 1s).error;
-  CHECK(error == errc::no_seed_answered);
+  CHECK(closed.join(seeds_of(outside), 1s).error == errc::no_seed_answered);
   CHECK(outside.members().size() == 1);
   CHECK(stat(outside, "streams_accepted") == 0);
 
@@ -191,29 +187,4 @@ TEST_CASE("a member elsewhere isn't admitted through an allowed peer", "[cluster
   CHECK(monitor(closed).wait_for(2, patience));
   CHECK(eventually([&] { return stat(closed, "dropped", "not_allowed") > 0; }));
   CHECK_FALSE(find_member(closed, "far"));
-}
-
-TEST_CASE("addresses that can't be are refused with a message that names them",
-          "[cluster][addresses]") {
-  const auto wrong = [](auto change) {
-    auto options = member_options("n");
-    change(options);
-    const auto found = options.validate();
-    return found ? found->text : "";
-  };
-  using lifering::options;
-  CHECK_THAT(wrong([](options& o) { o.advertise = "0.0.0.0:80"; }),
-             Catch::Matchers::ContainsSubstring("0.0.0.0:80"));
-  CHECK_THAT(wrong([](options& o) { o.advertise = "224.0.0.1:80"; }),
-             Catch::Matchers::ContainsSubstring("224.0.0.1"));
-  CHECK_THAT(wrong([](options& o) { o.advertise = "255.255.255.255:80"; }),
-             Catch::Matchers::ContainsSubstring("255.255.255.255"));
-  CHECK_THAT(wrong([](options& o) { o.advertise = "no host:80"; }),
-             Catch::Matchers::ContainsSubstring("no host"));
-  CHECK_THAT(wrong([](options& o) { o.allow = {"10.0.0.0/40"}; }),
-             Catch::Matchers::ContainsSubstring("10.0.0.0/40"));
-  CHECK_THAT(wrong([](options& o) { o.name_server = "[::1]:53"; }),
-             Catch::Matchers::ContainsSubstring("[::1]:53"));
-  CHECK(wrong([](options& o) { o.advertise = "node.example.com:7946"; }).empty());
-  CHECK(wrong([](options& o) { o.name_server = "10.0.0.53"; }).empty());
 }

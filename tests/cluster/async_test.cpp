@@ -34,14 +34,16 @@ struct silent_seed {
 
 }  // namespace
 
-TEST_CASE("use_future waits for a join and a leave", "[async]") {
+TEST_CASE("use_future waits for each operation of a member", "[async]") {
   cluster first(member_options("a"));
-  first.start();
   cluster second(member_options("b"));
-  second.start();
-  auto joined = lifering::async_join(second, seeds_of(first), asio::use_future);
+  auto joined = lifering::async_join(second.start(), seeds_of(first.start()), asio::use_future);
   CHECK(joined.get().or_throw() == 1);
-  CHECK(second.members().size() == 2);
+  CHECK(lifering::async_agreed(second, patience, asio::use_future).get());
+  auto sent = lifering::async_send_reliably(second, "a", "hello", asio::use_future);
+  CHECK(sent.get().error == errc::not_listening);
+  auto asked = lifering::async_query(second, {"topic", "", {"a"}}, patience, asio::use_future);
+  CHECK(asked.get().or_throw().declined == lifering::member_names{"a"});
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 

@@ -4,6 +4,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
 
 using namespace lifering_test;
 using lifering::cluster;
@@ -314,11 +315,15 @@ TEST_CASE("a listener may destroy the object before start() has returned", "[cal
   }
 }
 
-TEST_CASE("a callback that throws on the library's thread is counted", "[callback]") {
-  cluster member(member_options("a"));
-  member.start();
-  call_later(member, [] { throw std::runtime_error("here"); });
+TEST_CASE("a callback that throws on the library's thread is counted and logged", "[callback]") {
+  log_memory log;
+  auto options = member_options("a");
+  options.log = log.sink();
+  cluster member(options);
+  monitor(member).set_log_level(lifering::log_level::error);
+  call_later(member.start(), [] { throw std::runtime_error("here"); });
   CHECK(eventually([&] { return stat(member, "callbacks_thrown") == 1; }));
+  CHECK(eventually([&] { return log.says("A callback of the application threw: here"); }));
 }
 
 TEST_CASE("no handler runs after the destructor, which waits for the one under way", "[callback]") {

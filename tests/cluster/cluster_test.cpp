@@ -11,7 +11,6 @@ using namespace lifering_test;
 using lifering::cluster;
 using lifering::errc;
 using lifering::event_kind;
-using lifering::weight;
 
 TEST_CASE("a member alone owns every key", "[cluster]") {
   cluster alone(member_options("a"));
@@ -33,6 +32,7 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
   first.start();
   auto options = member_options("b");
   options.service = "10.1.2.3:80";
+  options.zone = "east";
   cluster second(options);
   second.start();
   CHECK(second.join(seeds_of(first)).or_throw() == 1);
@@ -41,6 +41,9 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
   CHECK(first.ring().fingerprint() == second.ring().fingerprint());
   REQUIRE(find_member(first, "b").has_value());
   CHECK(find_member(first, "b")->service == "10.1.2.3:80");
+  CHECK(first.ring().find("b")->zone == "east");
+  CHECK(first.owners("key", 3).size() == 2);
+  CHECK(first.owners("key", 3).at(0).name == first.owner("key")->name);
   int owned = 0;
   for (int i = 0; i < 1000; ++i) {
     const std::string key = "key-" + std::to_string(i);
@@ -53,25 +56,36 @@ TEST_CASE("two members agree on who owns what, at once after the join", "[cluste
 }
 
 TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is returned", "[cluster]") {
-  cluster member(member_options("a"));
+  auto options = member_options("a");
+  options.limits.datagram = 512;
+  cluster member(options);
   CHECK(thrown_by([&] { return member.join(); }) == errc::not_started);
   CHECK(thrown_by([&] { return member.leave(); }) == errc::not_started);
   CHECK(thrown_by([&] { return member.agreed(); }) == errc::not_started);
   CHECK(thrown_by([&] { member.update({.weight = 2}); }) == errc::not_started);
   CHECK(thrown_by([&] { member.drain(); }) == errc::not_started);
   CHECK(thrown_by([&] { monitor(member).set_health(true); }) == errc::not_started);
+  CHECK(thrown_by([&] { return monitor(member).wait_for(1, 0ms); }) == errc::not_started);
 
   member.start();
   CHECK(thrown_by([&] { member.start(); }) == errc::already_started);
   CHECK(thrown_by([&] { return member.join({"not a seed"}); }) == errc::invalid_seed);
   CHECK(thrown_by([&] { member.update({.weight = 2, .service = std::string(256, 's')}); }) ==
         errc::service_too_long);
+  // Within its own limit, but too much for a datagram.
+  CHECK(thrown_by([&] { member.update({.metadata = std::string(512, 'm')}); }) ==
+        errc::metadata_too_large);
+  for (const char* text : {"127.0.0.1:0", "0.0.0.0:7946", "224.0.0.1:7946"}) {
+    const auto nobody = *lifering::endpoint::parse(text);
+    CHECK(thrown_by([&] { return monitor(member).inspect(nobody); }) == errc::invalid_address);
+  }
   CHECK(member.self().weight == 1);
 
   member.stop();
   member.stop();
   CHECK(member.join().error == errc::stopped);
   CHECK(member.leave().error == errc::stopped);
+  CHECK(lifering::routing(member).pin("key", "a").error == errc::stopped);
   CHECK(thrown_by([&] { member.start(); }) == errc::stopped);
   member.update({.weight = 2});
   member.drain();
@@ -94,45 +108,22 @@ TEST_CASE("a port in use is said with its number, and another start may follow",
   CHECK_FALSE(start_problem(second).has_value());
 }
 
-TEST_CASE("without an answer from any seed the member serves alone, and finds them later",
-          "[cluster]") {
-  cluster late(reserved_port_options("late"));
-  late.start();
-  const auto address = monitor(late).local_address();
-  late.stop();  // Its port is free now, and nobody answers there.
-
-  cluster early(member_options("early"));
-  early.start();
-  auto error = early.join({address.to_string()}, 300ms).error;
-  CHECK(error == errc::no_seed_answered);
-  CHECK(early.owns("key"));
-
-  auto options = member_options("late");
-  options.bind = address.to_string();
-  cluster again(options);
-  again.start();
-  CHECK(monitor(early).wait_for(2, patience));
-}
-
 TEST_CASE("another cluster's members and another placement's are refused with the reason",
           "[cluster]") {
   cluster seed(member_options("a"));
   seed.start();
-  std::error_code error;
 
   auto options = member_options("b");
   options.cluster = "another";
   cluster foreign(options);
-  foreign.start();
-  error = foreign.join(seeds_of(seed), patience).error;
-  CHECK(error == errc::wrong_cluster);
+  CHECK(foreign.start().join(seeds_of(seed), patience).error == errc::wrong_cluster);
 
   options = member_options("c");
   options.placement = lifering::placement_options::classic();
   cluster differing(options);
-  differing.start();
-  error = differing.join(seeds_of(seed), patience).error;
-  CHECK(error == errc::wrong_placement);
+  const auto refused = differing.start().join(seeds_of(seed), patience);
+  CHECK(refused.error == errc::wrong_placement);
+  CHECK_THAT(refused.message, Catch::Matchers::ContainsSubstring(" segments"));
 
   CHECK(seed.members().size() == 1);
   CHECK(foreign.members().size() == 1);
@@ -142,6 +133,7 @@ TEST_CASE("another cluster's members and another placement's are refused with th
              0;
     }));
   }
+  CHECK(std::ranges::count(monitor(seed).rejections(), "c", &lifering::rejection::name) > 0);
 }
 
 TEST_CASE("a member that leaves is reported as left, and may join again with the same object",
@@ -207,40 +199,11 @@ TEST_CASE("a member that leaves is reported as left, and may join again with the
   }
 }
 
-TEST_CASE("what a member says of itself reaches the others", "[cluster]") {
-  event_memory seen;
-  pair_of_members both;
-  cluster &first = both.first, &second = both.second;
-  seen.attach(first);
-  second.update({.metadata = "version=2", .service = "10.2.3.4:80"});
-  CHECK(eventually([&] { return find_member(first, "b")->metadata == "version=2"; }));
-  CHECK(find_member(first, "b")->service == "10.2.3.4:80");
-  CHECK(second.self().metadata == "version=2");
-
-  second.update({.weight = 0});
-  CHECK(eventually([&] {
-    for (int i = 0; i < 50; ++i) {
-      if (first.owner(std::to_string(i))->name != "a") return false;
-    }
-    return first.ring().fingerprint() == second.ring().fingerprint();
-  }));
-  second.update({.weight = weight{}});
-  CHECK(eventually([&] { return first.ring().share("b") > 0; }));
-
-  second.drain();
-  CHECK(eventually([&] { return first.ring().find("b") == nullptr; }));
-  CHECK(first.members().size() == 2);
-  second.serve();
-  CHECK(eventually([&] { return first.ring().find("b") != nullptr; }));
-  CHECK(seen.has(event_kind::updated, "b"));
-}
-
 TEST_CASE("a second process under one name is refused and told where the first is", "[cluster]") {
   cluster seed(member_options("seed"));
   seed.start();
   cluster first(member_options("same"));
-  first.start();
-  first.join(seeds_of(seed)).or_throw();
+  first.start().join(seeds_of(seed)).or_throw();
   cluster second(member_options("same"));
   second.start();
   const bool asks_the_first = GENERATE(false, true);
@@ -265,8 +228,7 @@ TEST_CASE("an instance that was replaced while frozen learns it from probes, and
   REQUIRE(monitor(seed).wait_for(2, patience));
   older.freeze();
   cluster newer(without_push_pull("same"));
-  newer.start();
-  newer.join(seeds_of(seed)).or_throw();
+  newer.start().join(seeds_of(seed)).or_throw();
   older.thaw();
   REQUIRE(older.events.has(event_kind::superseded, "same"));
   CHECK(older.member.ring().find("same") == nullptr);

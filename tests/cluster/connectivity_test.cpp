@@ -1,4 +1,6 @@
 // Whether a member is alone, joined or refused, and what it owns meanwhile.
+#include <lifering/testing.hpp>
+
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
 
@@ -43,13 +45,11 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
     CHECK(first.owns("key"));
   }
   SECTION("one of several seeds waits for a second member, and may outlive it") {
-    auto error = first.join({seeds_of(first).front(), "127.0.0.1:1"}).error;
-    CHECK(error == errc::no_seed_answered);
+    CHECK(first.join({seeds_of(first).front(), "127.0.0.1:1"}).error == errc::no_seed_answered);
     CHECK_FALSE(first.owner("key"));
     options.name = "b";
     cluster second(options);
-    second.start();
-    second.join(seeds_of(first)).or_throw();
+    second.start().join(seeds_of(first)).or_throw();
     CHECK(second.ring().find("b") != nullptr);
     CHECK(eventually([&] { return first.ring().size() == 2 && second.ring().size() == 2; }));
     second.leave().or_throw();
@@ -73,6 +73,7 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   b.join(seeds_of(a)).or_throw();
   CHECK_FALSE(a.owner("key"));
   CHECK_FALSE(b.owner("key"));
+  CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than bootstrap_expect"));
 
   b.drain();  // That is no sign of a cluster that has been founded.
   b.agreed(patience).or_throw();
@@ -91,17 +92,28 @@ TEST_CASE("a refused member knows it, and has the ring of the others", "[connect
   auto options = reserved_port_options("b");
   {
     cluster crashes(options);
-    crashes.start();
-    crashes.join(seeds_of(first)).or_throw();
+    crashes.start().join(seeds_of(first)).or_throw();
     REQUIRE(monitor(first).wait_for(2, patience));
     options.bind = seeds_of(crashes).front();
   }
   REQUIRE(eventually([&] { return !find_member(first, "b"); }));
   options.advertise = "127.0.0.1:1";
   cluster second(options);
-  second.start();
-  second.join(seeds_of(first), ignore_result);
+  second.start().join(seeds_of(first), ignore_result);
   REQUIRE(eventually([&] { return monitor(second).connectivity() == connectivity::refused; }));
   CHECK(second.ring().fingerprint() == first.ring().fingerprint());
   CHECK_FALSE(second.owns("key"));
+}
+
+TEST_CASE("with take_all_when_isolated a member that hears nobody owns every key",
+          "[connectivity][long]") {
+  lifering::testing::network network;
+  auto options = network.options("a");
+  options.take_all_when_isolated = true;
+  cluster a(options), b(network.options("b")), c(network.options("c"));
+  for (cluster* each : {&a, &b, &c})
+    each->start();
+  REQUIRE(eventually([&] { return a.ring().size() == 3 && a.agreed(patience); }));
+  network.partition({"a"});
+  CHECK(eventually([&] { return a.ring().size() == 1; }));
 }

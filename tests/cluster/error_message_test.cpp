@@ -98,8 +98,7 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   {
     cluster member(options);
     member.start();
-    auto error = member.join(seeds, 3s).error;
-    CHECK(error == errc::no_seed_answered);
+    CHECK(member.join(seeds, 3s).error == errc::no_seed_answered);
   }
   CHECK(log.says("No seed has answered yet ("));
   CHECK(log.says(seeds[0] + ": no answer in time"));

@@ -104,8 +104,7 @@ TEST_CASE("a service may found its group only when gossip has nobody left to wai
     options.bootstrap_expect = 2;
     seed.stop();
     cluster member(options);
-    member.start();
-    member.join().or_throw();
+    member.start().join().or_throw();
     CHECK_FALSE(extension(member).may_found());
   }
 }

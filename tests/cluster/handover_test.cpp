@@ -23,8 +23,7 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   seen.attach(first);
   first.start();
   cluster second(member_options("b"));
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  second.start().join(seeds_of(first)).or_throw();
   for (int i = 0; i < 10; ++i) {
     second.serve();
     REQUIRE(second.agreed(patience));
@@ -38,6 +37,8 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
   for (const auto& each : seen.all_of<ring_event>()) {
     CHECK(each.before.version() == version);
     CHECK(each.after.version() == ++version);
+    CHECK(each.version == version);
+    CHECK(each.members == each.after.size());
     if (each.before.find("b") != nullptr && each.after.find("b") == nullptr) ++returns;
   }
   CHECK(returns == 10);
@@ -89,8 +90,7 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
   options.ring_gather = 10s;
   cluster second(options);
   seen.attach(second);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  second.start().join(seeds_of(first)).or_throw();
   second.serve();
   REQUIRE(second.ring().find("b") != nullptr);
   second.update({.weight = 3});
@@ -122,8 +122,7 @@ TEST_CASE("peers learn of our drain only after our own ring has it", "[handover]
   };
   cluster first(options);
   first.start();
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  second.start().join(seeds_of(first)).or_throw();
   drainer = &second;
   second.drain();
   REQUIRE(second.agreed(patience));
@@ -202,6 +201,7 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   second.freeze();
   std::future<lifering::result<lifering::leave_report>> unhurried;
   first.leave(10min, into(unhurried));
+  CHECK(first.join().error == errc::busy);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   std::future<lifering::result<lifering::leave_report>> hurried;
@@ -224,6 +224,7 @@ TEST_CASE("a member that was declared failed learns of it", "[handover]") {
   second.thaw();
   CHECK(second.events.has(event_kind::declared_failed, "b"));
   CHECK(monitor(second.member).times_declared_failed() == 1);
+  CHECK(stat(second.member, "evictions") >= 1);
   CHECK(monitor(first).times_declared_failed() == 0);
 }
 
@@ -236,8 +237,7 @@ TEST_CASE("a restart shows in events and in the diff, though no key moves", "[ha
   REQUIRE(monitor(first).wait_for(2, patience));
   old_instance.freeze();
   cluster new_instance(member_options("b"));
-  new_instance.start();
-  new_instance.join(seeds_of(first)).or_throw();
+  new_instance.start().join(seeds_of(first)).or_throw();
   REQUIRE(seen.has(event_kind::updated, "b"));
   first.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,
@@ -256,11 +256,9 @@ TEST_CASE("suspect() probes a member at once", "[handover]") {
   first.start();
   options.name = "b";
   cluster second(options);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  second.start().join(seeds_of(first)).or_throw();
   REQUIRE(monitor(first).wait_for(2, patience));
-  auto error = monitor(first).suspect("a").error;
-  CHECK(error == errc::unknown_member);
+  CHECK(monitor(first).suspect("a").error == errc::unknown_member);
   const auto before = stat(first, "probes");
   monitor(first).suspect("b").or_throw();
   first.update({.metadata = "refreshes the metrics"});
@@ -269,14 +267,10 @@ TEST_CASE("suspect() probes a member at once", "[handover]") {
 }
 
 TEST_CASE("named services are set one by one and reach the peers", "[handover]") {
-  cluster first(member_options("a"));
-  first.start();
   auto options = member_options("b");
   options.services = {{"http", "10.0.0.2:80"}, {"old", "10.0.0.2:81"}};
-  cluster second(options);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
-  REQUIRE(monitor(first).wait_for(2, patience));
+  pair_of_members both(options);
+  cluster &first = both.first, &second = both.second;
   second.update({.services = {{"shards", "10.0.0.2:82"}}});
   second.update({.services = {{"old", ""}}});
   auto error = thrown_by([&] { second.update({.services = {{"long", std::string(256, 'x')}}}); });

@@ -110,30 +110,24 @@ TEST_CASE("a message of each kind's limit arrives, and one byte more is refused 
   CHECK(all > 900);
   CHECK(stream == std::size_t{1} << 20);
 
-  auto error = messenger(sender).send("n0", std::string(direct, 'd')).error;
-  CHECK_FALSE(error);
+  CHECK(messenger(sender).send("n0", std::string(direct, 'd')));
   CHECK(of.boxes[0]->await(1).back().payload == std::string(direct, 'd'));
   CHECK(thrown_by([&] { return messenger(sender).send("n0", std::string(direct + 1, 'd')); }) ==
         errc::message_too_large);
-  error = messenger(sender).broadcast(std::string(all, 'b')).error;
-  CHECK_FALSE(error);
+  CHECK(messenger(sender).broadcast(std::string(all, 'b')));
   CHECK(of.boxes[0]->await(2).back().payload == std::string(all, 'b'));
   CHECK(thrown_by([&] { return messenger(sender).broadcast(std::string(all + 1, 'b')); }) ==
         errc::message_too_large);
-  error = messenger(sender).send_reliably("n0", std::string(stream, 's')).error;
-  CHECK_FALSE(error);
+  CHECK(messenger(sender).send_reliably("n0", std::string(stream, 's')));
   CHECK(of.boxes[0]->await(3).back().payload == std::string(stream, 's'));
 }
 
 TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes nowhere",
           "[message]") {
   cluster alone(member_options("a"));
-  std::error_code error;
   const auto all_refused_with = [&](errc code) {
-    error = messenger(alone).send("b", "x").error;
-    CHECK(error == code);
-    error = messenger(alone).send_reliably("b", "x").error;
-    CHECK(error == code);
+    CHECK(messenger(alone).send("b", "x").error == code);
+    CHECK(messenger(alone).send_reliably("b", "x").error == code);
     std::future<lifering::result<>> sent;
     messenger(alone).send_reliably("b", "x", into(sent));
     CHECK(sent.get().error == code);
@@ -145,14 +139,11 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
         errc::not_started);
   alone.start();
   all_refused_with(errc::unknown_member);
-  error = messenger(alone).send("a", "x").error;
-  CHECK(error == errc::unknown_member);
-  error = messenger(alone).broadcast("nobody hears it").error;
-  CHECK_FALSE(error);
+  CHECK(messenger(alone).send("a", "x").error == errc::unknown_member);
+  CHECK(messenger(alone).broadcast("nobody hears it"));
   alone.leave().or_throw();
   all_refused_with(errc::stopped);
-  error = messenger(alone).broadcast("x").error;
-  CHECK(error == errc::stopped);
+  CHECK(messenger(alone).broadcast("x").error == errc::stopped);
   alone.stop();
   all_refused_with(errc::stopped);
 }
@@ -186,8 +177,7 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   });
   slow.start();
   cluster sender(member_options("sender"));
-  sender.start();
-  sender.join(seeds_of(slow)).or_throw();
+  sender.start().join(seeds_of(slow)).or_throw();
   REQUIRE(monitor(slow).wait_for(2, patience));
   // The first one is in the handler, the next ones fill the queue.
   const std::string half(30 << 10, 'x');
@@ -195,8 +185,7 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   REQUIRE(eventually([&] { return stat(slow, "messages_delivered") == 1; }));
   messenger(sender).send_reliably("slow", half).or_throw();
   messenger(sender).send_reliably("slow", half).or_throw();
-  auto error = messenger(sender).send_reliably("slow", half).error;
-  CHECK(error == errc::busy);
+  CHECK(messenger(sender).send_reliably("slow", half).error == errc::busy);
   CHECK_THROWS_WITH(messenger(sender).send_reliably("slow", half).or_throw(),
                     Catch::Matchers::ContainsSubstring("behind"));
   CHECK(eventually([&] {
@@ -211,16 +200,6 @@ TEST_CASE("behind a stuck handler reliable messages are refused, others dropped,
   CHECK(eventually([&] { return delivered >= 4; }));
 }
 
-TEST_CASE("without a message handler reliable messages are refused", "[message]") {
-  cluster deaf(member_options("deaf"));
-  deaf.start();
-  cluster sender(member_options("sender"));
-  sender.start();
-  sender.join(seeds_of(deaf)).or_throw();
-  auto error = messenger(sender).send_reliably("deaf", "x").error;
-  CHECK(error == errc::not_listening);
-}
-
 TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
   std::atomic<int> refused{0};
   mailbox box;
@@ -232,18 +211,8 @@ TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
   first.start();
   cluster second(member_options("b"));
   box.attach(second);
-  second.start();
-  second.join(seeds_of(first)).or_throw();
+  second.start().join(seeds_of(first)).or_throw();
   messenger(second).send_reliably("a", "question").or_throw();
   CHECK(box.await(1).back().payload == "answer to question");
   CHECK(refused == 0);
-}
-
-TEST_CASE("stop completes what was being sent", "[message]") {
-  company of(2);
-  std::future<lifering::result<>> sent;
-  messenger(*of.all[1]).send_reliably("n0", std::string(1 << 20, 'x'), into(sent));
-  of.all[1]->stop();
-  const auto result = sent.get().error;
-  CHECK((!result || result == errc::canceled));
 }

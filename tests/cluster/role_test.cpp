@@ -81,11 +81,9 @@ TEST_CASE("tombstones are listed with how they went, and forgotten ones as left"
   CHECK(monitor(first).tombstones().empty());
   {
     cluster crashes(member_options("crashed"));
-    crashes.start();
-    crashes.join(seeds_of(first)).or_throw();
+    crashes.start().join(seeds_of(first)).or_throw();
     cluster leaves(member_options("gone"));
-    leaves.start();
-    leaves.join(seeds_of(first)).or_throw();
+    leaves.start().join(seeds_of(first)).or_throw();
     leaves.leave().or_throw();
   }
   REQUIRE(eventually([&] { return monitor(first).tombstones().size() == 2; }));
@@ -99,6 +97,21 @@ TEST_CASE("tombstones are listed with how they went, and forgotten ones as left"
   CHECK(monitor(first).tombstones()[0].state == lifering::member_state::left);
   CHECK(monitor(first).forget("crashed").error == errc::unknown_member);
   CHECK(monitor(first).forget("nobody").error == errc::unknown_member);
+}
+
+TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[role][long]") {
+  const std::string role = GENERATE("serving", "drained", "observer");
+  CAPTURE(role);
+  pair_of_members both;
+  if (role == "drained") both.second.drain();
+  if (role == "observer") both.second.update({.weight = 0});
+  REQUIRE(both.second.agreed(patience));
+  both.second.stop();
+  REQUIRE(eventually([&] { return monitor(both.first).unreplaced().size() == 1; }));
+  CHECK(monitor(both.first).missing().empty() == (role != "serving"));
+  CHECK(stat(both.first, "members_unreplaced") == (role == "serving" ? 1 : 0));
+  CHECK(stat(both.first, "members_failed") == 1);
+  CHECK(monitor(both.second).protocol_lag() == 0ms);
 }
 
 TEST_CASE("agreement counts the peers that have our ring, and those not heard since it changed",

@@ -91,13 +91,21 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     const auto pins = routing(c).pins();
     REQUIRE(pins.size() == 1);
     CHECK((pins[0].key == "big" && pins[0].member == target && pins[0].owner == target));
+    CHECK(pins[0].segment == a.ring().segment("big"));
   }
   CHECK(std::ranges::count(extension(b).service_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error == errc::unknown_member);
   CHECK(routing(b).pin("", "a").error == lifering::errc::empty_key);
+  CHECK(routing(b).pin(std::string(256, 'k'), "a").error == errc::invalid_claim);
+  CHECK(routing(b).dedicate("nobody").error == errc::unknown_member);
   REQUIRE(routing(b).unpin("big", long_enough));
   CHECK(b.ring().fingerprint() == unpinned);
+  // One member may have two keys of a segment. The list is sorted by key.
+  for (const std::string& key : member_names{"big", neighbour_of(b.ring(), "big")})
+    CHECK(routing(b).pin(key, "a", long_enough));
+  CHECK(routing(b).pin("another", "b", long_enough));
+  CHECK(routing(b).pins().back().key == "big");
 }
 
 TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routing][long]") {
@@ -241,6 +249,7 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   given.pins.clear();
   restart_b([&] {
     REQUIRE(eventually([&] { return !monitor(a).tombstones().empty(); }));
+    CHECK(routing(a).unpin("away", long_enough));  // A member that has left holds nothing up.
     REQUIRE(routing(a).pin("away", "a", long_enough));
   });
   CHECK(eventually([&] { return holders(a, "away") == member_names{"a"}; }));
@@ -252,6 +261,11 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   restart_b([] {});
   CHECK(routing(a).pins().size() == 2);
   CHECK_FALSE(all.members.back()->self().claims_on().dedicated);
+  for (const bool is_in_options : {true, false}) {
+    given.dedicated = is_in_options;
+    restart_b([] {});
+    CHECK(all.members.back()->self().claims_on().dedicated == is_in_options);
+  }
 }
 
 TEST_CASE("a pin that a later one replaces leaves the pins file too", "[cluster][routing]") {
@@ -335,6 +349,7 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   canary.drain();
   REQUIRE(canary.agreed(long_enough));
   CHECK(routing(a).pins().at(0).owner == "a");
+  CHECK(extension(canary).service_metrics().at(0).value == 0);  // The pin has no effect.
 
   given.placement = placement_options::classic();
   CHECK(given.validate().value().code == errc::invalid_placement);
@@ -345,7 +360,8 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
-  REQUIRE(extension(b).claim("", {9, 3}));
+  REQUIRE(extension(b).claim("", {9, 3, 9}));
+  CHECK(std::ranges::count(extension(b).service_metrics(), "routing_claim", &metric::name) == 2);
   CHECK(b.ring().claim_of(3) != nullptr);
   CHECK_THROWS(extension(b).claim("", {1024}));
   result<> pinned;
@@ -393,6 +409,9 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   REQUIRE(b.agreed(long_enough));
   CHECK(a.ring("history").size() == 2);
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
+  CHECK_THROWS(extension(a).set_segment_bits("", 6));
+  CHECK_THROWS(extension(a).set_segment_bits("history", named_ring_bits_max + 1));
+  REQUIRE(extension(a).set_segment_bits("history", 6));  // The fewest that anybody asks for count.
   REQUIRE(extension(b).set_segment_bits("history", 4));
   REQUIRE(routing(b, "history").pin("k", "b", long_enough));
   REQUIRE(b.agreed(long_enough));
@@ -406,8 +425,11 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   REQUIRE(!events.empty());
   CHECK(events.front().before.size() == 1);
   CHECK(events.back().fingerprint == last);
-  for (const ring_event& each : events)
+  for (const ring_event& each : events) {
     CHECK(each.moved * 0x1p32 == static_cast<double>(diff(each.before, each.after).moved()));
+    CHECK(each.service == "history");
+    CHECK(each.number == 0);
+  }
   CHECK(std::ranges::all_of(main_events, &std::string::empty));
 }
 

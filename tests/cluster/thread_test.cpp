@@ -40,30 +40,20 @@ bool is_whole(const cluster& member) {
 
 /// Calls every function that changes or sends something. Returns the first unexpected error.
 std::error_code change_everything(cluster& member, int round) {
-  std::error_code error;
   std::error_code found;
-  const auto note = [&] {
+  const auto note = [&](std::error_code error) {
     if (!is_expected(error) && !found) found = error;
   };
-  error = thrown_by([&] { member.update({.metadata = "round " + std::to_string(round)}); });
-  note();
-  error = thrown_by([&] { member.update({.weight = 1 + round % 2}); });
-  note();
-  error = thrown_by([&] { member.update({.service = "10.0.0.1:" + std::to_string(round)}); });
-  note();
-  error = thrown_by([&] { round % 3 == 0 ? member.drain() : member.serve(); });
-  note();
-  error = thrown_by([&] { monitor(member).set_health(round % 5 != 0); });
-  note();
-  error = messenger(member).send("a", "hello").error;
-  note();
-  if (round % 10 == 0) error = messenger(member).broadcast("hello all").error;
-  note();
-  if (round % 10 == 5) error = messenger(member).send_reliably("a", std::string(5000, 'x')).error;
-  note();
+  note(thrown_by([&] { member.update({.metadata = "round " + std::to_string(round)}); }));
+  note(thrown_by([&] { member.update({.weight = 1 + round % 2}); }));
+  note(thrown_by([&] { member.update({.service = "10.0.0.1:" + std::to_string(round)}); }));
+  note(thrown_by([&] { round % 3 == 0 ? member.drain() : member.serve(); }));
+  note(thrown_by([&] { monitor(member).set_health(round % 5 != 0); }));
+  note(messenger(member).send("a", "hello").error);
+  if (round % 10 == 0) note(messenger(member).broadcast("hello all").error);
+  if (round % 10 == 5) note(messenger(member).send_reliably("a", std::string(5000, 'x')).error);
   // This call waits, so that requests don't pile up in front of the joining threads.
-  error = monitor(member).forget("nobody").error;
-  note();
+  note(monitor(member).forget("nobody").error);
   messenger(member).send_reliably("a", "hello", ignore_result);
   return found;
 }

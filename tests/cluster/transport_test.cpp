@@ -113,9 +113,12 @@ TEST_CASE("over a transport one source takes no more places than are its own", "
   options.limits.streams_per_source = 16;
   memory_member one(std::move(options));
   std::vector<std::shared_ptr<lifering::transport_stream>> held;
-  for (int i = 0; i < 100; ++i)
+  std::optional<freezer> frozen(*one.member);  // Only 128 streams wait for it.
+  for (int i = 0; i < 130; ++i)
     held.push_back(network->open_stream(host_address(9), host_address(1)));
-  CHECK(eventually([&] { return stat(*one.member, "streams_refused_source") == 84; }));
+  frozen.reset();
+  CHECK(eventually([&] { return stat(*one.member, "streams_refused_source") == 128 - 16; }));
+  CHECK(stat(*one.member, "dropped", "no_room") == 2);
 }
 
 TEST_CASE("what unknown senders send over a transport is judged as over sockets",

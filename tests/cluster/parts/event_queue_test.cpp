@@ -83,14 +83,6 @@ TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
   CHECK(queue.merged() == 0);
 }
 
-TEST_CASE("below the limit nothing is folded", "[event_queue]") {
-  event_queue queue(16, 0);
-  queue.push(joined("a"));
-  queue.push(suspected("a"));
-  queue.push(recovered("a"));
-  CHECK(drain_members(queue).size() == 3);
-}
-
 TEST_CASE("a full queue folds the events of one member into what differs", "[event_queue]") {
   auto queue = full_queue();
 
@@ -129,21 +121,18 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     CHECK(all.back().subject.epoch == 2);
     CHECK(all.back().restarted);
   }
-  SECTION("failed stays failed, whatever came before it") {
-    queue.push(suspected("known"));
-    queue.push(failed("known"));
-    const auto all = drain_members(queue);
-    CHECK(all.back().kind == event_kind::failed);
-  }
   SECTION("rings are folded and their moved shares added up") {
     queue.push(ring(1, 0.5));
     queue.push(ring(2, 0.3));
     queue.push(ring(3, 0.4));
+    ring_event named = ring(9, 0.1);
+    named.service = "history";
+    queue.push(named);
     std::vector<ring_event> rings;
     while (const auto value = queue.pop()) {
       if (const auto* one = std::get_if<ring_event>(&*value)) rings.push_back(*one);
     }
-    REQUIRE(rings.size() == 1);
+    REQUIRE(rings.size() == 2);
     CHECK(rings[0].version == 3);
     CHECK(rings[0].moved == 1.0);
   }
@@ -159,6 +148,21 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     CHECK(all[4].kind == event_kind::isolated);
     CHECK(all[6].kind == event_kind::superseded);
   }
+}
+
+TEST_CASE("a folded event has the kind of the whole change", "[event_queue]") {
+  const auto kind_of = [](member_state before, member_state after, std::uint64_t epoch = 1) {
+    auto queue = full_queue();
+    queue.push({event_kind::updated, {}, make("a", before), make("a", before)});
+    queue.push({event_kind::updated, {}, make("a", before), make("a", after, epoch)});
+    return drain_members(queue).back().kind;
+  };
+  CHECK(kind_of(member_state::alive, member_state::failed) == event_kind::failed);
+  CHECK(kind_of(member_state::alive, member_state::left) == event_kind::left);
+  CHECK(kind_of(member_state::alive, member_state::suspect) == event_kind::suspected);
+  CHECK(kind_of(member_state::suspect, member_state::suspect) == event_kind::updated);
+  CHECK(kind_of(member_state::suspect, member_state::alive) == event_kind::recovered);
+  CHECK(kind_of(member_state::suspect, member_state::alive, 2) == event_kind::updated);
 }
 
 TEST_CASE("an application that is far behind ends with the right view", "[event_queue]") {
@@ -241,6 +245,7 @@ TEST_CASE("a member whose connectivity keeps changing doesn't overfill the queue
     for (const auto kind : {event_kind::isolated, event_kind::declared_failed})
       queue.push({kind, {}, {}, make("me", member_state::alive)});
     queue.push(lifering::connectivity_event{});
+    queue.push(lifering::readiness_event{});
   }
-  CHECK(queue.size() == 4 + 3);
+  CHECK(queue.size() == 4 + 4);
 }

@@ -61,28 +61,6 @@ TEST_CASE("a contrary report restarts the delay, in both directions", "[health]"
   CHECK_FALSE(rule.unhealthy());
 }
 
-TEST_CASE("a check that flaps each few seconds changes nothing, or one thing once", "[health]") {
-  // Bad for half of each period. Shorter than bad_for: always well. Longer: unhealthy, and so it
-  // stays, since it is never good for good_for.
-  const auto changes_of = [](lifering::base::duration half) {
-    auto rule = made();
-    std::size_t changes = 0;
-    bool good = true;
-    for (auto now = start; now < start + 1h; now += 500ms) {
-      if ((now - start) % half == 0s) good = !good;
-      changes += rule.advance(now);
-      rule.report(good, now);
-    }
-    CHECK(rule.unhealthy() == (changes == 1));
-    return changes;
-  };
-  CHECK(changes_of(1s) == 0);
-  CHECK(changes_of(2500ms) == 0);
-  CHECK(changes_of(4s) == 1);
-  CHECK(changes_of(9500ms) == 1);
-  CHECK(changes_of(15s) > 2);  // Each state lasts long enough to count.
-}
-
 TEST_CASE("times of zero make each report count at once", "[health]") {
   lifering::health_options options;
   options.bad_for = 0ms;

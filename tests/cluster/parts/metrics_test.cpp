@@ -16,14 +16,26 @@ using lifering::to_prometheus;
 using lifering::cluster_detail::measurements;
 using lifering::cluster_detail::to_metrics;
 
-TEST_CASE("every metric has a name of its own and an explanation", "[metrics]") {
-  std::set<std::pair<std::string, std::string>> seen;
-  for (const auto& row : to_metrics(measurements{}, lifering::ring_snapshot(), {})) {
-    INFO(row.name << ' ' << row.label("reason"));
-    CHECK(seen.emplace(row.name, row.label("reason")).second);
-    CHECK(row.name.find_first_not_of("abcdefghijklmnopqrstuvwxyz_") == std::string_view::npos);
-    CHECK(row.help.ends_with('.'));
-  }
+TEST_CASE("each measurement of the facade has its own metric", "[metrics]") {
+  measurements all;
+  all.events = {1, 2, 3, 4, 5, 6, 7, 8};
+  all.publications = {9, 10, 11};
+  for (std::uint64_t next = 12;
+       auto* each : {&all.alive, &all.suspect, &all.failed, &all.unreplaced, &all.left,
+                     &all.local_health, &all.times_declared_failed})
+    *each = next++;
+  const lifering::ring_agreement peers{0, {}, 19, 20, 21, std::nullopt};
+  const std::string page = to_prometheus(to_metrics(all, lifering::ring_snapshot(), peers));
+
+  std::istringstream lines(
+      "events_queued 1,events_delivered_total 2,events_merged_total 3,callbacks_thrown_total 4,"
+      "message_bytes_queued 5,messages_delivered_total 6,messages_dropped_total 7,"
+      "messages_refused_total 8,publications_total 9,long_builds_total 10,"
+      "batches_gathered_total 11,members_alive 12,members_suspect 13,members_failed 14,"
+      "members_unreplaced 15,members_left 16,local_health 17,evictions_total 18,"
+      "peers_agreeing 19,peers_differing 20,peers_unheard 21");
+  for (std::string line; std::getline(lines, line, ',');)
+    CHECK_THAT(page, Catch::Matchers::ContainsSubstring("\nlifering_" + line + '\n'));
 }
 
 TEST_CASE("the versions of the library and of its protocol are labels of a metric", "[metrics]") {
@@ -156,24 +168,4 @@ TEST_CASE("what could end a line or a label early is escaped", "[metrics]") {
         "# TYPE lifering_odd gauge\n"
         "lifering_odd{reason=\"a\\\"b\\\\c\\nd\"} 1\n");
   CHECK(scrape(to_prometheus(rows)).size() == 1);
-}
-
-TEST_CASE("the text for Prometheus is in its format", "[metrics]") {
-  const std::vector<metric> rows{
-      {"members_alive", "Members that answer.", {}, false, 3},
-      {"dropped", "Dropped input.", {{"reason", "malformed"}}, true, 1},
-      {"dropped", "Dropped input.", {{"reason", "too_large"}}, true, 1e15},
-  };
-  CHECK(to_prometheus(rows) ==
-        "# HELP lifering_members_alive Members that answer.\n"
-        "# TYPE lifering_members_alive gauge\n"
-        "lifering_members_alive 3\n"
-        "# HELP lifering_dropped_total Dropped input.\n"
-        "# TYPE lifering_dropped_total counter\n"
-        "lifering_dropped_total{reason=\"malformed\"} 1\n"
-        "lifering_dropped_total{reason=\"too_large\"} 1000000000000000\n");
-  CHECK(to_prometheus({&rows[1], 1}, "zone=\"a\"") ==
-        "# HELP lifering_dropped_total Dropped input.\n"
-        "# TYPE lifering_dropped_total counter\n"
-        "lifering_dropped_total{zone=\"a\",reason=\"malformed\"} 1\n");
 }

@@ -2,6 +2,7 @@
 #include <functional>
 #include <lifering/cluster/options.hpp>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "support/catch.hpp"
@@ -94,18 +95,13 @@ TEST_CASE("names may hold any bytes and reach their limit", "[options]") {
   CHECK_FALSE(given.validate().has_value());
 }
 
-TEST_CASE("a message shows bytes that can't be printed in hexadecimal", "[options]") {
-  auto given = valid();
-  given.bind = "\x01\xff";
-  const auto found = given.validate();
-  REQUIRE(found.has_value());
-  CHECK(found->text.find("\"\\x01\\xff\"") != std::string::npos);
-}
-
 TEST_CASE("addresses are checked", "[options]") {
   const auto bind = [](std::string text) { return [text](options& o) { o.bind = text; }; };
   const auto advertise = [](std::string text) {
     return [text](options& o) { o.advertise = text; };
+  };
+  const auto name_server = [](std::string text) {
+    return [text](options& o) { o.name_server = text; };
   };
   check({
       {"empty", bind(""), errc::invalid_address, "\"\""},
@@ -113,6 +109,7 @@ TEST_CASE("addresses are checked", "[options]") {
       {"port too great", bind("127.0.0.1:65536"), errc::invalid_address,
        "\"127.0.0.1:65536\", whose port is above 65535"},
       {"words", bind("nonsense"), errc::invalid_address, "IP:PORT"},
+      {"bytes that can't be printed", bind("\x01\xff"), errc::invalid_address, R"("\x01\xff")"},
       {"multicast", bind("224.0.0.1:7946"), errc::invalid_address, "224.0.0.1:7946"},
       {"broadcast", bind("255.255.255.255:0"), errc::invalid_address, "255.255.255.255:0"},
       {"v6 without brackets", bind("::1:7000"), errc::invalid_address, "[::]:7946"},
@@ -126,11 +123,18 @@ TEST_CASE("addresses are checked", "[options]") {
       {"unspecified", advertise("0.0.0.0:7946"), errc::invalid_address, "0.0.0.0:7946"},
       {"v6 unspecified", advertise("[::]:7946"), errc::invalid_address, "[::]:7946"},
       {"v6 multicast", advertise("[ff02::1]:7946"), errc::invalid_address, "[ff02::1]"},
+      {"to all", advertise("255.255.255.255:80"), errc::invalid_address, "255.255.255.255"},
+      {"no host", advertise("no host:80"), errc::invalid_address, "no host"},
+      {"network", [](options& o) { o.allow = {"10.0.0.0/40"}; }, errc::invalid_address, "0/40"},
+      {"v6 name server", name_server("[::1]:53"), errc::invalid_address, "[::1]:53"},
+      {"any name server", name_server("0.0.0.0"), errc::invalid_address, "0.0.0.0"},
+      {"name server's port", name_server("10.0.0.1:0"), errc::invalid_address, "10.0.0.1:0"},
   });
   for (const auto* fine : {"127.0.0.1", "0.0.0.0:0", "[::]:7946", "[::1]:7946", "10.0.0.1:1"}) {
     INFO(fine);
     auto given = valid();
     given.bind = fine;
+    given.name_server = "10.0.0.53";
     CHECK_FALSE(given.validate().has_value());
   }
 }
@@ -142,79 +146,56 @@ TEST_CASE("the default bind takes an IPv6 address to advertise, with or without 
   CHECK_FALSE(given.validate().has_value());
 }
 
-TEST_CASE("message, ring and health options are checked", "[options]") {
-  check({
-      {"hardly any room", [](options& o) { o.limits.message_queue = 65535; }, errc::invalid_option,
-       "limits.message_queue is 65535"},
-      {"too much room", [](options& o) { o.limits.message_queue = (1 << 30) + 1; },
-       errc::invalid_option, "65536 to 1073741824"},
-      {"endless gathering", [](options& o) { o.ring_gather = 10001ms; }, errc::invalid_option,
-       "ring_gather is 10001 ms"},
-      {"gathering backwards", [](options& o) { o.ring_gather = -1ms; }, errc::invalid_option,
-       "ring_gather is -1 ms"},
-      {"endless patience", [](options& o) { o.health.bad_for = 25h; }, errc::invalid_option,
-       "health.bad_for"},
-      {"negative patience", [](options& o) { o.health.good_for = -1ms; }, errc::invalid_option,
-       "health.good_for is -1 ms"},
-  });
-}
-
-TEST_CASE("the protocol's timing is checked, each value and against its neighbours", "[options]") {
-  check({
-      {"no probe interval", [](options& o) { o.protocol.probe_interval = 0ms; },
-       errc::invalid_option, "probe_interval is 0 ms"},
-      {"no probe timeout", [](options& o) { o.protocol.probe_timeout = 0ms; }, errc::invalid_option,
-       "probe_timeout is 0 ms"},
-      {"timeout of an interval",
-       [](options& o) { o.protocol.probe_timeout = o.protocol.probe_interval; },
-       errc::invalid_option, "below protocol.probe_interval"},
-      {"timeout above the interval", [](options& o) { o.protocol.probe_timeout = 2s; },
-       errc::invalid_option, "2000 ms"},
-      {"negative outage", [](options& o) { o.protocol.tolerated_outage = -1ms; },
-       errc::invalid_option, "tolerated_outage is -1 ms"},
-      {"many helpers", [](options& o) { o.protocol.indirect_probes = 17; }, errc::invalid_option,
-       "0 to 16"},
-      {"no suspicion", [](options& o) { o.protocol.suspicion_multiplier = 0; },
-       errc::invalid_option, "1 to 100"},
-      {"no stretch", [](options& o) { o.protocol.suspicion_stretch = 0; }, errc::invalid_option,
-       "suspicion_stretch is 0"},
-      {"no gossip interval", [](options& o) { o.protocol.gossip_interval = 0ms; },
-       errc::invalid_option, "gossip_interval is 0 ms"},
-      {"nobody to gossip with", [](options& o) { o.protocol.gossip_peers = 0; },
-       errc::invalid_option, "gossip_peers is 0"},
-      {"no retransmission", [](options& o) { o.protocol.retransmit_multiplier = 0; },
-       errc::invalid_option, "retransmit_multiplier"},
-      {"hasty push-pull", [](options& o) { o.protocol.push_pull_interval = 99ms; },
-       errc::invalid_option, "99 ms"},
-      {"no stream timeout", [](options& o) { o.protocol.stream_timeout = 0ms; },
-       errc::invalid_option, "stream_timeout is 0 ms"},
-      {"short hold-down", [](options& o) { o.protocol.hold_down = 999ms; }, errc::invalid_option,
-       "0 (off) or 1000 ms"},
-      {"short tombstones", [](options& o) { o.protocol.tombstone_time = 1s; }, errc::invalid_option,
-       "5000 ms"},
-      {"negative interval", [](options& o) { o.protocol.probe_interval = -5ms; },
-       errc::invalid_option, "-5 ms"},
-  });
+TEST_CASE("each number has the range that its header states", "[options]") {
   auto given = valid();
-  given.protocol.push_pull_interval = 0ms;  // the timer is off
-  given.protocol.indirect_probes = 0;
-  CHECK_FALSE(given.validate().has_value());
+  // The message about a value that is far too great, without that value.
+  const auto range_of = [&given]<class Number>(Number& option) {
+    const Number usual = std::exchange(option, Number(2'000'000'000));
+    std::string text = given.validate().value().text;
+    option = usual;
+    const auto value = text.find(" is 2000000000");
+    return text.replace(value, text.find("must be") + 7 - value, ":");
+  };
+  auto& timing = given.protocol;
+  CHECK(range_of(timing.probe_interval) == "protocol.probe_interval: 10 ms to 60000 ms");
+  CHECK(range_of(timing.probe_timeout) == "protocol.probe_timeout: 1 ms to 60000 ms");
+  CHECK(range_of(timing.indirect_probes) == "protocol.indirect_probes: 0 to 16");
+  CHECK(range_of(timing.suspicion_multiplier) == "protocol.suspicion_multiplier: 1 to 100");
+  CHECK(range_of(timing.suspicion_stretch) == "protocol.suspicion_stretch: 1 to 100");
+  CHECK(range_of(timing.tolerated_outage) == "protocol.tolerated_outage: 0 ms to 3600000 ms");
+  CHECK(range_of(timing.gossip_interval) == "protocol.gossip_interval: 1 ms to 60000 ms");
+  CHECK(range_of(timing.gossip_peers) == "protocol.gossip_peers: 1 to 100");
+  CHECK(range_of(timing.retransmit_multiplier) == "protocol.retransmit_multiplier: 1 to 100");
+  CHECK(
+      range_of(timing.push_pull_interval).ends_with("interval: 0 (off) or 100 ms to 86400000 ms"));
+  CHECK(range_of(timing.stream_timeout) == "protocol.stream_timeout: 10 ms to 600000 ms");
+  CHECK(range_of(timing.tombstone_time) == "protocol.tombstone_time: 5000 ms to 604800000 ms");
+  CHECK(range_of(timing.missing_time) == "protocol.missing_time: 0 ms to 604800000 ms");
+  CHECK(range_of(timing.hold_down) == "protocol.hold_down: 0 (off) or 1000 ms to 3600000 ms");
+  CHECK(range_of(given.limits.datagram) == "limits.datagram: 512 to 65507");
+  CHECK(range_of(given.limits.members) == "limits.members: 2 to 1000000");
+  CHECK(range_of(given.limits.tombstones) == "limits.tombstones: 16 to 1000000");
+  CHECK(range_of(given.limits.streams) == "limits.streams: 4 to 10000");
+  CHECK(range_of(given.limits.streams_per_source) == "limits.streams_per_source: 1 to 10000");
+  CHECK(range_of(given.limits.event_queue) == "limits.event_queue: 16 to 1000000");
+  CHECK(range_of(given.limits.message_queue) == "limits.message_queue: 65536 to 1073741824");
+  CHECK(range_of(given.bootstrap_expect) == "bootstrap_expect: 0 to 16384");
+  CHECK(range_of(given.ring_gather) == "ring_gather: 0 ms to 10000 ms");
+  CHECK(range_of(given.warm_up) == "warm_up: 0 (off) or 100 ms to 86400000 ms");
+  CHECK(range_of(given.health.bad_for) == "health.bad_for: 0 ms to 86400000 ms");
+  CHECK(range_of(given.health.good_for) == "health.good_for: 0 ms to 86400000 ms");
 }
 
-TEST_CASE("limits are checked", "[options]") {
+TEST_CASE("a number just outside of its range is refused, as is one in conflict", "[options]") {
+  constexpr errc invalid = errc::invalid_option;
   check({
-      {"small datagrams", [](options& o) { o.limits.datagram = 511; }, errc::invalid_option,
-       "datagram is 511"},
-      {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, errc::invalid_option,
-       "65507"},
-      {"one member", [](options& o) { o.limits.members = 1; }, errc::invalid_option,
-       "members is 1"},
-      {"few tombstones", [](options& o) { o.limits.tombstones = 15; }, errc::invalid_option,
-       "tombstones is 15"},
-      {"few streams", [](options& o) { o.limits.streams = 3; }, errc::invalid_option,
-       "streams is 3"},
-      {"short queue", [](options& o) { o.limits.event_queue = 15; }, errc::invalid_option,
-       "event_queue is 15"},
+      {"small datagrams", [](options& o) { o.limits.datagram = 511; }, invalid, "is 511"},
+      {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, invalid, "is 65508"},
+      {"gathering backwards", [](options& o) { o.ring_gather = -1ms; }, invalid, "is -1 ms"},
+      {"endless gathering", [](options& o) { o.ring_gather = 10001ms; }, invalid, "is 10001 ms"},
+      {"short hold-down", [](options& o) { o.protocol.hold_down = 999ms; }, invalid, "is 999 ms"},
+      {"late helpers", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid, "be below"},
+      {"few segments", [](options& o) { o.placement.segments = 9; }, errc::invalid_placement, "9"},
   });
 }
 
@@ -228,19 +209,11 @@ TEST_CASE("a member whose record doesn't fit into a datagram is refused", "[opti
   CHECK_FALSE(given.validate().has_value());
 }
 
-TEST_CASE("the placement is checked with the rest", "[options]") {
-  auto given = valid();
-  given.placement.segments = 9;
-  const auto found = given.validate();
-  REQUIRE(found.has_value());
-  CHECK(found->code == errc::invalid_placement);
-}
-
 TEST_CASE("a control token is long and printable, and no message shows it", "[options]") {
   const auto field = GENERATE(&options::control_token, &options::control_read_token);
   auto given = valid();
-  for (const auto& token :
-       {std::string(15, 'x'), std::string(256, 'x'), std::string(20, 'x') + ' '}) {
+  for (const auto& token : {std::string(15, 'x'), std::string(256, 'x'), std::string(20, 'x') + ' ',
+                            std::string(20, 'x') + '\x7f'}) {
     given.*field = token;
     CHECK(given.validate().value().text.find("xxx") == std::string::npos);
   }

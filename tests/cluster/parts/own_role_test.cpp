@@ -90,12 +90,16 @@ TEST_CASE("a hand-over is awaited until a report for our phase comes, or the dea
   parts.advance(member_phase::draining, began + 999ms);
   CHECK_FALSE(ended.has_value());
   CHECK(parts.next_deadline() == began + 1s);
-  if (GENERATE(true, false)) {
-    CHECK(parts.report(queue, {{.settled_in = member_phase::draining}}));
+  const std::string ending = GENERATE("settled", "unavailable", "late");
+  if (ending != "late") {
+    const bool is_available = ending == "settled";  // Nobody waits for one that is not.
+    const auto phase = is_available ? member_phase::draining : member_phase::serving;
+    CHECK(parts.report(queue, {{.available = is_available, .settled_in = phase}}));
     parts.advance(member_phase::draining, began + 999ms);
     CHECK(ended == std::error_code());
   } else {
     CHECK_FALSE(parts.report(queue, {{.settled_in = member_phase::serving, .summary = "other"}}));
+    CHECK(parts.report(queue, {{.settled_in = member_phase::serving, .holds_lease = true}}));
     parts.advance(member_phase::draining, began + 1s);
     CHECK(ended == make_error_code(lifering::errc::timed_out));
   }

@@ -75,6 +75,10 @@ TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]"
   CHECK(at.log.says("its end is missing"));
   std::ofstream(at.path) << std::string(100000, '\xff');
   CHECK(at.read().empty());
+  at.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
+  CHECK(at.read().empty());
+  at.open().save(some_peers(65));
+  CHECK(at.read() == some_peers(64));
 }
 
 TEST_CASE("a file of peers that can't be written is said once, and written when it can",

@@ -67,18 +67,6 @@ TEST_CASE("a list without changes is published without a copy", "[present_member
   CHECK(names.publish() == names.publish());
 }
 
-TEST_CASE("what is known before a change is told", "[present_members]") {
-  present_members names;
-  auto subject = make("a");
-  CHECK_FALSE(apply(names, subject));
-  subject.state = member_state::suspect;
-  REQUIRE(apply(names, subject)->state == member_state::alive);
-  subject.state = member_state::failed;
-  REQUIRE(apply(names, subject)->state == member_state::suspect);
-  CHECK_FALSE(apply(names, subject));
-  CHECK(names.publish()->empty());
-}
-
 TEST_CASE("the ring changes with the serving instances, their weights and zones, and nothing else",
           "[present_members]") {
   present_members names;

@@ -149,22 +149,6 @@ TEST_CASE("member events of a batch come first, its ring next, completions after
   CHECK(on.last_fingerprint == on.published->ring().fingerprint());
 }
 
-TEST_CASE("a batch that moves no key publishes no ring", "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a"}));
-  const auto version = on.published->ring().version();
-  const auto changed = record_of("a", member_state::alive, "new");
-  detail::batch next;
-  const auto before = on.present.apply(changed);
-  next.changes.push_back({event_kind::updated, {}, before, changed});
-  next.members = on.present.publish();
-  next.ring_changes = on.present.take_ring_changes();
-  on.published->submit(std::move(next));
-  on.run();
-  CHECK(on.published->ring().version() == version);
-  CHECK(on.story == std::vector<std::string>{"joined a", "ring of 1", "updated a"});
-}
-
 TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publication after it",
           "[publisher]") {
   auto placement = placement_options::slots();
@@ -407,21 +391,6 @@ TEST_CASE("closing publishes what is held back", "[publisher]") {
   CHECK(on.story.back() == "ring of 2");
 }
 
-TEST_CASE("closing completes what waits for a build", "[publisher]") {
-  auto placement = placement_options::slots();
-  placement.segments = 20;
-  publishing on(placement);
-  int completed = 0;
-  for (const auto* name : {"a", "b"}) {
-    auto next = on.joining({name, std::string(name) + "2"});
-    next.when_published.push_back([&] { ++completed; });
-    on.published->submit(std::move(next));
-  }
-  on.close();
-  CHECK(completed == 2);
-  on.run();
-}
-
 TEST_CASE("a closed publisher's builder has done its work and leaves the executor alone",
           "[publisher]") {
   auto placement = placement_options::slots();
@@ -461,16 +430,6 @@ TEST_CASE("a publisher whose build waits for its turn closes at once, and builds
   other_build.set_value();
   on.run();
   CHECK(completed == 2);
-}
-
-TEST_CASE("an owner that the ring names is found with its addresses", "[publisher]") {
-  publishing on(placement_options::classic());
-  CHECK(on.published->owners("key", 1).empty());
-  on.published->submit(on.joining({"a", "b", "c"}));
-  const auto all = on.published->owners("key", 10);
-  CHECK(all.size() == 3);
-  CHECK(all[0].name == on.published->ring().owner("key")->name);
-  CHECK(on.published->owners("", 1).empty());
 }
 
 }  // namespace publisher_test

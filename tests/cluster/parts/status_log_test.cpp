@@ -1,6 +1,7 @@
 // The log lines about lasting faults: their words and their times.
 #include "cluster/monitor/status_log.hpp"
 
+#include "net/rejection_log.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 
@@ -65,4 +66,29 @@ TEST_CASE("a flood of refused joins is one line with the cause", "[status_log]")
     at.status.join_refused({"b", at.peer, "the cause"}, at.start);
   CHECK(at.log.lines() ==
         std::vector<std::string>{"Refused to admit \"b\" at 10.0.0.2:7000: the cause."});
+}
+
+TEST_CASE("the end of a join is logged with what the member does next", "[status_log]") {
+  using lifering::errc;
+  logged_status at;
+  at.status.connectivity(connectivity::alone, at.self, {}, at.start);
+  for (const errc code : {errc::canceled, errc::busy, errc::wrong_key, errc::name_in_use})
+    at.status.join_ended({code, "why"}, true, false);
+  at.status.join_ended({}, false, false);
+  CHECK(at.log.lines() ==
+        std::vector<std::string>{"Could not join: why. Owning no keys and retrying.",
+                                 "Could not join: why.",
+                                 "No seed was given. Waiting for the expected members."});
+}
+
+TEST_CASE("the last 32 senders that were turned away are kept, each once", "[status_log]") {
+  lifering::net::rejection_log rejected;
+  const auto sender = lifering::endpoint::v4({10, 0, 0, 1}, 7946);
+  for (int i = 0; i < 40; ++i)
+    rejected.add(lifering::errc::wrong_key, sender, true, std::to_string(i));
+  rejected.add(lifering::errc::wrong_key, sender, true, "20");
+  REQUIRE(rejected.entries().size() == 32);
+  CHECK(rejected.entries().front().name == "8");
+  rejected.add(lifering::errc::wrong_key, sender, false);  // The port of a stream says nothing.
+  CHECK(rejected.entries().back().address.port == 0);
 }
