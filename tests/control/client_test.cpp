@@ -154,6 +154,7 @@ TEST_CASE("the client gives the answers that the specification's test vectors st
   CHECK(whole.members()[0].address == "10.0.0.1:7946");
   CHECK(whole.members()[1].services.at("db") == "b:5432");
   CHECK(whole.owner("") == nullptr);
+  CHECK(whole.route("", 1) == nullptr);
 
   std::ifstream page(LIFERING_EXAMPLES "/guide/ring-table.md");
   int rows = 0;
@@ -246,6 +247,17 @@ TEST_CASE("a client that gets no table says why") {
   given.token = "";
   complaint_of(given, "token is missing");
   CHECK(complaint_of(following("z"), "refused") == lifering::errc::unreachable);
+  served_cluster apart;
+  auto newcomer = apart.options('b');
+  newcomer.phase = lifering::member_phase::joining;
+  apart.start(newcomer);
+  CHECK(complaint_of(following("b"), "knows no owners") == lifering::errc::busy);
+  const lifering::control::listener silent(control_of('s'));
+  CHECK(complaint_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
+                     "no table from") == lifering::errc::timed_out);
+  CHECK(lifering::ring_client_options{}.validate());
+  CHECK((lifering::ring_client_options{.members = {"/s"}, .heartbeat = 30001ms}.validate()));
+  CHECK((lifering::ring_client_options{.members = {"/s"}, .timeout = 99ms}.validate()));
 
   for (const char* address : {"", "10.0.0.1", "host", "[::1]", "http://host:80", "host:0"})
     CHECK(lifering::ring_client_options{.members = {address}}.validate());
@@ -673,9 +685,14 @@ TEST_CASE("a client that names no ring follows the one by which the members plac
   lifering::cluster member(given);
   member.start();
   lifering::extension(member).set_segment_bits("cache", 4).or_throw();
-  const lifering::ring_client client({.members = {given.control.text()}, .token = read_token});
+  const lifering::ring_client client(following("a"));
   const auto expected = member.ring(given.control_ring).fingerprint();
   CHECK(eventually([&] { return client.ring().fingerprint() == expected; }));
+  const auto received = std::chrono::steady_clock::now();
+  CHECK(eventually([&] {  // A heartbeat renews its age.
+    const auto elapsed = std::chrono::steady_clock::now() - received;
+    return client.age() + 50ms < elapsed;
+  }));
 }
 
 TEST_CASE("a client finds a member by a host name, and goes on after a name that is unknown") {

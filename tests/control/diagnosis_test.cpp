@@ -61,6 +61,8 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
       {"tcp_blocked here", [](case_file& c) { without_tcp(c).witnesses_to_us = {{"c", {true, false}}}; }},
       {"tcp_blocked there", [](case_file& c) { without_tcp(c).expected.reset(); }},
       {"udp_blocked between", [](case_file& c) { c.to_us->udp = false; }},
+      {"udp_blocked between", [](case_file& c) { c.found.udp_arrived = false; }},
+      {"tcp_blocked between", [](case_file& c) { c.to_us->tcp = false; }},
       {"udp_blocked between", [](case_file& c) { c.witnesses_to_it["c"].udp = false; }},
       {"", [](case_file& c) { c.witnesses_to_it["c"].udp = c.witnesses_to_us["c"].udp = false; }},
       {"held_down there", [](case_file& c) { c.hold_down = std::chrono::seconds{1}; }},

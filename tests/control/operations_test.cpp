@@ -121,7 +121,7 @@ TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[op
   CHECK(std::filesystem::status(c.file).permissions() == std::filesystem::perms{0600});
 }
 
-TEST_CASE("the list of keys has the mode and the ids of each member") {
+TEST_CASE("each member's mode and keys are listed, and a full keyring stops a rotation") {
   operated_member a(operated_options("a")), b(operated_options("b"));
   b.member.join(seeds_of(a.member)).or_throw();
   const auto lists = [&](const std::string& part) {
@@ -130,6 +130,9 @@ TEST_CASE("the list of keys has the mode and the ids of each member") {
   const std::string first_id = a.keys->ids().at(0);
   CHECK(
       lists(R"({"name":"a","encryption":"require","keys":[")" + first_id + R"("],"problem":""})"));
+  for (char digit = '1'; digit <= '7'; ++digit)
+    a.keys->add(std::string(64, digit));
+  CHECK(eventually([&] { return b.rotate().body.find("keyring is full") != std::string::npos; }));
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes no key",
@@ -216,6 +219,7 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
     other.member.stop();  // Brings its counters up to date.
     CHECK(stat(other.member, "updates_received") == 0);
   };
+  CHECK_THAT(a.why("nobody"), ContainsSubstring(R"("well":false,"findings":[{"cause":"unknown")"));
   auto options = operated_options(std::string(200, 'n'));
   check(options, 'a', "not_joined");
   check(options, 'b', "wrong_key");

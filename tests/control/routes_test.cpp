@@ -5,6 +5,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support.hpp"
+#include "support/log_memory.hpp"
 
 namespace routes_test {
 namespace {
@@ -28,6 +29,7 @@ struct trio {
   lifering::options options(const std::string& name) {
     auto given = network.attach(never_failing_options(name));
     given.placement.segments = 10;
+    given.log = log.sink();
     if (name != "a") given.services = {{"db", name + ":5432"}};
     return given;
   }
@@ -41,6 +43,7 @@ struct trio {
     return json::parse(got.body);
   }
 
+  log_memory log;
   lifering::testing::network network;
   cluster a{options("a")}, b{options("b")}, c{options("c")};
   lifering::control::handler of_a{a}, of_b{b};
@@ -65,14 +68,100 @@ TEST_CASE("the views of a ring have its members and their shares, and those that
   CHECK(sought["matches"].number() == 1);
   CHECK(column(sought["members"], "name") == texts{"a", "c", "b"});
   CHECK(sought["rings"][0].text() == "db");
+  CHECK(overview({{"find", "10.0.0.2:"}})["matches"].number() == 1);
+  CHECK(eventually([&] {
+    const json row = all.ask("GET", "/members")["members"][1];
+    const auto is_unknown = [&](const std::string& field) { return row[field].is_null(); };
+    return std::ranges::none_of(texts{"since", "heard", "rtt", "ring"}, is_unknown) &&
+           row["ring"].text() == "same" && !row["missing"].boolean();
+  }));
 
   REQUIRE(all.c.leave(patience));
   REQUIRE(eventually([&] { return monitor(all.a).tombstones().size() == 1; }));
   CHECK(column(all.ask("GET", "/members")["members"], "state") == texts{"alive", "alive", "left"});
   const json rows = overview({{"find", "c"}})["members"];
   CHECK(rows[1]["share"].number() == 0);
+  CHECK(rows[1]["missing"].boolean());
   CHECK(rows[1]["full_share"].number() > 0.2);
   CHECK(rows[0]["share"].number() + rows[2]["share"].number() == 1);
+}
+
+TEST_CASE("the default ring is the one that half of the members with keys ask for") {
+  trio all;
+  all.a.update({.services = {{std::string(lifering::default_ring_service), "db"}}});
+  CHECK(all.ask("GET", "/ring")["shares"].size() == 3);
+  CHECK(all.ask("GET", "/overview")["rings"].size() == 1);
+  all.c.drain();
+  CHECK(eventually([&] { return all.ask("GET", "/ring")["shares"].size() == 2; }));
+}
+
+TEST_CASE("a member and each kind of event have their fields in JSON") {
+  using namespace lifering;
+  // clang-format off
+  const member subject{"a", 2, 3, member_state::suspect, member_phase::draining,
+                       endpoint::v4({10, 0, 0, 1}, 80), 1.5, "s", {{"db", "d"}}, "z", "m", {}, "v"};
+  // clang-format on
+  CHECK(to_json(subject) ==
+        R"({"name":"a","epoch":2,"address":"10.0.0.1:80","incarnation":3,"state":"suspect",)"
+        R"("weight":1.5,"zone":"z","meta":"m","service":"s","phase":"draining",)"
+        R"("services":{"db":"d"},"version":"v"})");
+  const std::chrono::system_clock::time_point time(1500ms);
+  const std::pair<event, std::string> rows[] = {
+      {member_event{event_kind::declared_failed, 7, time, 0, subject, true},
+       R"("evicted","name":"a","address":"10.0.0.1:80","phase":"draining","restarted":true})"},
+      {ring_event{7, time, 1, 0xab, 3, 0.25},
+       R"("ring","fingerprint":"00000000000000ab","members":3,"moved":0.25})"},
+      {readiness_event{7, time, {false, "why"}}, R"("readiness","ready":false,"reason":"why"})"},
+      {end_event{7, time, end_cause::superseded}, R"("end","cause":"superseded"})"}};
+  for (const auto& row : rows)
+    CHECK(to_json(row.first) == R"({"number":7,"time":1.5,"kind":)" + row.second);
+}
+
+TEST_CASE("the routes that change this member say what they have achieved") {
+  trio all;
+  all.ask("POST", "/log", {{"level", "warning"}});
+  const json joined = all.ask("POST", "/join", {{"seed", "10.0.0.9," + seeds_of(all.b).at(0)}});
+  CHECK(joined["answered"].number() == 1);
+  CHECK(joined["members"].number() == 3);
+  CHECK(eventually([&] { return all.log.says("from the application: POST /join?seed="); }));
+  CHECK(all.of_a({"POST", "/drain", {{"wait", "false"}}, "{}"}).body ==
+        "{\"name\":\"a\",\"phase\":\"draining\"}\n");
+  all.a.serve();
+  REQUIRE(all.a.agreed(patience));
+
+  const freezer frozen(all.c);
+  CHECK(all.ask("POST", "/leave", {{"timeout_ms", "50"}})["lagging"].items().back().text() == "c");
+  all.a.stop();
+  CHECK(all.of_a({"POST", "/drain"}).status == 409);
+  const auto stream = all.of_a({"GET", "/events", {{"last", "1"}}});
+  CHECK(json::parse(stream.more(0ms).substr(6))["reason"].text() == "this member is not running");
+  CHECK(stream.more(0ms).empty());
+}
+
+TEST_CASE("status and why name a member that is held down", "[long]") {
+  lifering::testing::network network;
+  std::map<char, cluster> all;
+  for (const char name : std::string("abcdefghi")) {
+    auto options = network.attach(member_options({name}));
+    options.placement.segments = 10;
+    options.protocol.hold_down = 1h;
+    all.try_emplace(name, options).first->second.start();
+  }
+  cluster& asker = all.at('a');
+  const auto is_held_down = [&] { return monitor(asker).hold_downs().contains("i"); };
+  // On a busy machine a failure may not count.
+  for (int failures = 0; failures < 5 && !is_held_down(); ++failures) {
+    REQUIRE(eventually([&] { return is_held_down() || all.at('i').ring().size() == 9; }));
+    REQUIRE(eventually([&] { return is_held_down() || asker.ring().size() == 9; }));
+    network.partition({"i"});
+    REQUIRE(eventually([&] { return !find_member(asker, "i"); }));
+    network.heal();
+  }
+  const lifering::control::handler handle(asker);
+  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"(\"i\" is held down for)"));
+  CHECK(eventually([&] {
+    return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
+  }));
 }
 
 TEST_CASE("pins and dedications are made, listed and undone on the ring that is named") {
@@ -100,6 +189,8 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
   };
   CHECK(unconfirmed().status == 503);
   CHECK(eventually([&] { return unconfirmed().body.find(R"(\"c\")") != std::string::npos; }));
+  const auto unanswered = all.of_a({"POST", "/dedicate", {{"member", "c"}, {"timeout_ms", "20"}}});
+  CHECK_THAT(unanswered.body, ContainsSubstring("did not answer in time"));
 }
 
 TEST_CASE("a member changes the phase of another, but not of a later instance") {
@@ -121,6 +212,8 @@ TEST_CASE("a member changes the phase of another, but not of a later instance") 
     const auto got = all.of_a({"GET", "/confirmed", {{"name", "b"}, {"timeout_ms", "100"}}});
     return got.status == 503 && got.body.find(R"(\"c\" did not confirm)") != got.body.npos;
   }));
+  CHECK(all.of_a({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}}).status == 503);
+  CHECK(all.of_a({"POST", "/balancer/pause"}).status == 503);
 }
 
 TEST_CASE("what the parts and the balancers of any member report reaches the operator") {
@@ -185,6 +278,13 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
       {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "takes no body"},
       {{"POST", "/leave", {{"timeout_ms", "600001"}}}, 400, "up to 600000"},
       {{"POST", "/log", {{"level", "loud"}}}, 400, "debug, info"},
+      {{"GET", "/ring/table", {{"timeout_ms", "30001"}}}, 400, "up to 30000"},
+      {{"GET", "/events", {{"last", "1025"}}}, 400, "up to 1024"},
+      {{"GET", "/why", {{"target", ""}}}, 400, "a member's name"},
+      {{"POST", "/join", {{"seed", "a b"}}}, 400, "is no seed"},
+      {{"POST", "/keys/rotate"}, 409, "mode is off"},
+      {{"POST", "/unpin", {{"key", "k"}, {"member", "a"}}}, 400, "has no parameter"},
+      {{"POST", "/pin", {{"key", std::string(256, 'k')}, {"member", "a"}}}, 400, "256"},
       {{"POST", "/pin", {{"key", ""}, {"member", "a"}}}, 400, "empty"},
       {{"POST", "/pin", {{"key", "k"}, {"member", "z"}}}, 404, "z"},
       {{"POST", "/forget", {{"name", "b"}}}, 404, "members --all"},

@@ -102,6 +102,18 @@ TEST_CASE("a hundred clients at once each get their own answer") {
     REQUIRE(client.receives("\\u0000\ufffd" + std::to_string(i++) + R"(","owner":"a")"));
 }
 
+TEST_CASE("the server refuses requests while 160 are under way") {
+  lifering::cluster member(controlled());
+  const freezer frozen(member.start());
+  std::list<http_client> waiting;
+  REQUIRE(eventually([&] {
+    for (int i = 0; i < 20; ++i)
+      waiting.emplace_back(http("POST /drain"));
+    return status_for(http("GET /members")) == 503;
+  }));
+  CHECK(http_client(http("GET /members")).receives("160 requests"));
+}
+
 TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
   lifering::cluster member(controlled());
   start_with_usual_limits(member);
@@ -182,6 +194,7 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
       {http("GET /members", "Host: localhost.example.com"), 403},
       {http("GET /members", "Host: 127.0.0.1.example.com"), 403},
       {http("GET /members", local + "Sec-Fetch-Site: cross-site"), 403},
+      {http("GET /members", local + "Sec-Fetch-Site: same-site"), 403},
       {http("GET /", local + "Sec-Fetch-Site: cross-site"), 200},
       {http("POST /drain", local + "Origin: null"), 403},
       {http("GET /metrics", proxied), 200},
@@ -190,7 +203,8 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
       {http("GET /drain"), 405},
       {http("POST /leave?name=b"), 400},
       {http("POST /drain?wait&timeout_ms=-1"), 400},
-      {http("POST /drain", local + "Content-Length: 20000") + std::string(20000, 'x'), 413},
+      {http("POST /drain", local + "Content-Length: 16384") + std::string(16384, 'x'), 400},
+      {http("POST /drain", local + "Content-Length: 16385") + std::string(16385, 'x'), 413},
       {http("HEAD /ready"), 200},  // Nothing above has drained the member.
   };
   for (const auto& [bytes, status] : rows) {
@@ -223,6 +237,9 @@ TEST_CASE("with a token, loopback needs it too, and every change is logged with 
     INFO(bytes);
     CHECK(status_for(bytes) == status);
   }
+  for (const char* header : {"WWW-Authenticate: Basic", "Cache-Control: no-store",
+                             "X-Content-Type-Options: nosniff", "X-Frame-Options: DENY"})
+    CHECK(http_client(http("GET /")).receives(header));
   member.stop();
   CHECK(log.says("Control request from 127."));
   CHECK(log.says(R"(, forwarded for "192.0.2.1": POST /log?level=off)"));
@@ -380,17 +397,21 @@ TEST_CASE("a part that hangs holds up /metrics, and nothing else") {
 }
 
 TEST_CASE("a mounted handler answers by callback, and blocks for no route") {
-  std::promise<int> drained;
+  std::promise<int> drained, canceled;
   lifering::cluster member(controlled(""));
   const control::handler handle(member);
   member.start();
-  int status = 0;
-  handle({"GET", "/metrics"}, [&](const control::response& answer) { status = answer.status; });
-  CHECK(status == 200);
+  std::atomic<int> answers = 0;
+  for (const char* path : {"/metrics", "/ready"})
+    handle({"GET", path}, [&](const control::response&) { ++answers; });
+  CHECK(answers == 2);
   {
     const freezer frozen(member);
     handle({"POST", "/drain"},
            [&](const control::response& answer) { drained.set_value(answer.status); });
+    const auto note = [&](const control::response& answer) { canceled.set_value(answer.status); };
+    handle({"POST", "/drain"}, note).cancel();
+    CHECK(canceled.get_future().get() == 503);
   }
   CHECK(drained.get_future().get() == 200);
   CHECK(member.self().phase == lifering::member_phase::draining);
@@ -422,6 +443,9 @@ TEST_CASE("a control address never takes what belongs to another") {
     holder.start();
     CHECK(error_for(address) == lifering::errc::address_in_use);
     CHECK(ask_at(address, {"owner", "key"}).out == "a\n");
+    if (address == tcp_address) continue;
+    const auto mode = std::filesystem::status(address).permissions();
+    CHECK((mode & std::filesystem::perms::others_all) == std::filesystem::perms::none);
   }
   CHECK(std::filesystem::is_empty(folder.path));
   std::ofstream(folder / "file") << "data";
