@@ -69,11 +69,13 @@ class Postgres(StoreTest):
         self.assertEqual(self.ask("hold"), "ok")
         self.assertEqual(self.server.query("SELECT key FROM lifering_leases"), "head")
 
-    def test_works_through_pgbouncer(self):
+    def test_works_through_pgbouncer_and_leaves_no_setting_to_its_other_clients(self):
         address = self.server.start_pgbouncer()
         if not address:
             self.skipTest("PgBouncer is not installed")
         self.assertEqual(self.connect(f"postgres:{address}")("check"), "ok")
+        left = "SELECT name FROM pg_settings WHERE source = 'session' AND name ~ 'timeout|commit'"
+        self.assertEqual(self.server.query(left, address), "")
 
     def test_survives_a_restart_a_frozen_server_and_a_dropped_table(self):
         self.await_answer(self.ask, "ok")
@@ -114,7 +116,7 @@ class Postgres(StoreTest):
         ask = self.connect(both, STORE_TABLE="shop.leases")
         self.assert_once(lambda: ask("write") == "ok")
         self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
-        for table in "", "1st", "a.b.c", "shop.", "leases; DROP TABLE users":
+        for table in "", "1st", "Leases", "a.b.c", "shop.", "leases; DROP TABLE users":
             self.assertIn("use a name such as", self.connect(both, STORE_TABLE=table)("write"))
 
     def test_silent_host_costs_at_most_one_call(self):
@@ -255,7 +257,7 @@ class Kubernetes(StoreTest):
         server.answer = server.SUCCESS
         self.assert_once(lambda: ask("write") == "ok")
 
-        for server.retry_after, pause in (3, 3), (0, 1):
+        for server.retry_after, pause in (3, 3), (0, 1), (3600, 32):
             server.answer = 429, "Too many requests, please try again later.\n"
             self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
             server.answer, refused = server.SUCCESS, len(server.requests) - 1
@@ -369,9 +371,11 @@ class Etcd(StoreTest):
 
         def requests_for(command):
             gateway.requests.clear()
-            return "status 503" in ask(command) and len(gateway.requests)
+            return f"status {gateway.answer[0]}" in ask(command) and len(gateway.requests)
         gateway.answer = 503, "etcdserver: request timed out"
         self.assert_once(lambda: (requests_for("write"), requests_for("count")) == (1, 2))
+        for gateway.answer in (401, "invalid auth token"), (400, "revision of auth store is old"):  # Nothing was written.
+            self.assert_once(lambda: requests_for("write") == 2)
         for gateway.answer, advice in ((404, ""), "enable-grpc-gateway"), ((429, "database space exceeded"), "defragment"):
             self.assert_once(lambda: advice in ask("write"))
 
@@ -439,6 +443,9 @@ class Etcd(StoreTest):
                 (["http://one http://two"], {}, "give each server as one"),
                 (["http://etcd"], {"STORE_PREFIX": ""}, "prefix is empty"),
                 (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
+                (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, "write https://"),
+                (["http://etcd"], {"PASSWORD_FILE": "file"}, "user is empty"),
+                (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, "set either"),
                 (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
                 (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),
                 (["http://etcd"], {"STORE_USER": "shop"}, "set either password or password_file")]:
