@@ -45,7 +45,8 @@ struct kubernetes_options {
 /// requests the priority level `leader-election`.
 ///
 /// Throws std::system_error with errc::invalid_option if no server or no namespace is known, as
-/// outside a pod. A missing permission is reported later, in the log and by `lifering status`.
+/// outside a pod. A missing permission is reported in the log and by `lifering status` when it is
+/// first needed. That to delete is needed when a member crashes, whose keys then wait for it.
 LIFERING_API std::shared_ptr<lease_store> kubernetes_lease_store(kubernetes_options settings = {});
 
 }  // namespace lifering
