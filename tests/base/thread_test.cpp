@@ -1,10 +1,11 @@
-// Which signals the library's threads block.
+// Which signals the library's threads block, and what waits for its callbacks.
 #include "base/thread.hpp"
 
 #include <latch>
 #include <set>
 #include <vector>
 
+#include "base/callback_thread.hpp"
 #include "base/thread_pool.hpp"
 #include "support/catch.hpp"
 #include "support/signals.hpp"
@@ -37,6 +38,20 @@ TEST_CASE("all threads of a pool have the signal mask of the thread that made th
   }).join();
   pool.finish(0, std::chrono::minutes(1));
   CHECK(blocked == std::vector(3, std::set{SIGUSR1}));
+}
+
+TEST_CASE("flush() also waits for the tasks that tasks have posted") {
+  std::atomic<int> remaining = 20;
+  std::function<void()> step;
+  lifering::base::callback_thread tasks({});
+  step = [&] {
+    std::this_thread::sleep_for(std::chrono::milliseconds(1));
+    if (--remaining > 0) tasks.post(step);
+  };
+  tasks.start();
+  tasks.post(step);
+  tasks.flush();
+  CHECK(remaining == 0);
 }
 
 TEST_CASE("a suppressed SIGPIPE is not delivered later, and the mask is as it was") {

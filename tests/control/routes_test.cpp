@@ -308,9 +308,9 @@ TEST_CASE(
   trio all;
   {
     const freezer frozen(all.a);
-    for (int i = 0; i < 70; ++i)
+    for (int i = 0; i < 200; ++i)
       all.of_a({"POST", "/drain"}, count);
-    CHECK(eventually([&] { return refused == 6; }));
+    CHECK(eventually([&] { return refused == 200 - 64; }));
   }
   REQUIRE(eventually([&] { return served == 64; }));
   CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));

@@ -174,6 +174,11 @@ TEST_CASE("status is not well while a member's UDP or TCP is blocked", "[hosts][
       CHECK(eventually([&] { return at.ask({"status"})["problems"].size() == 0; }));
     }
   }
+  at.net.filter(network::cut({1}, {2}));
+  CHECK(eventually([&] {
+    const json problems = at.ask({"status"})["problems"];
+    return problems.size() == 1 && problems[0].text().starts_with("all traffic is blocked");
+  }));
 }
 
 TEST_CASE("why tells a stopped process, a dead one and a lost host apart", "[hosts][why-gone]") {

@@ -69,11 +69,13 @@ class Postgres(StoreTest):
         self.assertEqual(self.ask("hold"), "ok")
         self.assertEqual(self.server.query("SELECT key FROM lifering_leases"), "head")
 
-    def test_works_through_pgbouncer(self):
+    def test_works_through_pgbouncer_and_leaves_no_setting_to_its_other_clients(self):
         address = self.server.start_pgbouncer()
         if not address:
             self.skipTest("PgBouncer is not installed")
         self.assertEqual(self.connect(f"postgres:{address}")("check"), "ok")
+        left = "SELECT name FROM pg_settings WHERE source = 'session' AND name ~ 'timeout|commit'"
+        self.assertEqual(self.server.query(left, address), "")
 
     def test_survives_a_restart_a_frozen_server_and_a_dropped_table(self):
         self.await_answer(self.ask, "ok")
@@ -255,7 +257,7 @@ class Kubernetes(StoreTest):
         server.answer = server.SUCCESS
         self.assert_once(lambda: ask("write") == "ok")
 
-        for server.retry_after, pause in (3, 3), (0, 1):
+        for server.retry_after, pause in (3, 3), (0, 1), (3600, 32):
             server.answer = 429, "Too many requests, please try again later.\n"
             self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
             server.answer, refused = server.SUCCESS, len(server.requests) - 1

@@ -164,8 +164,8 @@ class Postgres:
         self.process.send_signal(signal.SIGINT)
         self.process.wait(PATIENCE)
 
-    def query(self, statement):
-        return subprocess.check_output([self.programs / "psql", "-XAtc", statement, self.address], text=True).strip()
+    def query(self, statement, address=None):
+        return subprocess.check_output([self.programs / "psql", "-XAtc", statement, address or self.address], text=True).strip()
 
     def start_pgbouncer(self):
         """Returns the address of a PgBouncer that shares two connections among all clients, by transaction."""
