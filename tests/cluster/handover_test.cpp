@@ -224,7 +224,7 @@ TEST_CASE("a member that was declared failed learns of it", "[handover]") {
   second.thaw();
   CHECK(second.events.has(event_kind::declared_failed, "b"));
   CHECK(monitor(second.member).times_declared_failed() == 1);
-  CHECK(stat(second.member, "evictions") >= 1);
+  CHECK(eventually([&] { return stat(second.member, "evictions") >= 1; }));
   CHECK(monitor(first).times_declared_failed() == 0);
 }
 
