@@ -1,41 +1,90 @@
 // The class cache, as the guide uses it, on the in-memory network. It needs no Asio.
 #include "cache/caching_member.hpp"
 #include "support/catch.hpp"
+#include "support/own_host.hpp"
+#include "support/thrown_by.hpp"
 
 namespace lifering {
 namespace {
 
-TEST_CASE("a cache can be made for a member that has stopped, but not before its start") {
+TEST_CASE("a cache can't be made before its member's start, and only loads after its stop") {
   testing::network network;
   cluster member(network.options("a"));
-  CHECK_THROWS_AS(cache_node(member), std::system_error);
+  CHECK(lifering_test::thrown_by([&] { return cache_node(member); }) == errc::not_started);
   member.start();
   member.stop();  // As it does when another process has its name.
   cache_node node(member);
-  cache values(node, "values", [](const std::string& key) { return key; });
+  const auto load = [](const std::string& key) { return loaded(key, key == "key" ? 1h : 0h); };
+  cache values(node, "values", load, {.near_time = 1min, .load_timeout = 1min});
   CHECK(values.get("key").or_throw() == "key");
+  CHECK(values.get("key", 0ms));  // For the near time.
+  CHECK(node.wait_balanced(1min).error == errc::stopped);
+  const auto failed = node.stats().failed;
+  CHECK(values.remove("key").error == errc::stopped);
+  CHECK(node.stats().failed == failed + 1);
+  CHECK(values.clear().error == errc::stopped);
+  CHECK(values.get("unkept"));
+  CHECK(!values.get("unkept", 0ms));
 }
 
-TEST_CASE("each option that is out of its range is named") {
-  const std::pair<const char*, std::optional<problem>> rows[] = {
-      {"memory", cache_node_options{.memory = 65535}.validate()},
-      {"name", cache_node_options{.name = ""}.validate()},
-      {"bind", cache_node_options{.bind = "host:1"}.validate()},
-      {"advertise", cache_node_options{.advertise = "0.0.0.0:1"}.validate()},
-      {"advertise", cache_node_options{.advertise = "10.0.0.1:0"}.validate()},
-      {"replicas", cache_node_options{.replicas = 9}.validate()},
-      {"shard_bits", cache_node_options{.shard_bits = 17}.validate()},
-      {"request_timeout", cache_node_options{.request_timeout = 0ms}.validate()},
-      {"peer_timeout", cache_node_options{.peer_timeout = 9ms}.validate()},
-      {"lease", cache_node_options{.lease = 99ms}.validate()},
-      {"partition_timeout", cache_node_options{.lease = 2s, .partition_timeout = 3s}.validate()},
-      {"requests_max", cache_node_options{.requests_max = 0}.validate()},
-      {"expiry", cache_options{.expiry = -1ms}.validate()},
-      {"near_time", cache_options{.near_time = 61s}.validate()},
-      {"load_timeout", cache_options{.load_timeout = 9ms}.validate()},
-      {"loaders", cache_options{.loaders = 0}.validate()}};
-  for (const auto& [name, found] : rows)
-    CHECK_THAT(found.value_or(problem{}).text, Catch::Matchers::ContainsSubstring(name));
+template <class Options, class Value>
+void check_range(const char* name, Value Options::*option, std::type_identity_t<Value> least,
+                 std::type_identity_t<Value> most) {
+  for (const Value value : {least - Value{1}, least, most, most + Value{1}}) {
+    Options given;
+    given.*option = value;
+    const std::string text = given.validate().value_or(problem{}).text;
+    CAPTURE(name, text);
+    CHECK(text.starts_with(name) == (value < least || value > most));
+  }
+}
+
+TEST_CASE("each option may be at either end of its range, and is named if it is beyond") {
+  const std::chrono::years decade{10};
+  check_range("memory", &cache_node_options::memory, 64 << 10, SIZE_MAX);
+  check_range("replicas", &cache_node_options::replicas, 1, 8);
+  check_range("shard_bits", &cache_node_options::shard_bits, 1, 16);
+  check_range("request_timeout", &cache_node_options::request_timeout, 1ms, 1h);
+  check_range("peer_timeout", &cache_node_options::peer_timeout, 10ms, 1h);
+  check_range("lease", &cache_node_options::lease, 100ms, 1min);
+  check_range("partition_timeout", &cache_node_options::partition_timeout, 2s, decade);
+  check_range("move_bytes", &cache_node_options::move_bytes_per_second, 0, 1'000'000'000'000);
+  check_range("requests_max", &cache_node_options::requests_max, 1, 10'000'000);
+  check_range("expiry", &cache_options::expiry, 0ms, decade);
+  check_range("refresh_ahead", &cache_options::refresh_ahead, 0ms, decade);
+  check_range("stale_if_error", &cache_options::stale_if_error, 0ms, decade);
+  check_range("near_time", &cache_options::near_time, 0ms, 1min);
+  check_range("load_timeout", &cache_options::load_timeout, 10ms, 1h);
+  check_range("loaders", &cache_options::loaders, 1, 1024);
+}
+
+TEST_CASE("a constructor refuses what is invalid or taken, each with its code") {
+  std::atomic<int> loads = 0;
+  const std::string bind = lifering_test::own_host() + ":65000";
+  caching_member a({.name = "a", .cluster = "test", .bind = bind, .level = log_level::off}, loads);
+  const std::string taken = a.member.self().services.at("cache");
+  CHECK(endpoint::parse(taken).value().port > 1000);  // The system has chosen it.
+  const auto node_error = [&](const cache_node_options& given) {
+    return lifering_test::thrown_by([&] { return cache_node(a.member, given); });
+  };
+  CHECK(node_error({}) == errc::name_in_use);
+  CHECK(node_error({.name = ""}) == errc::invalid_option);
+  CHECK(node_error({.name = std::string(65, 'n')}) == errc::invalid_option);
+  CHECK(node_error({.name = std::string(64, 'n'), .bind = taken}) == errc::address_in_use);
+  CHECK(node_error({.bind = "host:1"}) == errc::invalid_address);
+  for (const char* nowhere : {"host:1", "0.0.0.0:1", "10.0.0.1:0"})
+    CHECK(node_error({.advertise = nowhere}) == errc::invalid_address);
+
+  const auto cache_error = [&](const auto&... given) {
+    return lifering_test::thrown_by([&] { return cache(*a.node, given...); });
+  };
+  const auto echo = [](const std::string& key) { return key; };
+  CHECK(cache_error("values", echo) == errc::name_in_use);
+  CHECK(cache_error("", echo) == errc::invalid_option);
+  CHECK(cache_error(std::string(65, 'n'), echo) == errc::invalid_option);
+  CHECK(!cache_error(std::string(64, 'n'), echo));
+  CHECK(cache_error("other", echo, cache_options{.loaders = 0}) == errc::invalid_option);
+  CHECK(cache_error("other", cache::loader{}) == errc::invalid_option);
 }
 
 TEST_CASE("two members share their loads, their changes and, when one leaves, its entries") {
@@ -68,6 +117,8 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   a.member.leave(1min).or_throw();
   CHECK(b.values->get("key").or_throw() == "given");
   CHECK(a.values->get("other").or_throw() == "5");
+  CHECK(a.values->get("key").or_throw() == "given");
+  CHECK(a.values->get_many({"key", "absent"}).at(0).or_throw() == "given");
 
   // It still finishes requests, which may change rows.
   a.values->remove("key").or_throw();
@@ -80,6 +131,7 @@ TEST_CASE("two members share their loads, their changes and, when one leaves, it
   b.node.reset();
   // It learns that its peer has gone, and doesn't wait for `request_timeout`.
   CHECK(testing::eventually([&] { return a.values->remove("key").error == errc::unreachable; }));
+  CHECK(a.values->get("key"));
 }
 
 TEST_CASE("a bad key or value is returned as an error, and a look into memory counts no miss") {
@@ -99,10 +151,16 @@ TEST_CASE("a bad key or value is returned as an error, and a look into memory co
     CHECK(both.at(1).or_throw() == "1");
   }
   CHECK(values.get(longest + 'k').message == "the key has 65529 bytes; give at most 65528");
-  CHECK(values.set(longest, std::string(16 << 20, 'v')).error == errc::message_too_large);
+  const std::string largest((16 << 20) - (8 << 10), 'v');
+  CHECK(values.set("large", largest));
+  CHECK(values.set(longest, largest + 'v').error == errc::message_too_large);
   CHECK(values.get(longest, 0ms).or_throw() == "1");
   CHECK(values.get("missing", 0ms).error == errc::timed_out);
   CHECK(values.stats().misses == 1);
+  values.set("brief", {"given", 0ms}).or_throw();
+  CHECK(values.get("brief", cache::milliseconds::max()).or_throw() != "given");
+  a.values.emplace(*a.node, "values", [](const std::string&) { return "by its successor"; });
+  CHECK(a.values->get(longest).or_throw() == "1");
 }
 
 }  // namespace

@@ -90,9 +90,10 @@ TEST_CASE("a local hit calls back inside the call, and allocates no more than th
 
   values.get("", count);
   values.get("missing", 0ms, count);
+  values.get_many({"missing too"}, 0ms, count);
   values.set("", "value", count);
   values.remove("", count);
-  CHECK(answers == 44);
+  CHECK(answers == 45);
 }
 
 TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack") {
@@ -125,10 +126,11 @@ TEST_CASE("a canceled get frees its place among the waiting callers, and its loa
     CHECK(values.get("slow").error == errc::busy);
     first.cancel();
     awaited<cache::results> many;
-    values.get_many({"slow"}, many.callback()).cancel();
+    values.get_many({"", "slow"}, many.callback()).cancel();  // The first has its outcome at once.
     CHECK(one.future.get().error == errc::canceled);
-    CHECK(many.future.get().at(0).error == errc::canceled);
+    CHECK(many.future.get().at(1).error == errc::canceled);
   }
+  CHECK(testing::eventually([&] { return values.stats().misses == 300; }));  // None still waits.
   a.release();
   CHECK(staying.future.get());
   CHECK(values.stats().loads == 1);
@@ -138,7 +140,9 @@ TEST_CASE("no callback waits for a loader, not even while its cache is being des
   lone_member a;
   awaited<result<std::string>> slow;
   a.values->get("slow", slow.callback());
-  REQUIRE(testing::eventually([&] { return a.blocked == 1; }, 1min));
+  for (int i = 1; i < 20; ++i)
+    a.values->get("slow " + std::to_string(i), [](const auto&) {});
+  REQUIRE(testing::eventually([&] { return a.blocked == 20; }, 1min));
   awaited<result<std::string>> quick;
   a.values->get("quick", quick.callback());
   CHECK(quick.future.get());

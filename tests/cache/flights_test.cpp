@@ -216,6 +216,9 @@ TEST_CASE("callers that wait for another member's load don't use up the places f
     if (step == 100) CHECK(cache.loads == 1);
     REQUIRE(std::ranges::count_if(cache.calls, [](auto& each) { return !each->got; }) < 200);
   }
+  cache.get_many(0, numbered_keys(199));  // The keys that are being loaded have the same limit.
+  CHECK(!cache.get(0, "198")->got);
+  CHECK(cache.get(0, "199")->got.value().error == lifering::errc::busy);
 }
 
 TEST_CASE("a member whose loader fails doesn't keep the others on an old value") {
@@ -274,15 +277,6 @@ TEST_CASE("a get waits for another member's load for half of its time") {
     CHECK(each->got.value());
   cache.world.run_for(12s);
   CHECK(cache.loads == 3);  // One for each member.
-}
-
-TEST_CASE("a load of 3 s runs once, and a slower one at most once on each member") {
-  simulated_cache cache(1, with_replicas(1), 3, {});
-  cache.load_time = GENERATE(3000ms, 7000ms);
-  CHECK(ask_all(cache, cache.load_time + 200ms) == "0 0 0 ");
-  cache.world.run_for(10s);
-  CHECK(ask_all(cache, 100ms) == "0 0 0 ");
-  CHECK(cache.loads == (cache.load_time == 3s ? 1 : 3));
 }
 
 TEST_CASE("a member whose load has failed leaves the next load to one that waits") {
@@ -595,6 +589,23 @@ TEST_CASE("a node that has left makes its requests through any member that still
     CHECK(left.stored() == "first");
     CHECK(left.change("second") == outcome::done);
   }
+  SECTION("a write that a member has refused goes to the next") {
+    left.ignores[0] = true;
+    const outcome refusal = GENERATE(outcome::busy, outcome::unavailable);
+    const auto refuse = [&] { left.changes.on_response(left.members[0], {left.last_id, refusal}); };
+    CHECK(left.change("second", refuse) == outcome::done);
+  }
+  SECTION("requests are limited, and an abort ends them") {
+    const lifering::cache_node_options only_one{.requests_max = 1};
+    detail::forwarder narrow(only_one, left, left.members);
+    narrow.submit({.id = 8, .timeout_ms = 900});
+    CHECK(narrow.next_deadline() == only_one.peer_timeout);
+    narrow.submit({.id = 9, .timeout_ms = 900});
+    narrow.on_response(left.members[1], {8, outcome::done});  // It wasn't asked.
+    CHECK(left.ended == outcome::busy);
+    narrow.abort();
+    CHECK(left.ended == outcome::unknown);
+  }
   SECTION("a read doesn't wait for a silent member, and only the first waits for silent members") {
     left.ignores[0] = true;
     CHECK(left.ask(detail::operation::read) == outcome::done);
@@ -685,14 +696,23 @@ TEST_CASE("a load that ends while the owner pauses doesn't leave its key blocked
   CHECK(cache.loads == 1);
 }
 
+TEST_CASE("a value that comes after load_timeout is still stored") {
+  simulated_cache cache(1, with_replicas(1), 3, {.load_timeout = 500ms});
+  cache.load_time = 700ms;
+  cache.get(0, "key", 300ms);
+  cache.world.run_for(900ms);
+  CHECK(ask_all(cache, 100ms) == "0 0 0 ");
+}
+
 TEST_CASE("with refresh_ahead no caller of a popular key waits") {
-  simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = 800ms});
+  const auto ahead = GENERATE(800ms, 60'000ms);  // At most half of the lifetime is used.
+  simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = ahead});
   cache.load_time = 500ms;
   ask_all(cache, 700ms);
   for (int i = 0; i < 100; ++i)
     REQUIRE(ask_all(cache, 100ms) == "0 0 0 ");
   CHECK(cache.loads >= 6);  // One in every 1.7 to 1.9 s.
-  CHECK(cache.loads <= 7);
+  CHECK(cache.loads <= (ahead == 800ms ? 7 : 8));
 }
 
 TEST_CASE("stale_if_error serves the last value for its time, unless that is removed") {

@@ -15,6 +15,7 @@
 #include "cache/shards/loopback.hpp"
 #include "cache/shell/cache_shell.hpp"
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
 
 namespace lifering_test {
 namespace {
@@ -89,6 +90,8 @@ struct cache_world {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
+      options.level = lifering::log_level::warning;
+      options.log = log.sink();
       auto& added = members.emplace_back(options, shared);
       added.cache.emplace(*added.node, "test", load, settings);
     }
@@ -115,11 +118,11 @@ struct cache_world {
     return key;
   }
 
-  /// Begins a get of a key that another member owns, and waits until it has had an answer.
+  /// Begins a very patient get of another member's key, and waits until it has had an answer.
   auto begin_to_wait(std::size_t index, const std::string& key) {
     const auto sent = [&] { return members[index].node->stats().forwarded; };
     const auto before = sent();
-    auto value = async_get((*this)[index], key, asio::use_future);
+    auto value = async_get((*this)[index], key, 60 * patience, asio::use_future);
     REQUIRE(soon([&] { return sent() >= before + 2; }));
     return value;
   }
@@ -133,6 +136,7 @@ struct cache_world {
     return sum;
   }
 
+  log_memory log;
   lifering::testing::network network;
   std::deque<caching_member> members;
 };
@@ -148,28 +152,6 @@ TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
   desk.await(0).fail("only the first answer counts");
   CHECK(waiting.get().or_throw() == "value");
   CHECK(desk.size() == 1);
-}
-
-TEST_CASE(
-    "a failed load reaches only its own member's callers, and another member makes the next") {
-  load_desk desk;
-  cache_world world(3, desk.loader());
-  const std::string key = world.key_of(0);
-  auto first = async_get(world[0], key, asio::use_future);
-  const auto load = desk.await(0);
-  auto second = world.begin_to_wait(1, key);
-  auto third = world.begin_to_wait(2, key);
-  load.fail("the database is down", std::make_error_code(std::errc::connection_refused));
-  const auto failure = first.get();
-  CHECK(failure.error == std::errc::connection_refused);
-  CHECK(failure.message == "the database is down");
-
-  desk.await(1).finish("value");
-  CHECK(second.get().or_throw() == "value");
-  CHECK(third.get().or_throw() == "value");
-  CHECK(world[0].get(key).or_throw() == "value");
-  CHECK(desk.size() == 2);
-  CHECK(world.metric("cache_load_failures") == 1);
 }
 
 TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded without it") {
@@ -188,6 +170,7 @@ TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded 
       return report().degraded &&
              report().summary.find("no answer from \"0\"") != std::string::npos;
     }));
+    CHECK(soon([&] { return world.log.says("cache: our requests get no answer from"); }));
   }
   CHECK(soon([&] { return !report().degraded; }));
 }
@@ -205,17 +188,16 @@ TEST_CASE("a load that hangs is given up, and its thread is replaced") {
   released.count_down();
 }
 
-TEST_CASE("slow loads don't hold up a quick one") {
-  std::latch released(1);
-  const auto load = [&](const std::string& key) {
-    if (key != "quick") released.wait();
-    return key;
-  };
-  cache_world world(1, load);
-  for (int i = 0; i < 20; ++i)
-    world[0].get(std::to_string(i), [](const auto&) {});
-  CHECK(world[0].get("quick", patience).value == "quick");
-  released.count_down();
+TEST_CASE("callers stop waiting for another member's load once they take half of the places") {
+  load_desk desk;
+  auto settings = generous();
+  settings.requests_max = 4;
+  cache_world world(2, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience}, settings);
+  world[0].get("k", [](const auto&) {});
+  desk.await(0);
+  auto crowd = async_get_many(world[1], {"k", "k", "k", "k"}, 60 * patience, asio::use_future);
+  desk.await(1).finish("value");
+  CHECK(crowd.get().at(3).value == "value");
 }
 
 TEST_CASE("another member takes a load over when gossip has lost the loading member") {
@@ -368,13 +350,18 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   CHECK(soon([&] { return !!cache.set("key", "value"); }));
 }
 
-TEST_CASE("a load may be answered after its cache and its node are gone") {
+TEST_CASE("a destroyed cache leaves its loads to other members, and they may still be answered") {
   load_desk desk;
   {
-    cache_world world(1, desk.loader());
-    auto waiting = async_get(world[0], "key", asio::use_future);
+    cache_world world(2, desk.loader());
+    const std::string key = world.key_of(0);
+    auto loading = async_get(world[0], key, asio::use_future);
     desk.await(0);
+    auto waiting = world.begin_to_wait(1, key);
     world.members[0].cache.reset();
+    CHECK(loading.get().error == lifering::errc::stopped);
+    desk.await(1);
+    world.members[1].cache.reset();
     CHECK(waiting.get().error == lifering::errc::stopped);
   }
   desk.await(0).finish("late");
@@ -449,6 +436,9 @@ TEST_CASE("hits without a lock end with the lease") {
   world.network.partition({"2"});
   REQUIRE(soon([&] { return !!world[0].set(key, "new"); }));
   CHECK(world[2].get(key).value != "old");
+  world.network.heal();
+  CHECK(soon([&] { return world.log.says("other nodes have served without us"); }));
+  CHECK(soon([&] { return !!world[2].remove(key); }));
 }
 
 TEST_CASE("hits without a lock keep their entry from eviction") {

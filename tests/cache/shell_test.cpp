@@ -140,6 +140,7 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
   const auto start = [&](const pending_load& load) {
     if (load.key() == "thrown") throw std::system_error(denied);
     if (load.key() == "number") throw 7;
+    if (load.key() == "plain") throw std::runtime_error("no such user");
     if (load.key() == "failed") load.fail("", denied);
     if (load.key() == "large") load.finish(std::string(17 << 20, 'v'));
     if (load.key() != "dropped") load.finish("only the first answer counts");
@@ -150,7 +151,9 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
   CHECK(values.get("failed").message == denied.message());
   CHECK(values.get("large").error == std::errc::value_too_large);
   CHECK(values.get("dropped").error == errc::canceled);
-  CHECK(values.stats().load_failures == 5);
+  CHECK(values.get("plain").error == std::errc::io_error);
+  CHECK(values.get("plain").message == "no such user");
+  CHECK(values.stats().load_failures == 7);  // No error is cached.
 }
 
 TEST_CASE("the nodes follow their members' zones, weights and phases, and clear() reaches all") {
@@ -183,6 +186,7 @@ TEST_CASE("a get gives its place among the waiting callers back, however it ends
   cache_node_options few = patient_node();
   few.requests_max = 4;
   cache& values = *all.add(all.options_of("a"), few).values;
+  CHECK(values.clear());  // It has more shards to ask than places.
   const auto ignore = [](const auto&) {};
   for (int round = 0; round < 10; ++round) {
     const std::string number = std::to_string(round);
@@ -199,7 +203,9 @@ TEST_CASE("a get gives its place among the waiting callers back, however it ends
     const auto four = values.get_many({"a" + number, "b" + number, "c" + number, "d" + number});
     return std::ranges::all_of(four, [](const auto& each) { return bool(each); });
   }));
-  CHECK(values.get_many({"e", "f", "g", "h", "i"}).back().error == errc::busy);
+  const auto misses = values.stats().misses;
+  CHECK(values.get_many({"e", "e", "e", "e", "e"}).back().error == errc::busy);
+  CHECK(values.stats().misses == misses + 5);
 }
 
 TEST_CASE("each change waits until the near copies have expired") {
@@ -216,16 +222,30 @@ TEST_CASE("each change waits until the near copies have expired") {
   CHECK(time_of([&] { return values.clear(); }) >= 85ms);
 }
 
+TEST_CASE("a member keeps near copies of other members' values, in an eighth of its memory") {
+  group all;
+  cache_node_options small = patient_node();
+  small.memory = 80'000;
+  const cache_options lasting{.near_time = 1min, .load_timeout = 1min};
+  caching_member& a = all.add(all.options_of("a"), small, lasting);
+  caching_member& b = all.add(all.options_of("b"));
+  const std::string key = key_of(b);
+  const std::size_t size = GENERATE(9'000U, 11'000U);
+  b.values->set(key, std::string(size, 'v')).or_throw();
+  CHECK(a.values->get(key).or_throw().size() == size);
+  CHECK(bool(a.values->get(key, 0ms)) == (size < 10'000));
+}
+
 TEST_CASE("a large near copy that has expired is used again only while its value is the same") {
   group all;
   caching_member& a = all.add(all.options_of("a"));
   caching_member& b = all.add(all.options_of("b"));
   const std::string key = key_of(b);
   for (const char letter : {'x', 'y'}) {
-    const std::string large(5000, letter);
+    const std::string large(100'000, letter);
     b.values->set(key, large).or_throw();
     for (int round = 0; round < 3; ++round) {
-      CHECK(a.values->get(key).or_throw() == large);
+      CHECK((a.values->get(key).or_throw() == large));
       std::this_thread::sleep_for(2ms);  // Twice the near time.
     }
   }
@@ -236,6 +256,7 @@ TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that no
   group all;
   const cache_options ahead{.expiry = 400ms, .refresh_ahead = 200ms, .load_timeout = 1min};
   cache& values = *all.add(all.options_of("a"), patient_node(), ahead).values;
+  values.set("key", "expires like a loaded value").or_throw();
   // On a busy machine the value may expire all the same, and the next one is tried.
   CHECK(eventually([&] {
     const std::string before = values.get("key").or_throw();
@@ -254,16 +275,18 @@ TEST_CASE("a cache and a node wait for the callbacks of the calls that their des
   };
   caching_member& a =
       all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 300ms});
-  std::error_code last_error;
+  const std::vector<std::error_code> all_stopped(3, errc::stopped);
+  std::vector<std::error_code> errors = all_stopped;
   cache& ending = *a.values;
+  const auto began = std::chrono::steady_clock::now();
   ending.remove("key", [&](const result<>& ended) {
-    last_error = ended ? make_error_code(errc::stopped)
-                       : ending.get("other").error;  // Unless the machine stalls.
+    if (std::chrono::steady_clock::now() < began + 300ms)  // Unless the machine stalls.
+      errors = {ended.error, ending.get("other").error, ending.remove("other").error};
     slow(ended);
   });
   a.values.reset();
   CHECK(returned == 1);
-  CHECK(last_error == errc::stopped);
+  CHECK(errors == all_stopped);
   CHECK(!std::ranges::count(extension(a.member).service_metrics(), "cache_hits", &metric::name));
   a.node->wait_balanced(1min, slow);
   a.node.reset();
@@ -278,15 +301,19 @@ TEST_CASE("the metrics are the counters of the node and of its cache") {
   get_200_keys(a);
   all.add(all.options_of("b"));
   get_200_keys(a);
-  CHECK(!a.values->get("broken"));
+  CHECK(!a.values->get_many({"broken", "broken"}).at(1));
+  CHECK(to_string(a.values->stats()) == "200 hits, 202 misses, 201 loads");
   CHECK(eventually([&] {
     std::map<std::string, std::uint64_t> shown;
     for (const metric& each : extension(a.member).service_metrics())
       shown[each.name] = static_cast<std::uint64_t>(each.value);
     const cache_node_stats node = a.node->stats();
     const std::map<std::string, std::uint64_t> expected{{"cache_hits", 200},
-                                                        {"cache_misses", 201},
+                                                        {"cache_misses", 202},
+                                                        {"cache_loads", 201},
                                                         {"cache_load_failures", 1},
+                                                        {"shards_serving", 1},
+                                                        {"shards_moving", 0},
                                                         {"shards_owned", node.shards_owned},
                                                         {"shards_moved_entries", node.entries_sent},
                                                         {"shards_forwarded", node.forwarded},

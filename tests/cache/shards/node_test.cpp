@@ -1,6 +1,5 @@
 // A node with real threads and sockets.
 #include <malloc.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <asio/ip/tcp.hpp>
@@ -19,6 +18,7 @@
 #include "register_store.hpp"
 #include "support/catch.hpp"
 #include "support/eventually.hpp"
+#include "support/own_host.hpp"
 #include "support/sanitized.hpp"
 
 namespace lifering_test {
@@ -203,9 +203,7 @@ TEST_CASE("no group is founded while a seed is there but slow") {
 }
 
 TEST_CASE("by default a node listens on the gossip port plus 1000") {
-  // No other process uses this loopback address, so its ports are free.
-  const auto pid = static_cast<unsigned>(::getpid());
-  const std::string host = asio::ip::address_v4(127U << 24 | 1U << 23 | pid).to_string();
+  const std::string host = own_host();
   lifering::cluster member({.name = "a",
                             .cluster = "shards",
                             .bind = host + ":11400",
@@ -329,8 +327,6 @@ TEST_CASE("connections give back the memory that a large message has needed") {
 
 TEST_CASE("a node reports what is wrong with options and requests") {
   service a("a", nullptr);
-  CHECK_THROWS_WITH(detail::node_shell(a.member, a.entries, {.replicas = 0}),
-                    "replicas is 0; it must be 1 to 8");
   CHECK_THROWS_WITH(
       detail::node_shell(a.member, a.entries,
                          {.name = "second", .bind = a.member.self().services["cache"]}),

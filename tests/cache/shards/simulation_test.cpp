@@ -916,6 +916,7 @@ TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads")
   const auto& write = world.submit(other, "key", "new");
   world.run_for(50ms);
   CHECK(second.seen.saw == "value");
+  CHECK(std::ranges::any_of(world.hosts, [](auto& at) { return at.counters.backup_reads == 2; }));
   CHECK(!write.result);
 
   world.gossip_works = true;  // The owner is removed, and its heir executes the write.
@@ -945,14 +946,18 @@ TEST_CASE(
   CHECK(world.calls.back().seen.saw == "");  // Each side's value had been replaced on the other.
 }
 
-TEST_CASE("either of two nodes takes over at once when the other crashes") {
-  shard_simulator world(1, simulated(2), 2);
+TEST_CASE("either of two nodes takes over at once when the other crashes, and counts the losses") {
+  const bool has_backups = GENERATE(true, false);
+  shard_simulator world(1, simulated(has_backups ? 2 : 1), 2);
   world.submit(0, "key", "value");
   world.run_for(100ms);
-  world.crash(GENERATE(0U, 1U));
+  const std::size_t victim = GENERATE(0U, 1U);
+  const std::size_t owned = world.hosts[victim].node->describe().shards_owned;
+  world.crash(victim);
   world.run_for(1s);
   CHECK(world.owner_of("key") != host_count);
-  world.verify(loss::forbidden);
+  CHECK(world.hosts[1 - victim].counters.shards_lost == (has_backups ? 0 : owned));
+  world.verify(has_backups ? loss::forbidden : loss::allowed);
 }
 
 TEST_CASE("a name that has crashed twice waits for its admission, until it has left in order") {
@@ -981,7 +986,7 @@ TEST_CASE("a drained node takes the entries of the last other node") {
   world.verify(loss::forbidden);
 }
 
-TEST_CASE("concurrent reads of a key share requests") {
+TEST_CASE("concurrent reads of a key share requests, but not their deadlines") {
   shard_simulator world(1, simulated(1), 2);
   auto& asker = world.hosts[1 - world.owner_of("key")];
   for (int i = 0; i < 100; ++i) {
@@ -991,6 +996,13 @@ TEST_CASE("concurrent reads of a key share requests") {
   world.run_for(200ms);
   CHECK(asker.counters.forwarded == 2);
   CHECK(asker.counters.shared_reads == 98);
+  world.hosts[1 - asker.index].frozen = true;
+  world.submit_with(asker.index, {.timeout_ms = 50, .key = "key"}, [](outcome, auto) {});
+  const auto& patient = world.submit(asker.index, "key");
+  world.run_for(100ms);
+  world.heal();
+  world.run_for(200ms);
+  CHECK(patient.result == outcome::done);
 }
 
 TEST_CASE("a read of many keys takes one request for each owner, and more only if it has to") {

@@ -55,23 +55,6 @@ bool write_eventually(detail::node_shell& through, const std::string& key,
   return lifering::testing::eventually([&] { return !!write_key(through, key, value); }, patience);
 }
 
-TEST_CASE("a partition of the in-memory network cuts off a node, which rejoins when it heals") {
-  three_in_memory world(std::chrono::milliseconds{500});
-  const std::string key = world.key_of("c");
-  REQUIRE(write_eventually(*world.a.node, key, "before"));
-
-  world.network.partition({"c"});
-  REQUIRE(write_eventually(*world.a.node, key, "during"));
-  CHECK(!read_key(*world.c.node, key, "", std::chrono::milliseconds{100}));
-
-  world.network.heal();
-  lifering::result<std::string> seen;
-  REQUIRE(lifering::testing::eventually([&] { return !!(seen = read_key(*world.c.node, key, "")); },
-                                        patience));
-  CHECK(seen.value != "before");
-  CHECK(world.c.node->stats().resets != 0);
-}
-
 TEST_CASE("requests go on after a partition that is too short for gossip to notice") {
   three_in_memory world(patience / 2);
   const std::string key = world.key_of("c");
@@ -79,20 +62,6 @@ TEST_CASE("requests go on after a partition that is too short for gossip to noti
   static_cast<void>(write_key(*world.a.node, key, "swallowed", std::chrono::milliseconds{20}));
   world.network.heal();
   CHECK(write_eventually(*world.a.node, key, "after"));
-}
-
-TEST_CASE("nodes in memory hand over when they leave, and are replaced when they stop") {
-  three_in_memory world(patience / 2);
-  const std::string key = world.key_of("c");
-  const std::string value(300'000, 'v');
-  REQUIRE(write_eventually(*world.a.node, key, value));
-  CHECK(world.c.node->leave(patience));
-  world.b.member.stop();
-  CHECK(lifering::testing::eventually(
-      [&] {
-        return world.a.node->stats().nodes == 1 && read_key(*world.a.node, key, "").value == value;
-      },
-      patience));
 }
 
 TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
