@@ -9,15 +9,17 @@
 #include <lifering/testing.hpp>
 #include <limits>
 #include <optional>
-#include <system_error>
 
 #include "balancer/machine.hpp"
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
+#include "support/thrown_by.hpp"
 
 namespace balancer_test {
 
 using namespace lifering;
 using namespace std::chrono_literals;
+using lifering_test::thrown_by;
 
 options with_few_segments(options given) {
   given.placement.segments = 10;
@@ -32,15 +34,34 @@ std::optional<double> value_of(cluster& member, const std::string& name,
   return std::nullopt;
 }
 
-TEST_CASE("a hot tenant is named, shared after a pause, and given back at the end", "[balancer]") {
+struct two_members {
+  two_members() {
+    a.start();
+    b.start();
+    REQUIRE(testing::eventually([&] { return a.ring().size() + b.ring().size() == 4; }, 120s));
+  }
+  options options_of(const std::string& name) {
+    options given = with_few_segments(network.options(name));
+    given.level = log_level::warning;
+    given.log = log.sink();
+    return given;
+  }
+  /// Sends a command of the operator from b.
+  std::string order(const char* what, const char* whom) {
+    auto replies = messenger(b).query({"lifering.balancer.operator", what, {whom}}, 120s);
+    return replies.value.answers.emplace(whom, "no answer").first->second;
+  }
+
+  lifering_test::log_memory log;
   testing::network network;
-  cluster a(with_few_segments(network.options("a"))), b(with_few_segments(network.options("b")));
+  cluster a{options_of("a")}, b{options_of("b")};
+};
+
+TEST_CASE_METHOD(two_members, "a hot tenant is named, shared after a pause, and given back at last",
+                 "[balancer]") {
   const balancer_options settings{.max_width = 2, .interval = 50ms};
   std::optional<balancer> of_a(std::in_place, a, settings), of_b(std::in_place, b, settings);
   of_a->pause();
-  a.start();
-  b.start();
-  REQUIRE(testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }, 120s));
 
   const auto serve_until = [&](auto condition) {
     return testing::eventually(
@@ -91,46 +112,66 @@ TEST_CASE("peers are told of the load per second, of a slow start and of a pause
     return reply.is_typical && reply.takes_offers && reply.is_warming_up == warms_up;
   }));
   CHECK(tells([](const auto& reply) { return reply.load > 2e4 && reply.load < 2e6; }));
+  CHECK(tells([&](const auto&) { return value_of(member, "balancer_load", "a") > 0.0; }));
   own.pause();
   CHECK(tells([](const auto& reply) { return !reply.takes_offers; }));
 }
 
-TEST_CASE("the operator's pause reaches a balancer that starts later", "[balancer]") {
-  testing::network network;
-  cluster a(with_few_segments(network.options("a"))), b(with_few_segments(network.options("b")));
-  const balancer of_a(a, {.interval = 10ms});
-  a.start();
-  b.start();
-  REQUIRE(testing::eventually([&] { return a.ring().size() == 2 && b.ring().size() == 2; }, 120s));
-  const auto order = [&](const char* what, const char* whom) {
-    return messenger(b).query({"lifering.balancer.operator", what, {whom}}, 120s).or_throw();
+TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reaches late balancers",
+                 "[balancer]") {
+  balancer of_a(a, {.interval = 10ms});
+  of_a.pause();
+  CHECK(order("status", "a") == "is paused by the application");
+  const auto streams = [](const std::vector<metric>& rows) {
+    return std::ranges::find(rows, "streams_opened", &metric::name)->value;
   };
-  CHECK(order("pause", "a").answers.at("a") == "is paused until lifering balancer resume");
+  const double before = streams(monitor(b).stats());
+  order("pause", "a");
+  CHECK(testing::eventually([&] { return streams(monitor(b).stats()) > before; }));  // No datagram.
+  CHECK(testing::eventually([&] { return log.says("Control request from the member \"b\""); }));
+  of_a.resume();
+  CHECK(order("status", "a") == "is paused until lifering balancer resume");
   const balancer of_b(b, {.interval = 10ms});
   CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
-  CHECK(order("resume", "b").answers.at("b").empty());
+  CHECK(order("resume", "b").empty());
   CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 0.0; }, 120s));
-  CHECK(order("nonsense", "a").answers.empty());
+  CHECK(order("nonsense", "a") == "no answer");
+}
+
+TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't arrive",
+                 "[balancer][long]") {
+  const balancer of_a(a, {.interval = 100ms}), of_b(b, {.interval = 100ms});
+  std::uint32_t segment = 0;
+  while (a.ring().owner_at(segment << 22)->name != "b")
+    ++segment;
+  const std::string offer = encode(balancer_detail::offer_message{segment, 1, 2, 1000});
+  const auto offer_until = [&](auto condition) {
+    const question asked{std::string(balancer_detail::topic), offer, {"a"}};
+    return testing::eventually([&] { return messenger(b).query(asked) && condition(); }, 120s);
+  };
+  CHECK(offer_until([&] { return value_of(a, "balancer_claims") == 1.0; }));
+  CHECK(value_of(a, "balancer_offers_taken") > 0.0);
+  CHECK(offer_until([&] { return value_of(a, "balancer_barred") == 1.0; }));
+  CHECK(offer_until([&] { return log.says("The balancer takes no tenants for 1 s, because"); }));
+  CHECK(offer_until([&] { return order("status", "a").starts_with("takes only small"); }));
+  CHECK(value_of(a, "balancer_usual_load") == 50.0);
+  CHECK(value_of(a, "balancer_move_cost") == 1.0);
+  CHECK(value_of(a, "balancer_shedding") == 0.0);
 }
 
 TEST_CASE("a new member learns of a pause before its first round, as a fast rollout needs",
           "[balancer]") {
-  struct instance {
-    instance(testing::network& network, const std::string& name)
-        : member(with_few_segments(network.options(name))), load(member, {.interval = 10min}) {
-      member.start();
-    }
-    cluster member;
-    balancer load;
-  };
   testing::network network;
-  instance old(network, "old");
-  messenger(old.member).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
-  instance next(network, "new");
-  CHECK(testing::eventually([&] { return value_of(next.member, "balancer_paused") == 1.0; }, 120s));
+  cluster old(with_few_segments(network.options("old")));
+  const balancer of_old(old.start(), {.interval = 10min});
+  messenger(old).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
+  cluster next(with_few_segments(network.options("new")));
+  const balancer of_next(next, {.interval = 10min});
+  next.start();
+  CHECK(testing::eventually([&] { return value_of(next, "balancer_paused") == 1.0; }, 120s));
 }
 
-TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balancer]") {
+TEST_CASE("the ten hottest tenants are named, even after a stop or without a start", "[balancer]") {
   testing::network network;
   cluster member(with_few_segments(network.options("a")));
   balancer own(member, {.interval = 10ms});
@@ -138,16 +179,20 @@ TEST_CASE("a balancer may outlast its member's stop, or see no start", "[balance
     member.start();
     member.stop();
   }
-  CHECK(testing::eventually(
-      [&] {
-        own.count("acme");
-        return value_of(member, "balancer_tenant_load", "acme").has_value();
-      },
-      120s));
+  CHECK(testing::eventually([&] {
+    for (std::uint32_t letter = 'a'; letter <= 'k'; ++letter)
+      own.count(std::string(101, static_cast<char>(letter)), letter);
+    std::string shown;
+    for (const metric& each : extension(member).service_metrics()) {
+      if (each.name == "balancer_tenant_load" && each.labels[0].second.size() == 100)
+        shown += each.labels[0].second[0];
+    }
+    return shown.size() == 10 && shown.find('a') == std::string::npos;
+  }));
 }
 
 TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]") {
-  CHECK_FALSE(balancer_options{}.validate());
+  CHECK_FALSE(balancer_options{.tolerance = 0.02, .least_load = 0.001}.validate());
   CHECK(balancer_options{.tolerance = 2}.validate()->text ==
         "tolerance is 2; it must be 0.02 to 1");
   testing::network network;
@@ -155,9 +200,10 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
   for (const balancer_options& wrong :
        std::vector<balancer_options>{{.max_width = 0},
                                      {.tolerance = std::numeric_limits<double>::quiet_NaN()},
-                                     {.least_load = 0},
-                                     {.interval = 0ms}}) {
-    CHECK_THROWS_AS(balancer(member, wrong), std::system_error);
+                                     {.least_load = 0.0009},
+                                     {.interval = 9ms},
+                                     {.interval = 10min + 1ms}}) {
+    CHECK(thrown_by([&] { return balancer(member, wrong); }) == errc::invalid_option);
   }
   auto classic = network.options("b");
   classic.placement = placement_options::classic();
@@ -200,6 +246,13 @@ TEST_CASE("with ownership, the balancer moves held tenants and shares none", "[b
       },
       120s));
   CHECK(b.member.self().claims_on().segments.empty());
+  for (const std::string& tenant : tenants) {
+    const std::uint32_t segment = a.member.ring("ownership").segment(tenant);
+    const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
+    const question asked{std::string(balancer_detail::topic), half, {"b"}};
+    const std::string reply = messenger(a.member).query(asked, 120s).value.answers.at("b");
+    CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_taken);
+  }
 }
 #endif
 
