@@ -46,7 +46,7 @@ struct kubernetes_options {
 ///
 /// Throws std::system_error with errc::invalid_option if no server or no namespace is known, as
 /// outside a pod. A missing permission is reported in the log and by `lifering status` when it is
-/// first needed. That to delete is needed when a member crashes, whose keys then wait for it.
+/// first needed. A missing `delete` can go unnoticed until a member crashes, whose keys then wait.
 LIFERING_API std::shared_ptr<lease_store> kubernetes_lease_store(kubernetes_options settings = {});
 
 }  // namespace lifering
