@@ -11,6 +11,9 @@
 // key is the header X-Key. If the cluster is encrypted, set LIFERING_KEY_FILE. The program ends
 // with its stdin.
 //
+// RELOAD_COMMAND must return only when the reload is complete. HAProxy ignores SIGUSR2 while it
+// starts or reloads, so with a bare `kill` it can miss the second of two quick changes.
+//
 // A member whose name or weight the proxy can't take is reported and left out. The proxy sends its
 // keys to the other members, whose own keys stay where they are.
 #include <cstdio>
