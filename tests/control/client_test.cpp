@@ -11,7 +11,6 @@
 #include <lifering/ring/hash.hpp>
 #include <lifering/ring_client.hpp>
 #include <lifering/testing.hpp>
-#include <list>
 #include <mutex>
 #include <sstream>
 #include <utility>

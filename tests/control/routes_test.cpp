@@ -147,17 +147,18 @@ TEST_CASE("status and why name a member that is held down", "[long]") {
     options.protocol.hold_down = 1h;
     all.try_emplace(name, options).first->second.start();
   }
-  cluster& asker = all.at('a');
-  const auto is_held_down = [&] { return monitor(asker).hold_downs().contains("i"); };
-  // On a busy machine a failure may not count.
-  for (int failures = 0; failures < 5 && !is_held_down(); ++failures) {
-    REQUIRE(eventually([&] { return is_held_down() || all.at('i').ring().size() == 9; }));
-    REQUIRE(eventually([&] { return is_held_down() || asker.ring().size() == 9; }));
+  cluster &a = all.at('a'), &i = all.at('i');
+  const auto is_held_down = [&] { return monitor(i).hold_downs().contains("i"); };
+  // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
+  for (int failures = 0; failures < 8 && !is_held_down(); ++failures) {
+    REQUIRE(eventually([&] { return is_held_down() || a.ring().size() + i.ring().size() == 18; }));
+    const auto before = stat(i, "probes_failed");
     network.partition({"i"});
-    REQUIRE(eventually([&] { return !find_member(asker, "i"); }));
+    REQUIRE(eventually([&] { return !find_member(a, "i"); }));
+    REQUIRE(eventually([&] { return is_held_down() || stat(i, "probes_failed") > before; }));
     network.heal();
   }
-  const lifering::control::handler handle(asker);
+  const lifering::control::handler handle(a);
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"(\"i\" is held down for)"));
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
