@@ -42,6 +42,7 @@ struct two_members {
   }
   options options_of(const std::string& name) {
     options given = with_few_segments(network.options(name));
+    given.protocol.tolerated_outage = 1min;  // A stalled member stays, and answers late.
     given.level = log_level::warning;
     given.log = log.sink();
     return given;

@@ -4,7 +4,6 @@
 #include <netinet/tcp.h>
 #include <unistd.h>
 
-#include <future>
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/detail/extension.hpp>
 #include <list>

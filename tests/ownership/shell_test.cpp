@@ -251,7 +251,7 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   const auto release = [&](const tenure&) {
     if (fails) throw std::runtime_error("no database");
   };
-  const lifering::ownership_options settings{.lease = 1s, .release_timeout = 100ms};
+  const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 100ms};
   instance a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
   REQUIRE(comes_to_pin(a, "a"));
