@@ -312,7 +312,8 @@ def memory():
             talk(0, "".join(f"set k{239 - j} 0 0 {len(value)}\r\n{value}\r\n" for j in range(i, i + 8)))
         talk(0, "set small 0 0 1\r\nx\r\n")
         # These need more memory than there is at once, but as they do read, none is disconnected.
-        expect(list(pool.map(lambda _: count_values(get_all), range(12))), [48] * 12)
+        # If this machine stalls them for a second, some rightly are, so we try again.
+        expect(eventually(lambda: None not in (counts := list(pool.map(count_values, [get_all] * 12))) and counts), [48] * 12)
         for text, count in ((get_all, 30), (get_all.replace("get", "gat 0"), 30), (f"set a 0 0 {MIB}\r\n{value}", 150),
                             ("get " + "small " * 150_000, 150)):
             connections = hold(text, count)
@@ -444,13 +445,14 @@ def expect_memory_within(mib, instances):
 
 
 def count_values(request):
+    """Returns None if the instance closes the connection before the end."""
     with socket.create_connection(client_address(0), PATIENCE) as connection:
         connection.sendall(request.encode())
         stream, count = connection.makefile("rb"), 0
-        while (words := stream.readline().split()) != [b"END"]:
+        while (words := stream.readline().split()) not in ([b"END"], []):
             stream.read(int(words[3]) + 2)
             count += 1
-        return count
+        return count if words else None
 
 
 def descriptors():

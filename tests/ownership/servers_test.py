@@ -145,7 +145,8 @@ class Postgres(StoreTest):
         locker = servers.start(self.cleanup, [self.server.programs / "psql", "-Xq", self.server.address],
                                stdin=subprocess.PIPE, text=True)
         print("BEGIN; LOCK TABLE lifering_leases;", file=locker.stdin, flush=True)
-        servers.wait_until(lambda: self.ask("write") != "ok", "the table is locked")
+        lock = "SELECT granted FROM pg_locks WHERE relation = 'lifering_leases'::regclass AND mode = 'AccessExclusiveLock'"
+        servers.wait_until(lambda: self.server.query(lock) == "t", "the table is locked")
         for _ in range(3):
             self.assertNotEqual(self.ask("write"), "ok")
         count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'lifering'"

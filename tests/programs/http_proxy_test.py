@@ -226,7 +226,8 @@ class Limits(Deployment):
         client = self.connect(post + "X")  # A header that comes line by line.
         for _ in range(20):
             client.sendall(crlf(f": {'x' * 1000}|X"))
-            select.select([client], [], [], 0.02)
+            if select.select([client], [], [], 0.02)[0]:
+                break  # The router goes on reading for only a second after its answer.
         self.assertEqual(client.recv(12), b"HTTP/1.1 431")
 
     def test_slow_clients_are_disconnected(self):

@@ -85,6 +85,8 @@ class Proxy(Processes):
                          *edits]:
             assert old in self.text, f"{self.file} no longer has {old}"
             self.text = self.text.replace(old, new)
+        # The killed worker of the previous proxy may still listen, and HAProxy would share the ports with it.
+        self.metrics()  # This returns when that worker has closed its sockets.
         log = self.enter_context(open(self.folder / "log", "w"))
         self.process = self.run(env={**os.environ, "LIFERING_READ_TOKEN": token}, stderr=log, stdout=log)
         eventually(lambda: self.metrics() or self.process.poll() is not None)
