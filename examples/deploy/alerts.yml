@@ -174,4 +174,4 @@ groups:
         for: 4h
         labels: {severity: warning}
         annotations:
-          summary: "The balancer of {{ $labels.job }} has been paused for hours; run lifering balancer resume"
+          summary: "The balancer of {{ $labels.job }} has been paused for hours; lifering status says why"

@@ -85,7 +85,7 @@ struct balancer_options {
 ///
 /// If the members use lifering::ownership, it balances that ring instead. It then moves whole
 /// shards, each with `release` and `acquire`, and shares none. Call count() where you get the
-/// guard.
+/// guard. It is paused while the lease store is slow; see `ownership_options::lease`.
 ///
 /// Every function may be called from any thread. The object has one thread, "lifering-weigh". It
 /// takes 8 bytes for each segment of the ring, but at least 2 MB, and under 1 MB besides,

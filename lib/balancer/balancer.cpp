@@ -76,7 +76,8 @@ class balancer::shell : part {
 
   void set_paused(bool is_paused) {
     const base::unique_lock lock(mutex_);
-    machine_.set_paused(is_paused);
+    is_paused_by_application_ = is_paused;
+    update_pause();
   }
 
  private:
@@ -124,6 +125,7 @@ class balancer::shell : part {
       auto counted = counter_.collect(elapsed.count());
       if (follow_default_ring()) continue;
       note_hottest(counted);
+      update_pause();
       machine_.set_warming_up(extension(cluster_).warming_up());
       const bool was_barred = machine_.own_trust().barred_rounds() > 0;
       auto asked = machine_.begin_round(ring(), counted.loads);
@@ -159,8 +161,18 @@ class balancer::shell : part {
     return true;
   }
 
+  /// Ownership doesn't follow our claims while its store is slow. New ones would only misdirect
+  /// clients, and we would take the load that doesn't arrive for a fault of ours.
+  void update_pause() LIFERING_REQUIRES(mutex_) {
+    const auto reports = extension(cluster_).service_reports();
+    const auto found = reports.find(ring_name_);
+    machine_.set_paused(is_paused_by_application_ ||
+                        (found != reports.end() && found->second.moves_are_slow));
+  }
+
   void answer(const incoming_query& asked) {
     const base::unique_lock lock(mutex_);
+    update_pause();
     const std::uint64_t taken_before = machine_.offers_taken();
     const auto reply = machine_.answer(ring(), asked.from, asked.payload);
     // If our record has no room for the claim, we decline, and the giver keeps the segment. The
@@ -182,7 +194,8 @@ class balancer::shell : part {
     }
     if (machine_.is_paused_by_order())
       return asked.respond("is paused until lifering balancer resume");
-    if (machine_.is_paused()) return asked.respond("is paused by the application");
+    if (is_paused_by_application_) return asked.respond("is paused by the application");
+    if (machine_.is_paused()) return asked.respond("is paused while the lease store is slow");
     asked.respond(machine_.own_trust().is_impaired() ? describe_trust() : "");
   }
 
@@ -266,6 +279,7 @@ class balancer::shell : part {
   std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the main ring.
   balancer_detail::wanted_claims published_ LIFERING_GUARDED_BY(mutex_);
   std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< The hottest comes first.
+  bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;
 
   std::condition_variable wake_;

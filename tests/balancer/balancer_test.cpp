@@ -1,5 +1,6 @@
 // lifering::balancer on real members, with its thread, on a network in memory.
 #include <algorithm>
+#include <atomic>
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
@@ -9,6 +10,7 @@
 #include <lifering/testing.hpp>
 #include <limits>
 #include <optional>
+#include <thread>
 
 #include "balancer/machine.hpp"
 #include "support/catch.hpp"
@@ -214,44 +216,70 @@ TEST_CASE("a balancer refuses invalid options and other placements", "[balancer]
 }
 
 #if defined(LIFERING_OWNERSHIP)
-TEST_CASE("with ownership, the balancer moves held tenants and shares none", "[balancer][long]") {
-  testing::network network;
+struct slow_store final : lease_store {
+  using text = const std::string&;
+  using timeout = std::chrono::milliseconds;
+  using records = result<std::vector<lease_record>>;
+
+  records list(text group, timeout limit) override { return inner.list(group, limit); }
+  records get(text group, const std::vector<std::string>& keys, timeout limit) override {
+    return inner.get(group, keys, limit);
+  }
+  result<std::optional<std::string>> write(text group, const lease_record& record,
+                                           timeout limit) override {
+    std::this_thread::sleep_for(write_time.load());
+    return inner.write(group, record, limit);
+  }
+  result<bool> erase(text group, text key, text version, timeout limit) override {
+    return inner.erase(group, key, version, limit);
+  }
+
+  testing::memory_lease_store inner;
+  std::atomic<timeout> write_time{};
+};
+
+TEST_CASE_METHOD(two_members, "it is paused while the lease store is slow", "[balancer][long]") {
+  const auto store = std::make_shared<slow_store>();
+  const ownership keys(a, store, {}, {.lease = 600ms});
+  const balancer loads(a, {.interval = 50ms});
+  store->write_time = 200ms;
+  CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 1.0; }, 120s));
+  CHECK(order("status", "a") == "is paused while the lease store is slow");
+  store->write_time = 0ms;
+  CHECK(testing::eventually([&] { return order("status", "a").empty(); }, 120s));
+}
+
+TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants and shares none",
+                 "[balancer][long]") {
   const auto store = std::make_shared<testing::memory_lease_store>();
-  struct instance {
-    instance(const options& given, const std::shared_ptr<lease_store>& store)
-        : member(given),
-          loads(member, {.max_width = 2, .interval = 200ms}),
-          keys((member.start(), member), store, {.pause = [](const tenure&) {}}) {}
-    cluster member;
-    balancer loads;
-    ownership keys;
-  };
-  instance a(network.options("a"), store), b(network.options("b"), store);
-  REQUIRE(testing::eventually([&] { return a.member.ring("ownership").size() == 2; }, 120s));
+  const balancer_options settings{.max_width = 2, .interval = 200ms};
+  balancer loads_of_a(a, settings), loads_of_b(b, settings);
+  const auto pause = [](const tenure&) {};
+  ownership keys_of_a(a, store, {.pause = pause}), keys_of_b(b, store, {.pause = pause});
+  REQUIRE(testing::eventually([&] { return a.ring("ownership").size() == 2; }, 120s));
   std::vector<std::string> tenants;  // The hash gives all of them to a.
   for (int i = 0; tenants.size() < 6; ++i) {
-    if (a.member.ring("ownership").owns("a", std::to_string(i)))
-      tenants.push_back(std::to_string(i));
+    if (a.ring("ownership").owns("a", std::to_string(i))) tenants.push_back(std::to_string(i));
   }
   CHECK(testing::eventually(
       [&] {
         int moved = 0;
         for (const std::string& tenant : tenants) {
-          if (a.keys.enter(tenant).value.guard) a.loads.count(tenant, 1000);
-          if (!b.keys.enter(tenant).value.guard) continue;
-          b.loads.count(tenant, 1000);
+          if (keys_of_a.enter(tenant).value.guard) loads_of_a.count(tenant, 1000);
+          if (!keys_of_b.enter(tenant).value.guard) continue;
+          loads_of_b.count(tenant, 1000);
           ++moved;
         }
-        return moved >= 2 && a.keys.status().released > 0 &&
-               !b.member.self().claims_on("ownership").segments.empty();
+        return moved >= 2 && keys_of_a.status().released > 0 &&
+               !b.self().claims_on("ownership").segments.empty();
       },
       120s));
-  CHECK(b.member.self().claims_on().segments.empty());
+  CHECK(b.self().claims_on().segments.empty());
   for (const std::string& tenant : tenants) {
-    const std::uint32_t segment = a.member.ring("ownership").segment(tenant);
+    const std::uint32_t segment = a.ring("ownership").segment(tenant);
     const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
     const question asked{std::string(balancer_detail::topic), half, {"b"}};
-    const std::string reply = messenger(a.member).query(asked, 120s).value.answers.at("b");
+    const std::string reply = messenger(a).query(asked, 120s).value.answers.at("b");
     CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_taken);
   }
 }

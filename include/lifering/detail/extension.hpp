@@ -57,6 +57,9 @@ struct service_report {
   /// The service holds keys by a lease, so no peer can be serving them. The member is then ready
   /// although it is alone or isolated, whatever `options::serve_alone` says.
   bool holds_lease = false;
+
+  /// A move of its keys would leave them without a holder for long, so our balancer waits.
+  bool moves_are_slow = false;
 };
 
 /// One key that a service holds on this member, as `lifering held` shows it.
