@@ -1,7 +1,6 @@
 // What it costs to put a full datagram on the wire and to take it off again.
 #include <benchmark/benchmark.h>
 
-#include <array>
 #include <cstdint>
 #include <memory>
 #include <string>

@@ -1,6 +1,5 @@
 // What a user types first must compile, and do what it looks like.
 #include <cmath>
-#include <future>
 #include <lifering/detail/extension.hpp>
 #include <sstream>
 

@@ -1,5 +1,4 @@
 // A cluster over a transport of the application: no socket, the same promises.
-#include <array>
 #include <atomic>
 #include <filesystem>
 #include <lifering/cluster/keyring.hpp>

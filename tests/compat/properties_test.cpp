@@ -1,5 +1,4 @@
 // What holds of every foreign placement, as of ours; and which of our promises which of them keeps.
-#include <array>
 #include <lifering/compat.hpp>
 
 #include "ring/ring_support.hpp"

@@ -1,6 +1,5 @@
 // Any bytes as an encrypted packet, and any bytes as what a holder of the key encrypted.
 #include <algorithm>
-#include <array>
 #include <memory>
 
 #include "fuzz/decoding.hpp"

@@ -7,7 +7,6 @@
 #include <fstream>
 #include <map>
 #include <sstream>
-#include <thread>
 
 #include "hosts/network.hpp"
 #include "support/catch.hpp"

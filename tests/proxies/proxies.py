@@ -126,14 +126,11 @@ class Proxy(Processes):
         pid = self.process.pid
         return set(pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
 
-    def catches(self, number):
-        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(re.search(r"SigCgt:\s*(\w+)", status)[1], 16) >> (number - 1) & 1
-
     def reload(self):
         """Returns when new workers have started."""
         # HAProxy's master ignores the signal until it has executed itself anew, and its worker may serve long before that.
-        eventually(lambda: self.catches(self.reload_signal))
+        status, bit = pathlib.Path(f"/proc/{self.process.pid}/status"), 1 << (self.reload_signal - 1)
+        eventually(lambda: int(re.search(r"SigCgt:\s*(\w+)", status.read_text())[1], 16) & bit)
         before = self.workers()
         self.process.send_signal(self.reload_signal)
         eventually(lambda: self.workers() - before)

@@ -3,7 +3,6 @@
 #include "swim/membership/admission.hpp"
 
 #include <lifering/error.hpp>
-#include <set>
 
 #include "support/catch.hpp"
 #include "swim/support/fixture.hpp"

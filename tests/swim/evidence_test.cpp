@@ -2,7 +2,6 @@
 #include "swim/values/evidence.hpp"
 
 #include <algorithm>
-#include <array>
 #include <vector>
 
 #include "base/rng.hpp"

@@ -1,6 +1,5 @@
 // Lifeguard (Dadgar, Phillips, Currey, 2017), sentence by sentence.
 #include <algorithm>
-#include <map>
 #include <set>
 #include <string>
 

@@ -5,7 +5,6 @@
 #include <array>
 #include <atomic>
 #include <filesystem>
-#include <fstream>
 #include <lifering/cluster/keyring.hpp>
 #include <string>
 #include <system_error>

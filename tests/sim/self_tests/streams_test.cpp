@@ -4,7 +4,6 @@
 #include <lifering/error.hpp>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "support/catch.hpp"
 

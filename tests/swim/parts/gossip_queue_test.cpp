@@ -3,7 +3,6 @@
 #include "swim/state/gossip_queue.hpp"
 
 #include <algorithm>
-#include <array>
 #include <map>
 #include <set>
 #include <string>
