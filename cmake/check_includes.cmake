@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control cache balancer ownership    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control cache balancer ownership stores    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
@@ -52,11 +52,12 @@ set(rules
   "lib/ownership/ownership.cpp   : std public base ownership"
   "lib/ownership/shell.cpp       : std impure system public base ownership"
   "lib/ownership/shell.hpp       : std impure system public base ownership"
-  "lib/ownership/stores          : std impure system public base ownership"
+  "lib/ownership/stores          : std impure system public base ownership stores"
   "lib/ownership/holding.hpp     : std impure base"
   "lib/ownership/keeper.hpp      : std impure public base ownership"
   "lib/ownership                 : std value base ownership"
   "lib/ring                      : std impure system value base ring"
+  "lib/stores                    : std impure system value base stores"
   "lib/swim/values               : std value base swim_values"
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
@@ -141,7 +142,7 @@ function(kind_of include own_folder out)
     set(kind cache_${CMAKE_MATCH_1})
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|stores|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

@@ -1,9 +1,7 @@
 // A lease store in etcd, through its JSON gateway. A record is one key with the value
 // "VERSION VALUE". etcd's own revisions won't do as versions, because they repeat after a restore.
 #include <lifering/ownership/etcd.hpp>
-#include <optional>
 
-#include "base/mutex.hpp"
 #include "base/replace_file.hpp"
 #include "ownership/stores/http_client.hpp"
 
@@ -73,11 +71,49 @@ bool has_leader(const http_response& response) {
          mentions(response, "permission denied") || mentions(response, "leader changed");
 }
 
+std::string password_of(const etcd_options& settings) {
+  if (!settings.password.empty()) return settings.password;
+  std::string text;
+  if (const std::error_code error = base::read_file(settings.password_file, text)) {
+    throw store_error{error, "can't read the password of etcd from " +
+                                 base::quoted_path(settings.password_file) + ": " +
+                                 error.message()};
+  }
+  return first_line(text);
+}
+
+/// A connection to a server that has a leader, and our login. The token never outlives a failure:
+/// after a restore from a snapshot, etcd doesn't even answer a request that has an older token.
+class etcd_connection : public http_connection {
+ public:
+  etcd_connection(http_servers& servers, const etcd_options& settings, deadline_type deadline)
+      : http_connection(servers,
+                        {"POST", "/v3/kv/range", json{{"key", to_base64(settings.prefix)}}.dump()},
+                        has_leader, deadline) {
+    if (settings.user.empty()) return;
+    const json login{{"name", settings.user}, {"password", password_of(settings)}};
+    const http_response response = post("/v3/auth/authenticate", login, deadline);
+    if (mentions(response, "authentication is not enabled")) return;
+    if (response.status != 200) throw http_failure{{response}};
+    token_ = json::parse(response.body).at("token").get<std::string>();
+  }
+
+  http_response post(const char* call, const json& body, deadline_type deadline) {
+    // Bytes that are not UTF-8 are replaced, because the exception would quote from a password.
+    const std::string text = body.dump(-1, ' ', false, json::error_handler_t::replace);
+    return send({"POST", call, text, token_}, deadline);
+  }
+
+ private:
+  std::string token_;
+};
+
 class etcd_store final : public lease_store {
  public:
   explicit etcd_store(etcd_options settings)
       : settings_(std::move(settings)),
-        client_({settings_.ca_file, settings_.certificate_file, settings_.key_file}) {}
+        servers_{settings_.endpoints, settings_.ca_file, settings_.certificate_file,
+                 settings_.key_file} {}
 
   result<std::vector<lease_record>> list(const std::string& group, milliseconds timeout) override {
     // '0' is the character after '/'.
@@ -140,72 +176,24 @@ class etcd_store final : public lease_store {
   }
 
   json transact(const json& transaction, milliseconds timeout) {
-    const base::unique_lock lock(mutex_);
-    // The search has a timeout of its own, or a slow cluster would never get beyond it.
-    if (endpoint_.empty()) choose_endpoint(deadline_after(timeout));
     const deadline_type deadline = deadline_after(timeout);
-    http_response response = attempt(transaction, deadline);
-    // A write that may have taken effect is not repeated, since it would seem refused then.
-    const bool may_repeat = !transaction.contains("compare") || !response.was_sent;
-    const bool is_broken = response.status == 0 || response.status >= 500;
-    if ((wants_login(response) || (is_broken && may_repeat)) && milliseconds_until(deadline) > 0) {
-      if (endpoint_.empty()) choose_endpoint(deadline);
-      response = attempt(transaction, deadline);
-    }
-    if (response.status != 200) fail({&response, 1});
-    return json::parse(response.body);
-  }
-
-  http_response attempt(const json& transaction, deadline_type deadline) LIFERING_REQUIRES(mutex_) {
-    if (!token_ && !settings_.user.empty()) {
-      const json login{{"name", settings_.user}, {"password", password()}};
-      http_response response = post("/v3/auth/authenticate", login, deadline);
-      if (response.status == 200) {
-        token_ = json::parse(response.body).at("token").get<std::string>();
-      } else if (mentions(response, "authentication is not enabled")) {
-        token_ = "";
-      } else {
-        response.was_sent = false;  // The transaction, that is.
-        return response;
+    bool may_have_written = false;
+    const auto attempt = [&](etcd_connection& server) {
+      const http_response response = server.post("/v3/kv/txn", transaction, deadline);
+      may_have_written = transaction.contains("compare") && response.was_sent;
+      if (response.status != 200) throw http_failure{{response}};
+      return json::parse(response.body);
+    };
+    for (bool is_first = true;; is_first = false) {
+      try {
+        return connections_.use(attempt, servers_, settings_, deadline);
+      } catch (const http_failure& failure) {
+        // A write that may have taken effect is not repeated, since it would seem refused then.
+        const http_response& last = failure.responses.back();
+        const bool may_repeat = wants_login(last) || (last.is_broken() && !may_have_written);
+        if (!is_first || !may_repeat || milliseconds_until(deadline) == 0) fail(failure.responses);
       }
     }
-    return post("/v3/kv/txn", transaction, deadline);
-  }
-
-  http_response post(const char* call, const json& body, deadline_type deadline)
-      LIFERING_REQUIRES(mutex_) {
-    // Bytes that are not UTF-8 are replaced, because the exception would quote from a password.
-    const std::string text = body.dump(-1, ' ', false, json::error_handler_t::replace);
-    http_response response =
-        client_.send(endpoint_, {"POST", call, text, token_.value_or("")}, deadline);
-    if (wants_login(response)) token_.reset();
-    if (!has_leader(response)) endpoint_.clear();
-    return response;
-  }
-
-  /// Trying one endpoint after another would spend a timeout on each that is silent or has no
-  /// leader, and the lease would end meanwhile.
-  void choose_endpoint(deadline_type deadline) LIFERING_REQUIRES(mutex_) {
-    if (settings_.endpoints.size() == 1) {
-      endpoint_ = settings_.endpoints.front();
-      return;
-    }
-    const json range{{"key", to_base64(settings_.prefix)}};
-    const std::vector<http_response> responses = client_.race(
-        settings_.endpoints, {"POST", "/v3/kv/range", range.dump()}, deadline, has_leader);
-    if (!has_leader(responses.back())) fail(responses);
-    endpoint_ = responses.back().server;
-  }
-
-  std::string password() const {
-    if (!settings_.password.empty()) return settings_.password;
-    std::string text;
-    if (const std::error_code error = base::read_file(settings_.password_file, text)) {
-      throw store_error{error, "can't read the password of etcd from " +
-                                   base::quoted_path(settings_.password_file) + ": " +
-                                   error.message()};
-    }
-    return first_line(text);
   }
 
   std::string advice(const http_response& response) const {
@@ -219,7 +207,7 @@ class etcd_store final : public lease_store {
     return "";
   }
 
-  [[noreturn]] void fail(std::span<const http_response> responses) const {
+  [[noreturn]] void fail(const std::vector<http_response>& responses) const {
     std::string message;
     for (const http_response& each : responses) {
       message += (message.empty() ? "etcd at " : "; at ") + each.server + ": " +
@@ -229,11 +217,8 @@ class etcd_store final : public lease_store {
   }
 
   const etcd_options settings_;
-  base::mutex mutex_;
-  http_client client_ LIFERING_GUARDED_BY(mutex_);
-  std::string endpoint_ LIFERING_GUARDED_BY(mutex_);  ///< Empty if one has to be chosen.
-  /// Nothing if we have to log in, and empty if etcd wants no token.
-  std::optional<std::string> token_ LIFERING_GUARDED_BY(mutex_);
+  http_servers servers_;
+  connection_pool<etcd_connection> connections_;
 };
 
 /// What is wrong with the options, or the empty text.

@@ -16,12 +16,13 @@
 
 #include "base/replace_file.hpp"
 #include "base/text.hpp"
-#include "ownership/stores/support.hpp"
+#include "stores/support.hpp"
 
 namespace lifering::ownership_detail {
 namespace {
 
 namespace fs = std::filesystem;
+using stores::as_result, stores::random_version, stores::store_error;
 
 class file_store final : public lease_store {
  public:

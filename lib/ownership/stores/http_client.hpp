@@ -9,22 +9,27 @@
 #include <list>
 #include <memory>
 #include <nlohmann/json.hpp>
-#include <span>
+#include <optional>
 #include <string>
 #include <vector>
 
 #include "base/sockets.hpp"
 #include "base/text.hpp"
 #include "base/thread.hpp"
-#include "ownership/stores/support.hpp"
+#include "stores/host_lookups.hpp"
 
 namespace lifering::ownership_detail {
 
-/// Paths of PEM files, each of which may be empty. Without `ca` the system's authorities apply.
-struct tls_files {
+using namespace stores;
+
+/// The servers of one store, which are all equally good.
+struct http_servers {
+  std::vector<std::string> urls;  ///< Each is `SCHEME://HOST:PORT`.
+  // Paths of PEM files, each of which may be empty. Without `ca` the system's authorities apply.
   std::string ca{};
   std::string certificate{};
   std::string key{};
+  host_lookups lookups{};
 };
 
 struct http_request {
@@ -35,12 +40,16 @@ struct http_request {
 };
 
 struct http_response {
-  std::string server{};
-  long status = 0;  ///< 0 if there is no answer. Then `body` says why.
+  std::string server{};   ///< Its URL.
+  std::string address{};  ///< If empty, the URL has the address.
+  long status = 0;        ///< 0 if there is no answer. Then `body` says why.
   std::string body{};
   std::chrono::seconds retry_after{};
   errc code = errc::unreachable;  ///< What to report if this is not the answer that was wanted.
   bool was_sent = false;          ///< If not, the server has seen nothing of the request's body.
+
+  /// Whether neither the server nor a proxy has answered, or one of them has failed.
+  bool is_broken() const { return status == 0 || status >= 500; }
 
   /// What has gone wrong. Both servers explain an error in the field "message", and a proxy in
   /// front of them in any way that it likes.
@@ -55,66 +64,92 @@ struct http_response {
   }
 };
 
-/// Keeps its connections between requests. It is not thread-safe.
-class http_client {
+/// Thrown with the responses that have ended a call. There is at least one.
+struct http_failure {
+  std::vector<http_response> responses;
+};
+
+/// A connection to one address of one server, for a connection_pool. It is not thread-safe.
+class http_connection {
  public:
-  explicit http_client(tls_files files) : files_(std::move(files)) {
-    [[maybe_unused]] static const CURLcode once = curl_global_init(CURL_GLOBAL_DEFAULT);
-  }
-
-  ~http_client() {
-    const base::sigpipe_suppressed while_tls_says_goodbye;
-    connections_.reset();
-  }
-
-  /// `server` is `SCHEME://HOST:PORT`. A request that has a body is sent at most once.
-  http_response send(const std::string& server, const http_request& request, deadline_type limit) {
-    return race({&server, 1}, request, limit, [](const http_response&) { return true; }).back();
-  }
-
-  /// Sends the request to all servers at once. Returns the responses in the order in which they
-  /// have come, up to the first that `wins`.
-  std::vector<http_response> race(std::span<const std::string> servers, const http_request& request,
-                                  deadline_type limit, bool (*wins)(const http_response&)) {
+  /// Sends `probe` to all addresses of all servers at once, and takes the first whose response
+  /// `wins`. Trying one after another would spend a timeout on each that is silent, and an accepted
+  /// connection may be a proxy's. A sole address needs no probe. Throws an http_failure.
+  http_connection(http_servers& servers, const http_request& probe,
+                  bool (*wins)(const http_response&), deadline_type deadline)
+      : servers_(servers) {
     const base::sigpipe_suppressed while_we_send;
-    const bool must_connect = !connections_;
-    if (must_connect) connections_.reset(curl_multi_init());
+    std::vector<std::string> unresolved = servers.urls;
     std::list<transfer> running;
-    for (const std::string& server : servers)
-      running.emplace_back(connections_.get(), files_, server, request, limit, must_connect);
-    std::vector<http_response> responses;
-    while (!running.empty()) {
-      int count = 0;
-      if (const CURLMcode error = curl_multi_perform(connections_.get(), &count))
-        throw store_error{errc::unreachable, std::string("libcurl: ") + curl_multi_strerror(error)};
-      const CURLMsg* const ended = curl_multi_info_read(connections_.get(), &count);
-      if (ended == nullptr) {
-        curl_multi_poll(connections_.get(), nullptr, 0, 1000, nullptr);  // Less, if time runs out.
-        continue;
+    http_failure failure;
+    while (!unresolved.empty() || !running.empty()) {
+      for (const std::string& url : std::exchange(unresolved, {})) {
+        const std::optional<host_addresses> found = addresses_of(url);
+        if (!found && milliseconds_until(deadline) > 0) {
+          unresolved.push_back(url);
+        } else if (!found) {
+          failure.responses.push_back(
+              {.server = url, .body = host_lookups::no_answer, .code = errc::timed_out});
+        } else if (found->addresses.empty()) {
+          failure.responses.push_back({.server = url, .body = found->error});
+        } else if (found->addresses.size() == 1 && servers.urls.size() == 1) {
+          chosen_ = {url, found->addresses.front()};
+          return;
+        } else {
+          for (const std::string& address : found->addresses)
+            running.emplace_back(*this, http_response{url, address}, probe, deadline);
+        }
       }
-      const auto done = std::ranges::find(running, ended->easy_handle, &transfer::handle);
-      responses.push_back(done->finish(ended->data.result));
-      running.erase(done);
-      if (wins(responses.back())) running.clear();
+      const bool is_waiting_for_dns = !unresolved.empty() || running.empty();
+      const auto response =
+          advance(running, is_waiting_for_dns ? host_lookups::poll_interval : ever);
+      if (!response) continue;
+      if (wins(*response)) {
+        chosen_ = {response->server, response->address};
+        return;
+      }
+      failure.responses.push_back(*response);
     }
-    // After a failure we start afresh. libcurl would go on using the authorities and the addresses
-    // that it has cached, and the connection to a server that can only answer with errors.
-    if (responses.back().status == 0 || responses.back().status >= 500) connections_.reset();
-    return responses;
+    throw failure;
+  }
+
+  /// libcurl connects again by itself if the server has closed the connection.
+  static bool is_open() { return true; }
+
+  /// A request that has a body is sent at most once.
+  http_response send(const http_request& request, deadline_type deadline) {
+    const base::sigpipe_suppressed while_we_send;
+    std::list<transfer> running;
+    running.emplace_back(*this, chosen_, request, deadline);
+    for (;;) {
+      if (std::optional<http_response> response = advance(running, ever))
+        return std::move(*response);
+    }
   }
 
  private:
+  /// libcurl ends a wait earlier when the time of a transfer runs out.
+  static constexpr std::chrono::milliseconds ever{1000};
+
   /// One request to one server. The destructor abandons it.
   class transfer {
    public:
-    transfer(CURLM* connections, const tls_files& files, const std::string& server,
-             const http_request& request, deadline_type limit, bool must_connect)
-        : connections_(connections), response_{server}, unsent_(request.body) {
+    transfer(const http_connection& owner, http_response to, const http_request& request,
+             deadline_type deadline)
+        : connections_(owner.connections_.get()), response_(std::move(to)), unsent_(request.body) {
+      const http_servers& files = owner.servers_;
+      const std::string& address = response_.address;
+      if (!address.empty()) {  // The URL still names the host whose certificate we expect.
+        const bool is_v6 = address.find(':') != address.npos;
+        route_ = curl_slist_append(nullptr,
+                                   ("::" + (is_v6 ? '[' + address + ']' : address) + ':').c_str());
+        set(CURLOPT_CONNECT_TO, route_);
+      }
       headers_ = curl_slist_append(nullptr, "Content-Type: application/json");
       curl_slist_append(headers_, "Expect:");
       if (!request.authorization.empty())
         curl_slist_append(headers_, ("Authorization: " + request.authorization).c_str());
-      set(CURLOPT_URL, (server + request.path).c_str());
+      set(CURLOPT_URL, (response_.server + request.path).c_str());
       set(CURLOPT_CUSTOMREQUEST, request.method);
       set(CURLOPT_HTTPHEADER, headers_);
       set(CURLOPT_USERAGENT, "lifering");
@@ -136,10 +171,7 @@ class http_client {
       set(CURLOPT_PROXY, "");
       // After a timeout, HTTP/2 would go on using a connection to a server that has vanished.
       set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
-      // On a slow path a handshake takes as long as the request, so it has a timeout of its own.
-      const long timeout = std::max(milliseconds_until(limit), 1);
-      set(CURLOPT_CONNECTTIMEOUT_MS, timeout);
-      set(CURLOPT_TIMEOUT_MS, must_connect && server.starts_with("https:") ? 2 * timeout : timeout);
+      set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::max(milliseconds_until(deadline), 1)));
       set(CURLOPT_NOSIGNAL, 1L);
       set(CURLOPT_OPENSOCKETFUNCTION, &open_socket);
       set(CURLOPT_ERRORBUFFER, error_);
@@ -155,6 +187,7 @@ class http_client {
       curl_multi_remove_handle(connections_, handle_);
       curl_easy_cleanup(handle_);
       curl_slist_free_all(headers_);
+      curl_slist_free_all(route_);
     }
 
     CURL* handle() const { return handle_; }
@@ -203,13 +236,49 @@ class http_client {
     CURLM* const connections_;
     CURL* const handle_ = curl_easy_init();
     curl_slist* headers_ = nullptr;
+    curl_slist* route_ = nullptr;
     http_response response_;
     std::string_view unsent_;
     char error_[CURL_ERROR_SIZE] = "";
   };
 
-  const tls_files files_;
-  std::unique_ptr<CURLM, decltype(&curl_multi_cleanup)> connections_{nullptr, curl_multi_cleanup};
+  std::optional<host_addresses> addresses_of(const std::string& url) {
+    const std::size_t host = url.find("://") + 3;
+    if (url[host] == '[') return host_addresses{{""}};
+    return servers_.lookups.take(url.substr(host, url.find_first_of(":/", host) - host));
+  }
+
+  /// Returns the response of a transfer that has ended, or else waits for at most `patience`.
+  std::optional<http_response> advance(std::list<transfer>& running,
+                                       std::chrono::milliseconds patience) {
+    int count = 0;
+    if (const CURLMcode error = curl_multi_perform(connections_.get(), &count))
+      throw store_error{errc::unreachable, std::string("libcurl: ") + curl_multi_strerror(error)};
+    const CURLMsg* const ended = curl_multi_info_read(connections_.get(), &count);
+    if (ended == nullptr) {
+      curl_multi_poll(connections_.get(), nullptr, 0, static_cast<int>(patience.count()), nullptr);
+      return std::nullopt;
+    }
+    const auto done = std::ranges::find(running, ended->easy_handle, &transfer::handle);
+    http_response response = done->finish(ended->data.result);
+    running.erase(done);
+    return response;
+  }
+
+  static CURLM* open_connections() {
+    [[maybe_unused]] static const CURLcode once = curl_global_init(CURL_GLOBAL_DEFAULT);
+    return curl_multi_init();
+  }
+
+  static void close_connections(CURLM* connections) {
+    const base::sigpipe_suppressed while_tls_says_goodbye;
+    curl_multi_cleanup(connections);
+  }
+
+  http_servers& servers_;
+  const std::unique_ptr<CURLM, void (*)(CURLM*)> connections_{open_connections(),
+                                                              close_connections};
+  http_response chosen_;  ///< Only its server and address are set.
 };
 
 /// As as_result(), for work that reads the JSON of a server with that name.

@@ -6,20 +6,21 @@
 #pragma once
 
 #include <libpq-fe.h>
-#include <netdb.h>
 #include <poll.h>
 
 #include <algorithm>
+#include <atomic>
 #include <deque>
 #include <memory>
 #include <string>
 #include <vector>
 
-#include "ownership/stores/support.hpp"
+#include "stores/host_lookups.hpp"
 
-namespace lifering::ownership_detail {
+namespace lifering::stores {
 
 using postgres_link = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+using postgres_result = std::unique_ptr<PGresult, decltype(&PQclear)>;
 
 inline std::string server_of(const postgres_link& link) {
   const char* const host = PQhost(link.get());
@@ -27,7 +28,7 @@ inline std::string server_of(const postgres_link& link) {
   return std::string(host != nullptr ? host : "") + " port " + (port != nullptr ? port : "");
 }
 
-/// It is not thread-safe.
+/// It is thread-safe.
 class postgres_connector {
  public:
   explicit postgres_connector(std::string connection) : connection_(std::move(connection)) {}
@@ -40,26 +41,32 @@ class postgres_connector {
     deadline_type next_start{};
     while (milliseconds_until(deadline) > 0 && !(waiting.empty() && running.empty())) {
       if (!waiting.empty() && milliseconds_until(next_start) == 0) {
-        running.push_back(start_next(waiting));
+        running.push_back(begin(waiting.front()));
+        waiting.pop_front();
         next_start = deadline_after(head_start);
       } else {
-        advance(running, waiting.empty() ? deadline : std::min(deadline, next_start));
+        await(running, waiting.empty() ? deadline : std::min(deadline, next_start));
       }
       for (attempt& each : running) {
-        if (each.state == PGRES_POLLING_OK && PQsetnonblocking(each.link.get(), 1) == 0) {
-          last_used_ = each.position;
+        if (!each.link) look_up(each, waiting);
+        if (each.is_ready) advance(each, waiting.size() + running.size() > 1);
+        if (each.state == PGRES_POLLING_OK) {
+          last_used_ = each.at.position;
           return std::move(each.link);
         }
-        if (each.state == PGRES_POLLING_READING || each.state == PGRES_POLLING_WRITING) continue;
-        errors +=
-            "; at " + server_of(each.link) + ": " + first_line(PQerrorMessage(each.link.get()));
-        each.link.reset();
+        if (each.state != PGRES_POLLING_FAILED) continue;
+        if (each.link && each.error.empty())
+          each.error = first_line(PQerrorMessage(each.link.get()));
+        if (!each.error.empty()) errors += "; at " + each.name() + ": " + each.error;
         next_start = {};
       }
-      std::erase_if(running, [](const attempt& each) { return !each.link; });
+      std::erase_if(running,
+                    [](const attempt& each) { return each.state == PGRES_POLLING_FAILED; });
     }
-    for (const attempt& each : running)
-      errors += "; at " + server_of(each.link) + ": it has not answered in time";
+    for (const attempt& each : running) {
+      errors += "; at " + each.name() + ": " +
+                (each.link ? "it has not answered in time" : host_lookups::no_answer);
+    }
     throw store_error{running.empty() ? errc::unreachable : errc::timed_out,
                       "PostgreSQL" + (errors.empty() ? ": no time to connect" : errors.substr(1))};
   }
@@ -76,9 +83,14 @@ class postgres_connector {
   };
 
   struct attempt {
-    std::size_t position;
-    postgres_link link;
-    PostgresPollingStatusType state;
+    server at;
+    postgres_link link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
+    PostgresPollingStatusType state = PGRES_POLLING_WRITING;
+    bool is_ready = false;   ///< Its socket has the event that `state` names.
+    bool has_asked = false;  ///< It has logged in, and waits for the answer to a first query.
+    std::string error{};
+
+    std::string name() const { return link ? server_of(link) : at.host; }
   };
 
   postgres_link start(const server& at, const char* ssl_mode = "") const {
@@ -124,53 +136,76 @@ class postgres_connector {
       if (name == "hostaddr") read(*each, &server::address);
       if (name == "port") read(*each, &server::port);
     }
-    const auto last = std::ranges::find(found, last_used_, &server::position);
+    const auto last = std::ranges::find(found, last_used_.load(), &server::position);
     std::rotate(found.begin(), last, found.end());
     return found;
   }
 
-  /// A name is replaced by its addresses first, since libpq would stay with a silent one.
-  attempt start_next(std::deque<server>& waiting) const {
-    const server next = waiting.front();
-    addrinfo hints{}, *addresses = nullptr;
-    hints.ai_socktype = SOCK_STREAM;
-    const bool is_name =
-        next.address.empty() && next.host.find_first_of("/@") != 0 && !next.host.empty();
-    if (is_name && ::getaddrinfo(next.host.c_str(), nullptr, &hints, &addresses) == 0) {
-      waiting.pop_front();
-      auto place = waiting.begin();
-      for (const addrinfo* each = addresses; each != nullptr; each = each->ai_next) {
-        char text[NI_MAXHOST] = "";
-        ::getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof text, nullptr, 0,
-                      NI_NUMERICHOST);
-        place = waiting.insert(place, {next.position, next.host, text, next.port}) + 1;
-      }
-      ::freeaddrinfo(addresses);
-    }
-    postgres_link link = start(waiting.front());
-    waiting.pop_front();
+  attempt begin(const server& at) const {
+    attempt made{at};
+    const bool is_socket_folder = at.host.empty() || at.host.find_first_of("/@") == 0;
+    if (at.address.empty() && !is_socket_folder) return made;
+    made.link = start(at);
+    if (!made.link) throw std::bad_alloc();
     PQsetNoticeProcessor(
-        link.get(), [](void*, const char*) {}, nullptr);
-    const bool has_failed = PQstatus(link.get()) == CONNECTION_BAD;
-    return {next.position, std::move(link),
-            has_failed ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING};
+        made.link.get(), [](void*, const char*) {}, nullptr);
+    if (PQstatus(made.link.get()) == CONNECTION_BAD) made.state = PGRES_POLLING_FAILED;
+    return made;
   }
 
-  /// Waits until an attempt can go on, and lets it.
-  static void advance(std::vector<attempt>& running, deadline_type limit) {
+  /// A name's attempt ends with the answer from DNS. Each address then gets an attempt of its own,
+  /// since libpq would stay with a silent one.
+  void look_up(attempt& named, std::deque<server>& waiting) {
+    const std::optional<host_addresses> found = lookups_.take(named.at.host);
+    if (!found) return;
+    auto place = waiting.begin();
+    for (const std::string& each : found->addresses)
+      place = waiting.insert(place, {named.at.position, named.at.host, each, named.at.port}) + 1;
+    named.state = PGRES_POLLING_FAILED;
+    named.error = found->error;
+  }
+
+  /// Waits until an attempt can go on.
+  static void await(std::vector<attempt>& running, deadline_type limit) {
     std::vector<pollfd> sockets;
     for (const attempt& each : running) {
+      if (!each.link) limit = std::min(limit, deadline_after(host_lookups::poll_interval));
       const short event = each.state == PGRES_POLLING_READING ? POLLIN : POLLOUT;
-      sockets.push_back({PQsocket(each.link.get()), event, 0});
+      sockets.push_back({PQsocket(each.link.get()), event, 0});  // poll() ignores a socket of -1.
     }
     ::poll(sockets.data(), sockets.size(), milliseconds_until(limit));
-    for (std::size_t i = 0; i < running.size(); ++i) {
-      if (sockets[i].revents != 0) running[i].state = PQconnectPoll(running[i].link.get());
+    for (std::size_t i = 0; i < running.size(); ++i)
+      running[i].is_ready = sockets[i].revents != 0;
+  }
+
+  /// A pooler such as PgBouncer answers a login by itself, even if its server is dead or has become
+  /// read-only. So where there is a choice, only the answer to a query counts.
+  static void advance(attempt& each, bool has_rivals) {
+    PGconn* const link = each.link.get();
+    each.is_ready = false;
+    if (!each.has_asked) {
+      each.state = PQconnectPoll(link);
+      if (each.state != PGRES_POLLING_OK) return;
+      each.has_asked = has_rivals;
+      if (has_rivals) each.state = PGRES_POLLING_READING;
+      if (PQsetnonblocking(link, 1) != 0 ||
+          (has_rivals && PQsendQuery(link, "SHOW transaction_read_only") == 0))
+        each.state = PGRES_POLLING_FAILED;
+      return;
+    }
+    if (PQconsumeInput(link) == 0) each.state = PGRES_POLLING_FAILED;
+    while (each.state == PGRES_POLLING_READING && PQisBusy(link) == 0) {
+      const postgres_result part(PQgetResult(link), PQclear);
+      const bool has_row = PQntuples(part.get()) == 1 && PQnfields(part.get()) == 1;
+      if (has_row && PQgetvalue(part.get(), 0, 0) == std::string_view("off")) continue;
+      if (has_row) each.error = "it is read-only";
+      each.state = part ? PGRES_POLLING_FAILED : PGRES_POLLING_OK;
     }
   }
 
   const std::string connection_;
-  std::size_t last_used_ = 0;
+  host_lookups lookups_;
+  std::atomic<std::size_t> last_used_{0};
 };
 
-}  // namespace lifering::ownership_detail
+}  // namespace lifering::stores

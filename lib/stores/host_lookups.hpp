@@ -1,0 +1,79 @@
+// Looks up the names of a store's servers, on threads that nobody waits for.
+//
+// The system's resolver can block for minutes, and can't be canceled. libpq calls it on the
+// caller's thread, and libcurl waits for it when a transfer ends. So both get only addresses.
+#pragma once
+
+#include <netdb.h>
+
+#include <future>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/thread.hpp"
+#include "stores/support.hpp"
+
+namespace lifering::stores {
+
+struct host_addresses {
+  std::vector<std::string> addresses{};  ///< As numbers, without brackets.
+  std::string error{};                   ///< The reason, if there is no address.
+  deadline_type expiry{};
+};
+
+/// A name has at most one open question, so a name server that hangs costs one thread for each
+/// name. An answer that comes too late for one call serves the next. It is thread-safe.
+class host_lookups {
+ public:
+  static constexpr std::chrono::milliseconds poll_interval{2};
+  static constexpr const char* no_answer = "DNS has not answered for that name in time";
+
+  /// Returns nothing while the answer is missing; call it again after `poll_interval`. It never
+  /// blocks. Each answer is returned once, so every new connection gets the present addresses.
+  std::optional<host_addresses> take(const std::string& host) {
+    if (host_addresses itself = ask(host, AI_NUMERICHOST); itself.error.empty()) return itself;
+    const base::unique_lock lock(mutex_);
+    std::future<host_addresses>& open = questions_[host];
+    if (open.valid()) {
+      if (open.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return std::nullopt;
+      if (host_addresses found = open.get(); milliseconds_until(found.expiry) > 0) return found;
+    }
+    try {
+      std::packaged_task<host_addresses()> question([host] { return ask(host, 0); });
+      std::future<host_addresses> answer = question.get_future();
+      base::start_thread("lifering-dns", std::move(question)).detach();
+      open = std::move(answer);
+      return std::nullopt;
+    } catch (const std::system_error& error) {
+      return host_addresses{.error = "there is no thread for DNS: " + error.code().message()};
+    }
+  }
+
+ private:
+  static constexpr std::chrono::seconds answer_lifetime{30};
+
+  // base::resolve_host() won't do. On a host that has only IPv6 it leaves 127.0.0.1 out of
+  // "localhost", where a pooler may listen.
+  static host_addresses ask(const std::string& host, int flags) {
+    addrinfo hints{}, *first = nullptr;
+    hints.ai_flags = flags;
+    hints.ai_socktype = SOCK_STREAM;
+    const int status = ::getaddrinfo(host.c_str(), nullptr, &hints, &first);
+    host_addresses found{.expiry = deadline_after(answer_lifetime)};
+    if (status != 0) found.error = std::string("can't look the name up: ") + ::gai_strerror(status);
+    const std::unique_ptr<addrinfo, void (*)(addrinfo*)> list(first, ::freeaddrinfo);
+    for (const addrinfo* each = first; each != nullptr; each = each->ai_next) {
+      char text[NI_MAXHOST] = "";
+      ::getnameinfo(each->ai_addr, each->ai_addrlen, text, sizeof text, nullptr, 0, NI_NUMERICHOST);
+      found.addresses.emplace_back(text);
+    }
+    return found;
+  }
+
+  base::mutex mutex_;
+  std::map<std::string, std::future<host_addresses>> questions_ LIFERING_GUARDED_BY(mutex_);
+};
+
+}  // namespace lifering::stores

@@ -1,0 +1,184 @@
+// Connections to PostgreSQL on which no call outlasts its deadline. They keep nothing in the
+// session that a pooler such as PgBouncer would lose between two transactions.
+#pragma once
+
+#include <libpq-fe.h>
+#include <poll.h>
+
+#include <map>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "base/text.hpp"
+#include "stores/postgres_connector.hpp"
+
+namespace lifering::stores {
+
+/// Throws std::system_error unless libpq can read the text. `store` is such as "the lease store".
+inline void check_connection_string(const std::string& text, const std::string& store) {
+  // libpq's own message may quote the password.
+  PQconninfoOption* const parsed = PQconninfoParse(text.c_str(), nullptr);
+  const bool is_readable = parsed != nullptr;
+  PQconninfoFree(parsed);
+  if (is_readable) return;
+  throw_if(problem{errc::invalid_option,
+                   "libpq can't read the connection string of " + store +
+                       "; write it as \"host=db dbname=shop\" or as \"postgresql://db/shop\""});
+}
+
+/// Throws std::system_error unless the name can stand in a statement as it is.
+inline void check_table_name(std::string_view name, const std::string& store) {
+  const auto is_identifier = [](std::string_view word) {
+    return !word.empty() && (word[0] < '0' || word[0] > '9') &&
+           word.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_") == word.npos;
+  };
+  const std::size_t dot = name.find('.');
+  if (is_identifier(name.substr(0, dot)) &&
+      (dot == name.npos || is_identifier(name.substr(dot + 1))))
+    return;
+  throw_if(problem{errc::invalid_option, "the table of " + store + " is " + base::quoted(name) +
+                                             "; use a name such as my_table or shop.my_table"});
+}
+
+struct postgres_answer {
+  std::string state{};  ///< The SQLSTATE, if a statement has failed.
+  std::string error{};  ///< Empty if all statements have succeeded, and have been committed.
+  postgres_result last{nullptr, PQclear};  ///< Of the last statement.
+
+  int rows() const { return PQntuples(last.get()); }
+  /// It lasts as long as this object. NULL is empty.
+  std::string_view at(int row, int column) const {
+    return {PQgetvalue(last.get(), row, column),
+            static_cast<std::size_t>(PQgetlength(last.get(), row, column))};
+  }
+};
+
+/// Its functions return the error of a statement. They throw a store_error if the connection breaks
+/// or the deadline passes, and the connection can't be used after that. It is not thread-safe.
+class postgres_connection {
+ public:
+  postgres_connection(postgres_connector& connector, deadline_type deadline)
+      : link_(connector.connect(deadline)) {}
+
+  /// Runs the statements as one transaction, in one round trip. The results are text.
+  postgres_answer query(const std::string& statements, deadline_type deadline) {
+    return finish(PQsendQuery(link_.get(), statements.c_str()), deadline);
+  }
+
+  /// Runs one statement, which is prepared on its first use if is_direct(). Parameters and results
+  /// are binary, so give each parameter its type, as in `$1::bytea`.
+  postgres_answer execute(const std::string& statement,
+                          std::span<const std::string_view> parameters, deadline_type deadline) {
+    constexpr int binary = 1;
+    const int count = static_cast<int>(parameters.size());
+    const std::vector<int> formats(parameters.size(), binary);
+    std::vector<const char*> values;
+    std::vector<int> sizes;
+    for (const std::string_view each : parameters) {
+      values.push_back(each.empty() ? "" : each.data());  // A null pointer would mean NULL.
+      sizes.push_back(static_cast<int>(each.size()));
+    }
+    if (!is_direct(deadline)) {
+      return finish(PQsendQueryParams(link_.get(), statement.c_str(), count, nullptr, values.data(),
+                                      sizes.data(), formats.data(), binary),
+                    deadline);
+    }
+    auto prepared = names_.find(statement);
+    if (prepared == names_.end()) {
+      const std::string name = "lifering_" + std::to_string(names_.size());
+      postgres_answer got = finish(
+          PQsendPrepare(link_.get(), name.c_str(), statement.c_str(), count, nullptr), deadline);
+      if (!got.error.empty()) return got;
+      prepared = names_.emplace(statement, name).first;
+    }
+    return finish(PQsendQueryPrepared(link_.get(), prepared->second.c_str(), count, values.data(),
+                                      sizes.data(), formats.data(), binary),
+                  deadline);
+  }
+
+  /// Whether the session is ours alone. A pooler makes up the process id that it gives at login.
+  /// The first call asks the server.
+  bool is_direct(deadline_type deadline) {
+    if (!is_direct_) {
+      const postgres_answer got = query("SELECT pg_backend_pid()", deadline);
+      is_direct_ = got.rows() == 1 && got.at(0, 0) == std::to_string(PQbackendPID(link_.get()));
+    }
+    return *is_direct_;
+  }
+
+  /// Whether nothing has been sent since the login.
+  bool is_new() const { return is_new_; }
+
+  /// Between two statements, a server has something to say only when it closes the connection.
+  bool is_open() const {
+    pollfd socket{PQsocket(link_.get()), POLLIN, 0};
+    return ::poll(&socket, 1, 0) == 0;
+  }
+
+  /// Throws a store_error that names the server.
+  [[noreturn]] void fail(errc code, const std::string& reason) const {
+    throw store_error{code, "PostgreSQL at " + server_of(link_) + ": " + reason};
+  }
+
+ private:
+  /// `was_sent` is the result of one of libpq's functions PQsend...().
+  postgres_answer finish(int was_sent, deadline_type deadline) {
+    is_new_ = false;
+    if (was_sent == 0) fail_link();
+    for (int more = 0; (more = PQflush(link_.get())) != 0; await(POLLIN | POLLOUT, deadline)) {
+      if (more < 0) fail_link();
+    }
+    postgres_answer got;
+    for (;;) {  // Up to the last result, because rows can arrive before the commit has failed.
+      while (PQisBusy(link_.get()) != 0)
+        await(POLLIN, deadline);
+      PGresult* const part = PQgetResult(link_.get());
+      if (part == nullptr) return got;
+      got.last.reset(part);
+      const ExecStatusType status = PQresultStatus(part);
+      if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK && got.error.empty()) {
+        const char* const state = PQresultErrorField(part, PG_DIAG_SQLSTATE);
+        got.state = state != nullptr ? state : "";
+        got.error = first_line(PQresultErrorMessage(part)) + " (" + got.state + ')';
+      }
+    }
+  }
+
+  void await(short events, deadline_type deadline) {
+    pollfd socket{PQsocket(link_.get()), events, 0};
+    if (socket.fd < 0) fail_link();
+    if (::poll(&socket, 1, milliseconds_until(deadline)) == 0)
+      fail(errc::timed_out, "it has not answered in time");
+    if (PQconsumeInput(link_.get()) == 0) fail_link();
+  }
+
+  [[noreturn]] void fail_link() const {
+    fail(errc::unreachable, first_line(PQerrorMessage(link_.get())));
+  }
+
+  const postgres_link link_;
+  std::map<std::string, std::string> names_;  ///< Of the prepared statements, by their text.
+  std::optional<bool> is_direct_;
+  bool is_new_ = true;
+};
+
+/// A connection_pool for the servers of one connection string.
+class postgres_pool {
+ public:
+  explicit postgres_pool(std::string connection) : connector_(std::move(connection)) {}
+
+  /// Returns `work(connection)`, which must not be void.
+  template <class Work>
+  auto use(deadline_type deadline, Work work) {
+    return connections_.use(std::move(work), connector_, deadline);
+  }
+
+ private:
+  postgres_connector connector_;
+  connection_pool<postgres_connection> connections_;
+};
+
+}  // namespace lifering::stores
