@@ -9,7 +9,7 @@
 #   system    the C library, POSIX, Linux and the compiler's intrinsics
 #   value     the public headers that need nothing but the standard library
 #   public    all public headers
-#   base ring compat swim wire net client cluster control cache balancer ownership stores    the headers of that layer of lib/
+#   base ring compat swim wire net client cluster control cache balancer ownership tenants stores    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
@@ -33,6 +33,8 @@ set(rules
   "include/lifering/ring_client.hpp : std impure value"
   "include/lifering/cluster/routing.hpp  : std public"
   "include/lifering/ownership.hpp : std impure public"
+  "include/lifering/tenants.hpp  : std public"
+  "include/lifering/tenants/testing.hpp : std impure value"
   "include                       : std value"
   "lib/balancer/balancer.cpp     : std impure system public base balancer"
   "lib/balancer/counter.hpp      : std impure value base balancer"
@@ -62,6 +64,12 @@ set(rules
   "lib/swim/state                : std value base swim_values swim_state"
   "lib/swim/membership           : std value base swim_values swim_state swim_membership"
   "lib/swim                      : std value base swim"
+  "lib/tenants/stores            : std impure system public base stores"
+  "lib/tenants/envelope.hpp      : std value base tenants sodium"
+  "lib/tenants/shell.hpp         : std impure public base tenants"
+  "lib/tenants/store_queue.hpp   : std impure public base tenants"
+  "lib/tenants/testing.cpp       : std impure public base tenants"
+  "lib/tenants                   : std public base tenants"
   "lib/testing                   : std impure public base"
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net/dns/questions.cpp     : std impure system value base net asio ares"
@@ -91,6 +99,7 @@ set(rules
   "tests/chaos                   : std impure system public local"
   "tests/operations              : std impure system public"
   "tests/ownership               : std impure system public base ownership local support catch asio"
+  "tests/tenants                 : std impure system public base tenants local support catch asio"
   "tests/cache                   : std impure system public base cache local support catch asio"
   "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
@@ -104,7 +113,7 @@ set(rules
   "tests/bench/bench_holders.cpp : std impure ownership"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer callback claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring transport weight without_keys)
+set(value_headers balancer callback claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 
@@ -142,7 +151,7 @@ function(kind_of include own_folder out)
     set(kind cache_${CMAKE_MATCH_1})
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
-  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|stores|support|sim)/")
+  elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|tenants|stores|support|sim)/")
     set(kind ${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"" AND folder MATCHES "^(${own_folder})?$")
     set(kind "local")

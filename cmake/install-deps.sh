@@ -4,7 +4,7 @@
 #   cmake/install-deps.sh build          the library and its programs
 #   cmake/install-deps.sh build test     and what the short test run needs
 #   cmake/install-deps.sh build test all and what everything else is tested with
-#   cmake/install-deps.sh build package  the Debian packages, with all lease stores
+#   cmake/install-deps.sh build package  the Debian packages, with all stores
 #   cmake/install-deps.sh release        what tests/release.sh needs
 #
 # With --check it installs nothing, and fails if a package is missing.
@@ -26,8 +26,8 @@ all=(
   libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
   python3-yaml
 )
-packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)
-release=(buildah curl debootstrap iproute2 libcurl4-openssl-dev libpq-dev nftables postgresql python3 python3-yaml)
+packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev libsqlite3-dev)
+release=(buildah curl debootstrap iproute2 libcurl4-openssl-dev libpq-dev libsqlite3-dev nftables postgresql python3 python3-yaml)
 
 # The groups `build` and `test` by the names of Fedora, and of RHEL with EPEL.
 build_for_dnf=(

@@ -15,6 +15,7 @@ cmake_path(APPEND pc_includedir "\${prefix}" ${CMAKE_INSTALL_INCLUDEDIR})
 # a flag for the linker.
 set(pc_of_libcurl -lcurl)
 set(pc_of_PostgreSQL -lpq)
+set(pc_of_SQLite3 -lsqlite3)
 set(pc_of_Threads -pthread)
 set(pc_of_cares libcares)
 set(pc_of_microhttpd -lmicrohttpd)

@@ -18,6 +18,8 @@ PARTS = {
     "etcd": ["ownership", "libcurl::libcurl"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
     "postgres": ["ownership", "libpq::libpq"],
+    "tenants": ["ownership", "libsodium::libsodium"],
+    "sqlite": ["tenants", "sqlite3::sqlite3"],
 }
 
 
@@ -27,7 +29,7 @@ class Lifering(ConanFile):
     package_type = "static-library"
     settings = "os", "arch", "compiler", "build_type"
     options = {part: [True, False] for part in PARTS}
-    default_options = {part: part in ("cache", "ownership") for part in PARTS}
+    default_options = {part: part in ("cache", "ownership", "tenants") for part in PARTS}
 
     def _source_tree(self):
         return pathlib.Path(self.recipe_folder).parents[1]
@@ -54,6 +56,8 @@ class Lifering(ConanFile):
             self.requires("libcurl/[>=7.66 <9]")
         if self.options.postgres:
             self.requires("libpq/[*]")
+        if self.options.sqlite:
+            self.requires("sqlite3/[>=3.31 <4]")
 
         # Only the headers of these are used, and only inside, so a program may have other versions.
         self.requires("asio/[>=1.18 <1.37]", visible=False)
@@ -70,8 +74,9 @@ class Lifering(ConanFile):
         if self.settings.os != "Linux":
             raise ConanInvalidConfiguration(f"lifering needs Linux, and the profile says {self.settings.os}.")
         for part, links in self._chosen_parts().items():
-            if "ownership" in links and not self.options.ownership:
-                raise ConanInvalidConfiguration(f"The option {part} is a lease store, so it needs ownership=True.")
+            for base in links:
+                if base in PARTS and not self.options.get_safe(base):
+                    raise ConanInvalidConfiguration(f"The option {part} needs {base}=True.")
 
     def layout(self):
         cmake_layout(self)

@@ -115,9 +115,15 @@ def _cache():
 def _ownership():
     shell = ["lib/ownership/ownership.cpp", "lib/ownership/shell.cpp", "lib/ownership/stores/file.cpp"]
     _part("ownership", [_layer("ownership_machine", ["lib/ownership/*.cpp"], exclude = shell), _layer("ownership", shell)])
-    _part("postgres", ["lib/ownership/stores/postgres.cpp"], uses = ["@postgres//:libpq"], base = ":ownership")
+    _part("postgres", ["lib/%s/stores/postgres.cpp" % part for part in ["ownership", "tenants"]], uses = ["@postgres//:libpq"], base = ":ownership")
     for store in ["etcd", "kubernetes"]:
         _part(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
+
+def _tenants():
+    machine = ["lib/tenants/caller.cpp", "lib/tenants/holder.cpp"]
+    layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
+    _part("tenants", layers, uses = ["@libsodium"], base = ":ownership")
+    _part("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():
     """Defines all targets."""
@@ -125,6 +131,7 @@ def lifering_targets():
     _control()
     _cache()
     _ownership()
+    _tenants()
     shell = ["lib/balancer/balancer.cpp"]
     _part("balancer", [_layer("balancer_machine", ["lib/balancer/*.cpp"], exclude = shell), _layer("balancer", shell)])
     _part("compat", [_layer("compat", ["lib/compat/**/*.cpp"])], uses = ["@xxhash"])

@@ -62,6 +62,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/tenants.hpp>
 #include <memory>
 #include <optional>
 #include <string>
@@ -175,6 +176,54 @@ auto async_enter(ownership& keys, std::string key, std::chrono::milliseconds tim
 template <class Token>
 auto async_enter(ownership& keys, std::string key, Token&& token) {
   return async_enter(keys, std::move(key), ownership::default_wait, std::forward<Token>(token));
+}
+
+/// Asynchronous tenants::change(). Completes with `result<std::string>`.
+template <class Token>
+auto async_change(tenants& all, std::string key, std::string request, request_options options,
+                  Token&& token) {
+  return async_call<result<std::string>>(
+      [&all, key = std::move(key), request = std::move(request), options = std::move(options)](
+          auto&& done) { return all.change(key, request, options, std::move(done)); },
+      std::forward<Token>(token));
+}
+template <class Token>
+auto async_change(tenants& all, std::string key, std::string request, Token&& token) {
+  return async_change(all, std::move(key), std::move(request), {}, std::forward<Token>(token));
+}
+
+/// Asynchronous tenants::read(). Completes with `result<std::string>`.
+template <class Token>
+auto async_read(tenants& all, std::string key, std::string request, request_options options,
+                Token&& token) {
+  return async_call<result<std::string>>(
+      [&all, key = std::move(key), request = std::move(request), options = std::move(options)](
+          auto&& done) { return all.read(key, request, options, std::move(done)); },
+      std::forward<Token>(token));
+}
+template <class Token>
+auto async_read(tenants& all, std::string key, std::string request, Token&& token) {
+  return async_read(all, std::move(key), std::move(request), {}, std::forward<Token>(token));
+}
+
+/// Asynchronous tenants::erase(). Completes with `result<>`.
+template <class Token>
+auto async_erase(tenants& all, std::string key, request_options options, Token&& token) {
+  return async_call<result<>>([&all, key = std::move(key), options = std::move(options)](
+                                  auto&& done) { return all.erase(key, options, std::move(done)); },
+                              std::forward<Token>(token));
+}
+template <class Token>
+auto async_erase(tenants& all, std::string key, Token&& token) {
+  return async_erase(all, std::move(key), {}, std::forward<Token>(token));
+}
+
+/// Asynchronous tenants::receive(). Completes with `std::string`.
+template <class Token>
+auto async_receive(tenants& all, std::string message, Token&& token) {
+  return async_call<std::string>([&all, message = std::move(message)](
+                                     auto&& done) { return all.receive(message, std::move(done)); },
+                                 std::forward<Token>(token));
 }
 
 /// Asynchronous cache::get(). Completes with `result<std::string>`.

@@ -34,6 +34,10 @@ if(TARGET lifering::ownership)
   target_include_directories(holder PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()
 
+if(TARGET lifering::tenants AND TARGET lifering::postgres)
+  lifering_program(bench_tenants SOURCES bench_tenants.cpp LINKS lifering::tenants lifering::postgres)
+endif()
+
 if(TARGET lifering::lifering)
   lifering_program(bench_cluster SOURCES bench_cluster.cpp LINKS lifering_usage)
 endif()

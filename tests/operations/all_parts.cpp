@@ -10,6 +10,8 @@
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
+#include <lifering/tenants.hpp>
+#include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <memory>
 #include <string>
@@ -69,6 +71,11 @@ int main(int argc, char** argv) {
   auto options = options_of("b", argv[2]);
   options.seeds = {a.cluster.self().address.to_string()};
   instance b(options, leases->connect());
+
+  const lifering::tenants carts(a.cluster, leases->connect(),
+                                std::make_shared<lifering::testing::memory_state_store>(),
+                                [](auto&&...) { return nullptr; },
+                                {.send = [](auto&&...) {}, .lease = 15s, .is_default_ring = false});
 
   while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
          !lifering::extension(a.cluster).claim("spare", {1}, true))

@@ -19,7 +19,7 @@ mkdir /parts && cd /parts
 cat >CMakeLists.txt <<'END'
 cmake_minimum_required(VERSION 3.22)
 project(parts LANGUAGES CXX)
-set(parts balancer cache compat control etcd kubernetes ownership postgres)
+set(parts balancer cache compat control etcd kubernetes ownership postgres sqlite tenants)
 find_package(lifering REQUIRED COMPONENTS ${parts})
 list(TRANSFORM parts PREPEND lifering::)
 add_executable(parts parts.cpp)

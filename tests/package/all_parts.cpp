@@ -8,6 +8,9 @@
 #include <lifering/ownership/etcd.hpp>
 #include <lifering/ownership/kubernetes.hpp>
 #include <lifering/ownership/postgres.hpp>
+#include <lifering/tenants.hpp>
+#include <lifering/tenants/postgres.hpp>
+#include <lifering/tenants/sqlite.hpp>
 
 #if !defined(LIFERING_CACHE) || !defined(LIFERING_OWNERSHIP) || defined(ASIO_HEADER_ONLY)
 #error "A recipe must pass on the macros of the parts, and none of Asio."
@@ -36,6 +39,9 @@ int main() {
         lifering::etcd_lease_store() && lifering::postgres_lease_store("host=127.0.0.1") &&
             lifering::kubernetes_lease_store(
                 {.server = "https://127.0.0.1:1", .lease_namespace = "default"}));
+  check("tenants checks its options", lifering::tenants_options{}.validate().has_value());
+  check("the state stores can be made", lifering::postgres_state_store("host=127.0.0.1") &&
+                                            lifering::sqlite_state_store("tenants.db"));
   cluster.leave().or_throw();
   return all_hold ? 0 : 1;
 }

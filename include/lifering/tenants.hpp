@@ -1,0 +1,224 @@
+// Durable state for each tenant, kept in the memory of one member. Any member takes any request.
+// Link lifering::tenants, a lease store and a state store; see <lifering/tenants/state_store.hpp>.
+//
+//     lifering::tenants carts(cluster, lifering::postgres_lease_store(database),
+//                             lifering::postgres_state_store(database),
+//                             lifering::make_tenant<cart>, {.send = post_to_member});
+//
+//     // For a client's request:
+//     carts.change("acme", "add anvil", [](lifering::result<std::string> answer) { ... });
+//     // For what post_to_member() of another member has sent:
+//     carts.receive(body, [](std::string reply) { ... });
+//
+// Guarantees:
+//   1. A change that succeeds was applied exactly once, and was stored before its answer. One that
+//      fails was applied once or not at all.
+//   2. The requests of one tenant are linearizable.
+//   3. Neither depends on your transport, which may lose, delay, repeat, swap or invent messages.
+//      The first doesn't depend on leases or clocks either. It holds with two holders, a paused
+//      machine and a wiped lease store, as long as the state store keeps what it has acknowledged.
+//
+// Limits:
+//   - A read trusts the lease, so it can be stale where <lifering/ownership.hpp> allows two
+//     holders. A change that alters nothing is a read that doesn't trust the lease.
+//   - Each save writes the tenant's whole state and its stored answers, so keep both small.
+//   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
+//     changes of that time and no others. The members report it, and go on from what is stored.
+//   - Without `options::keys`, whoever reaches receive() can read and change any tenant. With them,
+//     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
+#pragma once
+
+#include <chrono>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <lifering/callback.hpp>
+#include <lifering/ownership.hpp>
+#include <lifering/tenants/state_store.hpp>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+
+namespace lifering {
+
+namespace tenants_detail {
+class shell;
+}
+
+/// Your state of one tenant. Its functions run one at a time, on any thread, so it needs no mutex.
+/// They must have no effect outside the object, because a change that was not stored is applied
+/// again to a fresh object. Requests, answers and states are any bytes.
+class LIFERING_API tenant {
+ public:
+  /// Runs when the tenant leaves the memory, and before it is loaded again.
+  virtual ~tenant() = default;
+  /// Applies a request, and returns the answer. To reject the request, throw: whatever the function
+  /// has changed is undone, and no other request is affected.
+  virtual std::string change(std::string_view request) = 0;
+  /// Answers a request without changing anything. It may run inside tenants::read() and receive().
+  virtual std::string read(std::string_view request) const = 0;
+  /// Returns the bytes from which the `tenant_factory` makes this object again.
+  virtual std::string encode() const = 0;
+};
+
+/// Makes a tenant from what encode() has returned, or from no bytes if it is new or was erased.
+/// Throw if you can't decode them; the record is then never overwritten. So roll out a version that
+/// reads a new format before one that writes it. It is called on several threads at once.
+using tenant_factory =
+    std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
+
+/// The `tenant_factory` of a class whose constructor takes the stored bytes.
+template <class Tenant>
+std::unique_ptr<tenant> make_tenant(const std::string& /*key*/, std::string_view stored) {
+  return std::make_unique<Tenant>(stored);
+}
+
+/// The options of a `tenants` object. All members must have the same `name` and `shard_bits`. The
+/// others may differ, so a rollout can change them. Sizes are in bytes, from 1 KiB to 256 MiB.
+struct LIFERING_API tenants_options {
+  /// Takes the bytes that have come back. Call it from any thread, at any time, or never.
+  using reply_handler = std::function<void(std::string_view reply)>;
+
+  /// Required. Brings `message` to tenants::receive() of the member whose `member::service` is
+  /// `address`, and passes whatever comes back to `on_reply`, whatever its status. If nothing comes
+  /// back, pass an error text, which shows in the error of the request. Both are binary data.
+  ///
+  /// It is called on the thread "lifering-tenant", and must not block. Give a message up after
+  /// about ten seconds, and never repeat one: lifering does that after a second.
+  std::function<void(const std::string& address, std::string message, reply_handler on_reply)>
+      send{};
+
+  /// Is called at the holder for each request, on any thread. Call balancer::count() in it.
+  std::function<void(const std::string& key)> on_request{};
+
+  /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes.
+  std::string name = "tenants";
+  unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
+  std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
+  bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
+  /// A tenant leaves the memory after this time without requests. Nothing else limits their number.
+  std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
+
+  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Only the time that the
+  /// tenant spends in memory counts, so that a wrong clock can't shorten it. Wall clocks are asked
+  /// when the keys have filled `answers_max`.
+  std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
+
+  std::size_t request_max = 64 << 10;  ///< Limits a request, and the answer to a change.
+  std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
+  /// Limits the requests that wait for one tenant, each of which counts 1 KiB more than its size.
+  /// Those for all tenants together may have 64 times as much.
+  std::size_t queue_max = 4 << 20;
+  /// Limits the answers that a tenant stores for idempotency keys, each of which counts 32 bytes
+  /// more than it has with its key. The same limit applies to the answers that are stored for
+  /// lifering's own repeats: one for each change that runs at a time, for a minute.
+  std::size_t answers_max = 1 << 20;
+
+  /// How many calls of the state store may run at once, each on a thread of its own. 1 to 256.
+  unsigned store_threads = 4;
+  /// How long a call of the state store may take. 10 ms to 1 min.
+  std::chrono::milliseconds store_timeout{4000};
+
+  /// The first option that is out of range, if any.
+  std::optional<problem> validate() const;
+};
+
+/// The options of one request.
+struct request_options {
+  /// The client's name for this change, up to 255 bytes, or empty. A repeat with the same key, for
+  /// the same tenant and through any member, changes nothing and gets the first answer. That is how
+  /// a client retries safely after an error. Reads ignore it.
+  std::string idempotency_key{};
+  /// Up to 1 h. The default outlasts the failure of a member.
+  std::chrono::milliseconds timeout{15000};
+};
+
+/// The state of a `tenants` object, and its counters since it was constructed. The control address
+/// shows the same in `lifering status` and in /metrics.
+struct tenants_status {
+  ownership_status ownership{};  ///< Of the leases, and of the tenants in this member's memory.
+  std::string trouble{};         ///< What was wrong with the state store in the last 10 s, if any.
+
+  std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
+  std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record was another.
+  std::uint64_t store_errors = 0;  ///< Loads and saves that have failed.
+  std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
+  std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
+  std::uint64_t timeouts = 0;      ///< Requests through this member that have timed out.
+  std::uint64_t bad_messages = 0;  ///< Calls of receive() with something that no member has sent.
+};
+
+/// This member's part in serving tenants. Every function may be called from any thread.
+/// <lifering/callback.hpp> describes the forms with a callback, and <lifering/asio.hpp> has those
+/// with a completion token. Don't use a blocking form on a thread that your transport needs. After
+/// fork(), the child may only destroy the object.
+///
+/// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
+///   - std::errc::invalid_argument: your function has thrown, and the message is its what(); or the
+///     idempotency key was used for another request.
+///   - errc::empty_key, and errc::message_too_large for a key, a request, an answer or a state.
+///
+/// After these it may have been, so repeat a change only with its idempotency key:
+///   - errc::timed_out, with the reason in the message. The change can't overtake a later one,
+///     provided that the holder's monotonic clock runs. After the other errors it can, until its
+///     timeout has passed.
+///   - errc::busy: `queue_max` or `answers_max` is reached.
+///   - std::errc::bad_message: the tenant's record can't be decoded.
+///   - errc::not_found: the answer is gone, because the tenant was erased or a minute has passed.
+///   - errc::canceled and errc::stopped.
+class LIFERING_API tenants {
+ public:
+  /// Joins the group, and returns without waiting for a store. The cluster must have been started,
+  /// and must outlive this object. The member takes tenants while its phase is `serving`, so start
+  /// it as `joining`, and let it serve when your port is open. Keep that open until the member has
+  /// left. Throws what the constructor of `ownership` throws.
+  tenants(cluster& members, std::shared_ptr<lease_store> leases,
+          std::shared_ptr<state_store> states, tenant_factory make, tenants_options options);
+
+  /// Ends the open requests with errc::stopped, and waits for their callbacks and for running calls
+  /// of your functions. So declare what those use before this object. No change is lost if the
+  /// process ends without it, but after cluster::leave() no request has to wait for a lease.
+  ~tenants();
+
+  tenants(const tenants&) = delete;
+  tenants& operator=(const tenants&) = delete;
+
+  /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
+  /// that arrive during a save share the next one. Those that are open at once have no order.
+  result<std::string> change(std::string_view key, std::string_view request,
+                             const request_options& options = {});
+  pending_call change(std::string_view key, std::string_view request,
+                      callback<result<std::string>> done);
+  pending_call change(std::string_view key, std::string_view request,
+                      const request_options& options, callback<result<std::string>> done);
+
+  /// Calls tenant::read() at the key's holder. For a tenant in memory it needs no store.
+  result<std::string> read(std::string_view key, std::string_view request,
+                           const request_options& options = {});
+  pending_call read(std::string_view key, std::string_view request,
+                    callback<result<std::string>> done);
+  pending_call read(std::string_view key, std::string_view request, const request_options& options,
+                    callback<result<std::string>> done);
+
+  /// A change that removes the tenant's state and stored answers, so that it is like a new one.
+  /// Neither a former holder nor a repeat of an earlier change can bring them back. For that
+  /// purpose a small record stays in the store, with the tenant's key and its idempotency keys.
+  result<> erase(std::string_view key, const request_options& options = {});
+  pending_call erase(std::string_view key, callback<result<>> done);
+  pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);
+
+  /// Takes a message that another member has given to `send`, and returns the reply to send back.
+  /// Any bytes are safe. A message has up to 2 KiB more than its request, and a reply than its
+  /// answer. Don't let it wait behind clients' requests, since those may be waiting for it.
+  std::string receive(std::string_view message);
+  pending_call receive(std::string_view message, callback<std::string> done);
+
+  /// The current state and the counters.
+  tenants_status status() const;
+
+ private:
+  std::shared_ptr<tenants_detail::shell> shell_;
+};
+
+}  // namespace lifering

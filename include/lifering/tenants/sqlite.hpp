@@ -1,0 +1,17 @@
+// A state store for lifering::tenants that needs no server. Link lifering::sqlite, which needs
+// SQLite. With file_lease_store(), it suits members that run on one host.
+#pragma once
+
+#include <lifering/tenants/state_store.hpp>
+#include <memory>
+#include <string>
+
+namespace lifering {
+
+/// Makes a store in the table `lifering_tenants` of the database file `path`, and creates both at
+/// its first call. The folder must exist, on a local file system. Every save waits for the disk.
+/// SQLite has one writer at a time, so a member that freezes during a save holds up the changes of
+/// all others. Throws std::system_error with errc::invalid_option if `path` is empty or ":memory:".
+LIFERING_API std::shared_ptr<state_store> sqlite_state_store(const std::string& path);
+
+}  // namespace lifering

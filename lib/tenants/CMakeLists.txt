@@ -1,0 +1,20 @@
+# lifering::tenants, durable state for each tenant: a library of its own on top of lifering::ownership.
+
+# The decisions, which need no socket and no thread. The simulator links this alone.
+lifering_layer(tenants_machine SOURCES caller.cpp holder.cpp)
+
+lifering_layer(tenants SOURCES shell.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
+
+lifering_companion(tenants LINKS lifering::sodium)
+target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_tenants_machine>)
+target_link_libraries(lifering-tenants PUBLIC lifering-ownership)
+
+# The state store for PostgreSQL is part of lifering::postgres; see ../ownership.
+
+# SQLite gives a single host crash-safe conditional writes without a server.
+lifering_require(LIFERING_SQLITE "lifering::sqlite left out: it needs SQLite" SQLite::SQLite3)
+if(LIFERING_SQLITE)
+  lifering_layer(sqlite SOURCES stores/sqlite.cpp LINKS SQLite::SQLite3)
+  lifering_companion(sqlite LINKS SQLite::SQLite3)
+  target_link_libraries(lifering-sqlite PUBLIC lifering-tenants)
+endif()

@@ -1,0 +1,138 @@
+// The threads that call the state store. Saves that wait at the same time share one call.
+#pragma once
+
+#include <algorithm>
+#include <array>
+#include <condition_variable>
+#include <deque>
+#include <functional>
+#include <lifering/tenants.hpp>
+#include <memory>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "base/mutex.hpp"
+#include "base/system.hpp"
+#include "base/thread.hpp"
+#include "tenants/holder.hpp"
+
+namespace lifering::tenants_detail {
+
+class store_queue {
+ public:
+  struct job {
+    state_write write;  ///< With no new version, the job is a load of its key.
+    /// Its tenant was part of a call that failed, and may be the cause. So the job shares no call,
+    /// and all such jobs together get only half of the threads.
+    bool is_suspect = false;
+    /// After a save, the record has no bytes, and has the version 0 if the write was refused.
+    std::function<void(result<state_record>)> done;
+    base::time_point queued = base::boot_time();
+  };
+
+  store_queue(std::shared_ptr<state_store> store, const tenants_options& options)
+      : store_(std::move(store)), options_(options) {}
+
+  void start() {
+    while (threads_.size() < options_.store_threads) {
+      threads_.push_back(base::start_thread("lifering-state", base::signal_mask::of_this_thread(),
+                                            [this] { work(); }));
+    }
+  }
+
+  /// Ends the remaining jobs first.
+  void stop() {
+    base::unique_lock lock(mutex_);
+    is_stopped_ = true;
+    has_job_.notify_all();
+    lock.unlock();
+    threads_.clear();
+  }
+
+  void add(job added) {
+    const base::unique_lock lock(mutex_);
+    const kind its = added.is_suspect ? suspects : added.write.new_version != 0 ? saves : loads;
+    queues_[its].push_back(std::move(added));
+    has_job_.notify_one();
+  }
+
+ private:
+  enum kind : std::size_t { loads, saves, suspects, none };
+  static constexpr std::size_t writes_max = 64;
+  static constexpr std::size_t bytes_max = 1 << 20;
+
+  /// The queue whose first job has waited longest.
+  kind next_queue() const LIFERING_REQUIRES(mutex_) {
+    kind best = none;
+    for (const kind each : {loads, saves, suspects}) {
+      if (queues_[each].empty() ||
+          (each == suspects && suspect_calls_ * 2 >= options_.store_threads))
+        continue;
+      if (best == none || queues_[each].front().queued < queues_[best].front().queued) best = each;
+    }
+    return best;
+  }
+
+  void work() {
+    for (base::unique_lock lock(mutex_);;) {
+      const kind from = next_queue();
+      if (from == none && is_stopped_) return;
+      if (from == none) {
+        has_job_.wait(lock);
+        continue;
+      }
+      std::vector<job> jobs;
+      std::size_t bytes = 0;
+      do {
+        bytes += jobs.emplace_back(std::move(queues_[from].front())).write.bytes.size();
+        queues_[from].pop_front();
+      } while (from == saves && !queues_[from].empty() && jobs.size() < writes_max &&
+               bytes < bytes_max);
+      suspect_calls_ += from == suspects;
+      lock.unlock();
+      perform(std::move(jobs));
+      lock.lock();
+      suspect_calls_ -= from == suspects;
+    }
+  }
+
+  void perform(std::vector<job> jobs) {
+    const auto value_of = [](auto got) {
+      if (!got && got.message.empty()) got.message = got.error.message();
+      return std::move(got).or_throw();
+    };
+    std::vector<state_record> records(jobs.size());
+    std::vector<state_write> writes;
+    for (const job& each : jobs)
+      writes.push_back(each.write);
+    const auto call = [&] {
+      if (writes[0].new_version == 0) {
+        records[0] = value_of(store_->load(options_.name, writes[0].key, options_.store_timeout));
+        return;
+      }
+      const auto made = value_of(store_->save(options_.name, writes, options_.store_timeout));
+      for (std::size_t i = 0; i < jobs.size(); ++i)
+        records[i].version = made.at(i) ? writes[i].new_version : 0;
+    };
+    // While the store hangs, the jobs behind it must end too.
+    const bool is_late = base::boot_time() > jobs.back().queued + options_.store_timeout;
+    const std::optional<std::string> error =
+        is_late ? "the calls before this one have taken longer than store_timeout"
+                : thrown_by(call);
+    const result<> ended = error ? result<>{errc::unreachable, *error} : result<>{};
+    for (std::size_t i = 0; i < jobs.size(); ++i)
+      jobs[i].done({ended, std::move(records[i])});
+  }
+
+  const std::shared_ptr<state_store> store_;
+  const tenants_options& options_;
+  base::mutex mutex_;
+  std::condition_variable has_job_;
+  std::array<std::deque<job>, none> queues_ LIFERING_GUARDED_BY(mutex_);
+  unsigned suspect_calls_ LIFERING_GUARDED_BY(mutex_) = 0;
+  bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
+  std::vector<std::jthread> threads_;
+};
+
+}  // namespace lifering::tenants_detail

@@ -1,0 +1,165 @@
+// The public classes of <lifering/tenants.hpp>. They check their arguments, and call the shell.
+#include <lifering/tenants.hpp>
+
+#include "base/calls.hpp"
+#include "base/option_checks.hpp"
+#include "base/wait.hpp"
+#include "tenants/shell.hpp"
+
+namespace lifering {
+namespace tenants_detail {
+namespace {
+
+constexpr std::size_t key_max = 1024;
+constexpr std::size_t idempotency_key_max = 255;
+
+/// The arguments of a call, in either form.
+struct arguments {
+  shell& on;
+  operation what;
+  std::string_view key;
+  std::string_view body;
+  const request_options& options;
+
+  /// The answer, if it needs no waiting.
+  std::optional<result<std::string>> try_at_once() const {
+    using ending = result<std::string>;
+    const auto too_large = [](const char* part, std::size_t size, std::size_t limit) {
+      return ending{{errc::message_too_large, part + (" has " + std::to_string(size)) +
+                                                  " bytes; the limit is " + std::to_string(limit)},
+                    {}};
+    };
+    if (key.empty()) return ending{{errc::empty_key, "a tenant's key must not be empty"}, {}};
+    if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);
+    if (body.size() > on.options().request_max)
+      return too_large("the request", body.size(), on.options().request_max);
+    if (options.idempotency_key.size() > idempotency_key_max)
+      return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
+    auto made = what == operation::read ? on.read_at_once(key, body) : std::nullopt;
+    return made ? std::optional(ending_of(*std::move(made))) : std::nullopt;
+  }
+
+  template <class Result>
+  async_detail::request<Result> begin() const {
+    return [this](const auto& done) {
+      done->on_cancel(on.begin(
+          {what, std::string(key), std::string(body), options.idempotency_key}, options.timeout,
+          [done](result<std::string> got) { done->complete(std::move(got)); }));
+    };
+  }
+
+  result<std::string> wait() const {
+    if (auto ready = try_at_once()) return *std::move(ready);
+    return base::wait_for_result(begin<result<std::string>>());
+  }
+
+  template <class Result>
+  pending_call call(callback<Result>& done) const {
+    if (auto ready = try_at_once())
+      return base::answer_now(on.callbacks(), done, *std::move(ready));
+    return base::answer_later(on.callbacks(), done, begin<Result>());
+  }
+};
+
+}  // namespace
+}  // namespace tenants_detail
+
+using tenants_detail::operation;
+
+std::optional<problem> tenants_options::validate() const {
+  using namespace std::chrono_literals;
+  base::option_checks check;
+  check.require(send != nullptr, errc::invalid_option, [] {
+    return "tenants_options::send is empty; give a function that brings a message to "
+           "tenants::receive() of another member";
+  });
+  check.merge(ownership_options{
+      .name = name, .shard_bits = shard_bits, .lease = lease, .idle_timeout = idle_timeout}
+                  .validate());
+  check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
+  check.range("request_max", request_max, 1 << 10, 256 << 20);
+  check.range("state_max", state_max, 1 << 10, 256 << 20);
+  check.range("queue_max", queue_max, 1 << 10, 256 << 20);
+  check.range("answers_max", answers_max, 1 << 10, 256 << 20);
+  check.range("store_threads", store_threads, 1, 256);
+  check.range("store_timeout", store_timeout, 10ms, 1min);
+  return check.result();
+}
+
+tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
+                 std::shared_ptr<state_store> states, tenant_factory make,
+                 tenants_options options) {
+  throw_if(options.validate());
+  if (!states || !make) {
+    throw_if(problem{errc::invalid_option,
+                     states ? "the tenant_factory is empty; pass make_tenant<your_class>"
+                            : "the state store is null; pass postgres_state_store(), "
+                              "sqlite_state_store() or a store of your own"});
+  }
+  shell_ = std::make_shared<tenants_detail::shell>(members, std::move(states), std::move(make),
+                                                   std::move(options));
+  shell_->start(std::move(leases));
+}
+
+tenants::~tenants() {
+  // In a forked child the threads are gone, but not their references, so nothing is destroyed.
+  if (!shell_->is_in_forked_child()) shell_->stop();
+}
+
+result<std::string> tenants::change(std::string_view key, std::string_view request,
+                                    const request_options& options) {
+  return tenants_detail::arguments{*shell_, operation::change, key, request, options}.wait();
+}
+
+pending_call tenants::change(std::string_view key, std::string_view request,
+                             callback<result<std::string>> done) {
+  return tenants_detail::arguments{*shell_, operation::change, key, request, {}}.call(done);
+}
+
+pending_call tenants::change(std::string_view key, std::string_view request,
+                             const request_options& options, callback<result<std::string>> done) {
+  return tenants_detail::arguments{*shell_, operation::change, key, request, options}.call(done);
+}
+
+result<std::string> tenants::read(std::string_view key, std::string_view request,
+                                  const request_options& options) {
+  return tenants_detail::arguments{*shell_, operation::read, key, request, options}.wait();
+}
+
+pending_call tenants::read(std::string_view key, std::string_view request,
+                           callback<result<std::string>> done) {
+  return tenants_detail::arguments{*shell_, operation::read, key, request, {}}.call(done);
+}
+
+pending_call tenants::read(std::string_view key, std::string_view request,
+                           const request_options& options, callback<result<std::string>> done) {
+  return tenants_detail::arguments{*shell_, operation::read, key, request, options}.call(done);
+}
+
+result<> tenants::erase(std::string_view key, const request_options& options) {
+  return tenants_detail::arguments{*shell_, operation::erase, key, "", options}.wait();
+}
+
+pending_call tenants::erase(std::string_view key, callback<result<>> done) {
+  return tenants_detail::arguments{*shell_, operation::erase, key, "", {}}.call(done);
+}
+
+pending_call tenants::erase(std::string_view key, const request_options& options,
+                            callback<result<>> done) {
+  return tenants_detail::arguments{*shell_, operation::erase, key, "", options}.call(done);
+}
+
+std::string tenants::receive(std::string_view message) {
+  return base::wait_for_result<std::string>([&](auto done) { shell_->receive(message, done); });
+}
+
+pending_call tenants::receive(std::string_view message, callback<std::string> done) {
+  return base::answer_later(
+      shell_->callbacks(), done, [&](auto to) { shell_->receive(message, to); }, "canceled\n");
+}
+
+tenants_status tenants::status() const {
+  return shell_->status();
+}
+
+}  // namespace lifering

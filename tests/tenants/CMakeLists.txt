@@ -1,0 +1,21 @@
+# lifering::tenants: its rules in a simulator, its threads on a network in memory, and real processes under attack.
+
+if(NOT TARGET lifering::tenants)
+  return()
+endif()
+
+if(NOT LIFERING_SANITIZE MATCHES thread)
+  lifering_test(tenants_machine SOURCES machine_test.cpp simulator.cpp LAYERS base ring tenants_machine)
+endif()
+
+lifering_test(tenants SOURCES tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
+
+find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
+if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres)
+  return()
+endif()
+set(with_a_server LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+
+lifering_program(state_client SOURCES state_client.cpp LINKS lifering::tenants lifering::postgres)
+lifering_add_test(tenants.postgres
+  COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/postgres_test.py $<TARGET_FILE:state_client> ${with_a_server})

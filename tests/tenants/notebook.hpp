@@ -1,0 +1,33 @@
+// The tenant of these tests: a text to which each change appends.
+#pragma once
+
+#include <lifering/tenants.hpp>
+#include <stdexcept>
+#include <string>
+
+namespace lifering_test {
+
+/// Some requests misbehave: "throw" after it has appended, "talk" answers with 100 KB, and after
+/// "spoil" the state can't be encoded. A state that begins with "v2" can't be decoded.
+struct notebook final : lifering::tenant {
+  explicit notebook(std::string_view stored) : text(stored) {
+    if (text.starts_with("v2")) throw std::runtime_error("unknown version");
+  }
+  std::string change(std::string_view request) override {
+    text += request;
+    if (request == "throw") throw std::runtime_error("as you wish");
+    return request == "talk" ? std::string(100'000, 'x') : std::to_string(text.size());
+  }
+  std::string read(std::string_view request) const override {
+    if (request == "throw") throw 42;
+    return text;
+  }
+  std::string encode() const override {
+    if (text.ends_with("spoil")) throw std::runtime_error("can't encode");
+    return text;
+  }
+
+  std::string text;
+};
+
+}  // namespace lifering_test

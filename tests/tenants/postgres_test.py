@@ -1,0 +1,52 @@
+"""The state store for PostgreSQL, against a real server.
+
+    postgres_test.py STATE_CLIENT
+"""
+import contextlib
+import pathlib
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+import servers
+
+
+def ask(address, *keys):
+    return subprocess.check_output([sys.argv[1], address, *keys], text=True)
+
+
+def expect(part, address, *keys):
+    """A busy machine may make a call miss its timeout."""
+    servers.eventually(lambda: part in ask(address, *keys), lambda: ask(address, *keys))
+
+
+@contextlib.contextmanager
+def transaction(statement):
+    with subprocess.Popen([server.programs / "psql", "-XqAt", server.address], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as session:
+        session.stdin.write(f"BEGIN; {statement}; SELECT 'begun';\n".encode())
+        session.stdin.flush()
+        while session.stdout.readline() != b"begun\n":
+            assert session.poll() is None
+        yield
+
+
+with contextlib.ExitStack() as cleanup:
+    server = servers.Postgres(cleanup, "--default_transaction_isolation=serializable", "--synchronous_commit=off")
+    server.query("CREATE ROLE guest LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+    guest = server.address_in(server.folder, user="guest")
+    expect("can't create the table lifering_tenants", guest, "a")
+
+    for address in filter(None, [server.address, server.start_pgbouncer()]):
+        assert (faults := ask(address)) == "", faults
+
+    # The documented permissions are enough, and a save is durable although the server's default is not.
+    server.query("""GRANT SELECT, INSERT, UPDATE ON lifering_tenants TO guest;
+                    ALTER TABLE lifering_tenants ADD CHECK (current_setting('synchronous_commit') = 'on') NOT VALID""")
+    expect("111", guest, "a", "b", "c")
+
+    with transaction("SELECT FROM lifering_tenants WHERE key = 'b' FOR UPDATE"):
+        expect("101", guest, "a", "b", "c")
+    with transaction("LOCK lifering_tenants"):
+        expect(f"PostgreSQL at {server.folder}", guest, "a")
+        servers.wait_until(lambda: server.query("SELECT count(*) FROM pg_stat_activity WHERE usename = 'guest'") == "0",
+                           "the server has given up too")
