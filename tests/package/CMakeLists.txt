@@ -20,10 +20,10 @@ lifering_add_test(package.recipes_follow_the_tree LABELS long COMMAND python3 -B
 # therefore last as long as all other tests together, which their timeout allows for.
 
 # The consumer uses another version of Asio than the libraries: this one, with headers changed so that what they define
-# can't be shared.
+# can't be shared. Only the patch level of its number changes, since <lifering/asio.hpp> chooses headers by the rest.
 set(other_asio ${scratch}/other_asio)
 foreach(change IN ITEMS
-    "version.hpp|(#define ASIO_VERSION) [0-9]+|\\1 999900"
+    "version.hpp|(#define ASIO_VERSION [0-9]+)[0-9][0-9]|\\199"
     "detail/thread_info_base.hpp|void\\* reusable_memory_|void* moved_[100], *reusable_memory_"
     "detail/scheduler.hpp|atomic_count outstanding_work_|atomic_count moved_[100], outstanding_work_")
   string(REPLACE "|" ";" change "${change}")
