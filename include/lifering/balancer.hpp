@@ -102,8 +102,8 @@ class LIFERING_API balancer {
   /// operator has paused the cluster's balancers. Otherwise it learns that within one `interval`.
   explicit balancer(cluster& member, balancer_options options = {});
 
-  /// Gives up this member's claims, so their keys go by the hash again. May wait half a second for
-  /// a peer's answer, so don't call it on a thread of an executor that runs the cluster object.
+  /// Gives up this member's claims, so their keys go by the hash again. May wait for a peer's answer
+  /// (0.5 s; 3.75 s with options::wan()), so don't call it on an executor that runs the cluster.
   ~balancer();
 
   balancer(const balancer&) = delete;

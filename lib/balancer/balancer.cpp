@@ -5,6 +5,7 @@
 #include <lifering/balancer.hpp>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/detail/extension.hpp>
 #include <thread>
@@ -37,6 +38,8 @@ class balancer::shell : part {
       : cluster_(member),
         name_(member.name()),
         interval_(options.interval),
+        question_timeout_(
+            balancer_detail::question_timeout(monitor(member).settings().protocol.probe_timeout)),
         max_width_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
@@ -103,8 +106,7 @@ class balancer::shell : part {
       if (!peers.empty()) {
         question asked = machine_.ask_for_order(std::move(peers));
         lock.unlock();
-        const auto replies =
-            messenger(cluster_).query(std::move(asked), balancer_detail::question_timeout);
+        const auto replies = messenger(cluster_).query(std::move(asked), question_timeout_);
         lock.lock();
         if (machine_.learn_order(replies.value)) return;
         retry_after *= 2;  // Perhaps no peer has a balancer.
@@ -134,8 +136,7 @@ class balancer::shell : part {
         extension(cluster_).log(log_level::warning, "The balancer " + describe_trust());
       for (publish(); asked && !is_stopping_; publish()) {
         lock.unlock();  // We go on answering peers while we wait for their answers.
-        const auto replies =
-            messenger(cluster_).query(*std::move(asked), balancer_detail::question_timeout);
+        const auto replies = messenger(cluster_).query(*std::move(asked), question_timeout_);
         lock.lock();
         asked = machine_.resume(ring(), replies ? replies.value : query_result{});
       }
@@ -271,6 +272,7 @@ class balancer::shell : part {
   cluster& cluster_;
   const std::string name_;
   const std::chrono::milliseconds interval_;
+  const std::chrono::milliseconds question_timeout_;
   const std::uint32_t max_width_;
   balancer_detail::counter counter_;
 

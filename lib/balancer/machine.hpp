@@ -5,6 +5,7 @@
 // each new ring to ring_changed(). After every call it publishes claims(), if they have changed.
 #pragma once
 
+#include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
@@ -30,7 +31,11 @@ inline constexpr std::string_view topic = "lifering.balancer";
 /// The control address asks "status", "pause" or "resume" with this topic, and gets a phrase for
 /// the operator, which is empty if there is nothing to say. lib/control is the other end.
 inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
-inline constexpr std::chrono::milliseconds question_timeout{500};
+
+/// For how long a question waits for its answers. That allows for a repetition on a slow path.
+constexpr std::chrono::milliseconds question_timeout(std::chrono::milliseconds probe_timeout) {
+  return std::max(std::chrono::milliseconds{500}, probe_timeout * 5 / 2);
+}
 
 /// The cost per second that this member has counted for a segment in one round.
 struct segment_load {

@@ -11,7 +11,11 @@ namespace lifering::sim {
 namespace {
 
 cluster_options cluster_options_of(const balancing_setup& setup) {
-  cluster_options made{setup.members + 2, setup.seed, *find_profile("lan")};
+  cluster_options made{setup.members + 2, setup.seed,
+                       *find_profile(setup.spans_continents ? "wan" : "lan")};
+  if (setup.spans_continents)
+    made.profile.network = {.latency_min = std::chrono::milliseconds{300},
+                            .latency_max = std::chrono::milliseconds{500}};
   made.profile.network.loss = setup.loss;
   made.seeds = node_set(setup.members + 1, setup.members + 2);
   return made;
@@ -121,8 +125,9 @@ void balanced_cluster::carry_out(node_id at, std::optional<question> asked) {
     set_claims(at, self.claims);
   }
   if (!asked) return;
+  const auto probe_timeout = cluster_options_of(setup_).profile.machine.timing.probe_timeout;
   net.at(at).tell(swim::query_command{net.at(at).next_command(), *std::move(asked),
-                                      balancer_detail::question_timeout});
+                                      balancer_detail::question_timeout(probe_timeout)});
 }
 
 void balanced_cluster::set_claims(node_id at, const ring_claims& claims) {

@@ -27,6 +27,7 @@ struct balancing_setup {
   std::uint64_t seed = 1;
   std::uint32_t segments = 18;
   ppm loss = 0;
+  bool spans_continents = false;  ///< The profile `wan`, with round trips of 0.6 to 1 s.
   std::optional<balancer_options> options = balancer_options{};  ///< None: the plain ring.
   std::vector<int> weights{};                                    ///< Given to the members in turn.
   std::vector<std::string> zones{};                              ///< Likewise.

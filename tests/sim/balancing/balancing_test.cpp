@@ -46,6 +46,15 @@ TEST_CASE("balance comes within a minute of a start, a jump, a crash and a retur
   CHECK(all.net.broken.count() == 0);
 }
 
+TEST_CASE("balance also comes with the profile wan and round trips of up to a second",
+          "[balancer]") {
+  auto setup = small_cluster(8);
+  setup.spans_continents = true;
+  balanced_cluster all(setup);
+  CHECK(all.run(1).busiest > 1.8);
+  CHECK(all.seconds_until_balanced(300) <= 180);
+}
+
 TEST_CASE("nothing moves at constant rates once the load is even", "[balancer]") {
   balanced_cluster all(small_cluster(GENERATE(1u, 8u)));
   all.run(300);
