@@ -16,7 +16,7 @@ if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON)
   return()
 endif()
 
-lifering_program(store_client SOURCES store_client.cpp LINKS lifering::ownership)
+lifering_program(store_client SOURCES store_client.cpp LINKS lifering::ownership ${CMAKE_DL_LIBS})
 target_include_directories(store_client PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 foreach(case Postgres Kubernetes Etcd)
   string(TOLOWER ${case} store)

@@ -43,6 +43,7 @@ class StoreTest(unittest.TestCase):
                 return answer
             freeze(answer == "freeze")
             return ask("done", freeze)
+        ask.process = client
         return ask
 
     def await_answer(self, ask, text):
@@ -54,14 +55,69 @@ class StoreTest(unittest.TestCase):
         self.assertTrue(any(attempt() for _ in range(5)))
 
 
-class Postgres(StoreTest):
+def timed(ask, command):
+    began = time.monotonic()
+    return ask(command), time.monotonic() - began
+
+
+class Connections:
+    """What holds for every store. A subclass has start_server(), which returns what a Relay needs to reach a server,
+    and connect_at(), which takes a host and a port for each server. store_client.cpp explains the names in .test."""
+
+    def test_no_call_and_no_destructor_waits_for_dns(self):
+        relay = servers.Relay(self.cleanup, self.start_server())
+        ask = self.connect_at(("silent.test", relay.port))
+        for _ in range(2):
+            self.assertRegex(ask("write"), "silent.test.*: DNS has not answered")
+        self.assertEqual(len(os.listdir(f"/proc/{ask.process.pid}/task")), 2, "one question is open")
+        ask.process.stdin.close()
+        self.assertEqual(ask.process.wait(servers.PATIENCE), 0)
+        self.await_answer(self.connect_at(("slow.test", relay.port)), "ok")
+
+    def test_connecting_counts_against_the_timeout(self):
+        relay = servers.Relay(self.cleanup, self.start_server())
+        self.await_answer(self.connect_at(("127.0.0.1", relay.port)), "ok")
+        relay.delay = 0.7
+
+        def attempt():
+            answer, took = timed(self.connect_at(("twins.test", relay.port)), "write")
+            return answer != "ok" and took < 1.3
+        self.assert_once(attempt)
+
+    def test_address_that_accepts_but_is_silent_costs_at_most_one_call(self):
+        server = self.start_server()
+        first = servers.Relay(self.cleanup, server)
+        twins = first, servers.Relay(self.cleanup, server, ("127.0.0.2", first.port))
+        ask = self.connect_at(("twins.test", first.port))
+
+        def attempt(silent):
+            for each in twins:
+                each.freeze(each is silent)
+            return "ok" in (ask("write"), ask("write"))
+        self.assert_once(lambda: all(map(attempt, twins * 2)))
+
+
+class SeveralServers(Connections):
+    def test_name_without_an_answer_costs_no_call(self):
+        port = servers.Relay(self.cleanup, self.start_server()).port
+        self.assert_once(lambda: self.connect_at(("silent.test", port), ("localhost", port))("write") == "ok")
+
+
+class Postgres(StoreTest, SeveralServers):
     def setUp(self):
         super().setUp()
         self.server = servers.Postgres(self.cleanup, "--default_transaction_isolation=serializable")
         self.ask = self.connect(f"postgres:{self.server.address}")
 
+    def start_server(self):
+        return f"{self.server.folder}/.s.PGSQL.5432"
+
+    def connect_at(self, *places):
+        hosts, ports = (",".join(map(str, each)) for each in zip(*places))
+        return self.connect(f"postgres:{self.server.address_in(hosts, ports)} sslmode=disable gssencmode=disable")
+
     def relay(self):
-        return servers.Relay(self.cleanup, f"{self.server.folder}/.s.PGSQL.5432")
+        return servers.Relay(self.cleanup, self.start_server())
 
     def test_conforms_and_carries_a_group(self):
         relay = self.relay()
@@ -76,6 +132,16 @@ class Postgres(StoreTest):
         self.assertEqual(self.connect(f"postgres:{address}")("check"), "ok")
         left = "SELECT name FROM pg_settings WHERE source = 'session' AND name ~ 'timeout|commit'"
         self.assertEqual(self.server.query(left, address), "")
+
+    def test_passes_over_a_pooler_that_answers_only_the_login(self):
+        address = self.server.start_pgbouncer()
+        if not address:
+            self.skipTest("PgBouncer is not installed")
+        for _ in range(2):
+            servers.start(self.cleanup, [self.server.programs / "psql", "-Xc", "SELECT pg_sleep(900)", address])
+        sleepers = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+        servers.wait_until(lambda: self.server.query(sleepers) == "2", "the pool is taken")
+        self.assert_once(lambda: self.connect_at((self.server.folder, 6432), (self.server.folder, 5432))("write") == "ok")
 
     def test_survives_a_restart_a_frozen_server_and_a_dropped_table(self):
         self.await_answer(self.ask, "ok")
@@ -176,7 +242,7 @@ class Double(http.server.ThreadingHTTPServer):
     """Gives every request the `answer` that is set, and notes it. A real server can't be made to fail in each way."""
 
     Request = collections.namedtuple("Request", "path body port time")
-    SUCCESS = 200, {"succeeded": True, "responses": [], "metadata": {"uid": "1", "resourceVersion": "1"}}
+    SUCCESS = 200, {"succeeded": True, "responses": [], "token": "1", "metadata": {"uid": "1", "resourceVersion": "1"}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -204,7 +270,7 @@ class Double(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), self.Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.answer, self.retry_after, self.keeps_connections = [], self.SUCCESS, 0, False
-        self.delay = 0  # Of an answer, and of a handshake.
+        self.delay = 0  # Of an answer.
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
         cleanup.callback(self.shutdown)
 
@@ -223,17 +289,23 @@ class ApiServerDouble(Double):
 
     def rotate_authority(self, ip="127.0.0.1"):
         servers.certify(self.folder, "ca", f"/CN={len(self.requests)}")
-        servers.certify(self.folder, "server", "/CN=api", "ca", [ip])
+        servers.certify(self.folder, "server", "/CN=api", "ca", [ip, "slow.test", "twins.test"])
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.folder / "server.crt", self.folder / "server.key")
 
     def get_request(self):
         connection, address = super().get_request()
-        time.sleep(self.delay)
-        return self.tls.wrap_socket(connection, server_side=True), address
+        return self.tls.wrap_socket(connection, server_side=True, do_handshake_on_connect=False), address
 
 
-class Kubernetes(StoreTest):
+class Kubernetes(StoreTest, Connections):
+    def start_server(self):
+        self.server = ApiServerDouble(self.cleanup)
+        return self.server.server_address
+
+    def connect_at(self, place):
+        return self.connect(f"kubernetes:{self.server.folder}", STORE_SERVER="https://%s:%d" % place)
+
     def connect_to_double(self, **more):
         server = ApiServerDouble(self.cleanup)
         return server, self.connect(f"kubernetes:{server.folder}", **{**server.environment, **more})
@@ -245,11 +317,6 @@ class Kubernetes(StoreTest):
         self.await_answer(ask, "ok")
         server.rotate_authority("192.0.2.1")
         self.await_answer(ask, "subject name")
-
-    def test_handshake_on_a_slow_path_has_a_timeout_of_its_own(self):
-        server, ask = self.connect_to_double()
-        server.delay = 0.55
-        self.await_answer(ask, "ok")
 
     def test_waits_as_long_as_a_busy_server_asks_but_not_for_one_that_shuts_down(self):
         server, ask = self.connect_to_double()
@@ -322,7 +389,13 @@ class Kubernetes(StoreTest):
         self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="")("write"))
 
 
-class Etcd(StoreTest):
+class Etcd(StoreTest, SeveralServers):
+    def start_server(self):
+        return Double(self.cleanup).server_address
+
+    def connect_at(self, *places):
+        return self.connect_to("http://%s:%d" % each for each in places)
+
     def connect_to(self, urls, **environment):
         return self.connect("etcd:" + ",".join(urls), **environment)
 
@@ -379,6 +452,23 @@ class Etcd(StoreTest):
             self.assert_once(lambda: requests_for("write") == 2)
         for gateway.answer, advice in ((404, ""), "enable-grpc-gateway"), ((429, "database space exceeded"), "defragment"):
             self.assert_once(lambda: advice in ask("write"))
+
+    def test_logs_in_on_a_new_connection_after_any_failure(self):
+        """An etcd that was restored from a snapshot doesn't answer a request that has a token from before."""
+        gateway = Double(self.cleanup)
+        gateway.keeps_connections = True
+        ask = self.connect_to([gateway.url], STORE_USER="shop", STORE_PASSWORD="secret")
+
+        def calls_after(answer, delay):
+            self.await_answer(ask, "ok")
+            port, gateway.answer, gateway.delay = gateway.requests[-1].port, answer, delay
+            ask("write")
+            gateway.answer, gateway.delay, gateway.requests = Double.SUCCESS, 0, []
+            ask("write")
+            return [(each.path, each.port == port) for each in gateway.requests]
+        self.assert_once(lambda: calls_after(Double.SUCCESS, 0) == [("/v3/kv/txn", True)])
+        for failure in (Double.SUCCESS, 2), ((503, ""), 0), ((403, "permission denied"), 0), ((200, "<html>"), 0):
+            self.assert_once(lambda: calls_after(*failure) == [("/v3/auth/authenticate", False), ("/v3/kv/txn", False)])
 
     def test_server_without_a_majority_gives_no_old_records(self):
         etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)

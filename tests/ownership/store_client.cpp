@@ -8,9 +8,18 @@
 //     count    lists the records that `write` has created, and answers with their number
 //     enter    lets a member that stays enter a key, and answers with the fencing token
 //     hold     lets one member hold a key and leave, and another take it over
+//
+// It replaces the system's resolver, also for libpq and libcurl, so that there are these names:
+//     silent.test    gets no answer
+//     slow.test      is 127.0.0.1, after 1.5 s
+//     twins.test     is 127.0.0.1 and 127.0.0.2
+#include <dlfcn.h>
+#include <netdb.h>
+
 #include <iostream>
 #include <lifering/testing.hpp>
 #include <optional>
+#include <thread>
 
 #include "support/named_store.hpp"
 
@@ -53,6 +62,19 @@ void freeze(bool is_frozen) {
 }
 
 }  // namespace
+
+extern "C" int getaddrinfo(const char* host, const char* port, const addrinfo* hints,
+                           addrinfo** found) {
+  const auto ask = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
+  const std::string_view name = host != nullptr ? host : "";
+  if (!name.ends_with(".test") || (hints != nullptr && (hints->ai_flags & AI_NUMERICHOST) != 0))
+    return ask(host, port, hints, found);
+  if (name == "silent.test") std::this_thread::sleep_for(1h);
+  if (name == "slow.test") std::this_thread::sleep_for(1500ms);
+  const int status = ask("127.0.0.1", port, hints, found);
+  if (status != 0 || name != "twins.test") return status;
+  return ask("127.0.0.2", port, hints, &(*found)->ai_next);
+}
 
 int main(int argc, char** argv) try {
   const std::string address = argc == 2 ? argv[1] : "";

@@ -81,18 +81,21 @@ def certify(folder, name, subject, authority=None, ips=()):
     if authority:
         words += f" -CA {authority}.crt -CAkey {authority}.key"
     if ips:
-        words += " -addext subjectAltName=" + ",".join(f"IP:{ip}" for ip in ips)
+        words += " -addext subjectAltName=" + ",".join(f"DNS:{each}" if each.endswith(".test") else f"IP:{each}" for each in ips)
     subprocess.run(words.split(), cwd=folder, check=True, stderr=subprocess.DEVNULL)
 
 
 class Relay:
-    """Passes connections from its port on 127.0.0.1 to a server's host and port, or to the path of its Unix socket."""
+    """Passes connections from its port to a server's host and port, or to the path of its Unix socket.
 
-    def __init__(self, cleanup, server):
+    While it is frozen it accepts every connection and every byte, as the sidecar of a service mesh does for a dead peer."""
+
+    def __init__(self, cleanup, server, at=("127.0.0.1", 0)):
         self.server, self.is_thawed = server, threading.Event()
         self.cuts_next_answer = False  # If set, the connection is closed in place of that answer.
+        self.delay = 0  # Of each answer, in seconds.
         self.is_thawed.set()
-        listener = cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
+        listener = cleanup.enter_context(socket.create_server(at))
         self.port = listener.getsockname()[1]
         threading.Thread(target=self.accept, args=[listener], daemon=True).start()
 
@@ -116,6 +119,7 @@ class Relay:
                 if is_answer and self.cuts_next_answer:
                     self.cuts_next_answer = False
                     break
+                time.sleep(self.delay if is_answer else 0)
                 sink.sendall(data)
             sink.shutdown(socket.SHUT_RDWR)
 

@@ -6,8 +6,9 @@
 //
 // The servers must be etcd 3.4 or later, and need these settings:
 //
-//   - `auto-compaction-retention: 1h` or similar, unless somebody else compacts. By default etcd
-//     keeps every old value, so the renewals would fill it within weeks.
+//   - `auto-compaction-retention: 1h`, unless somebody else compacts. By default etcd keeps every
+//     old value. With the default lease each idle member adds 30 MB a day, so ten members fill the
+//     default quota of 2 GiB in seven days, and then no key is served.
 //   - `enable-grpc-gateway: true`. That is the default, except in a configuration file.
 //   - `pre-vote: true`. That is the default from 3.5 on. Without it, a server that returns from a
 //     partition causes elections that can outlast the lease.
@@ -58,12 +59,9 @@ struct etcd_options {
 /// Makes a store that keeps each record in one key of etcd, through etcd's JSON gateway. Every call
 /// is one linearizable transaction. etcd's own leases and watches are not used. It is thread-safe.
 ///
-/// The store keeps one connection. At first, and after each error, it asks all endpoints at once,
-/// and takes the first that can reach a majority. That may take one more timeout of the call, and
-/// each TLS handshake another. So a server that is dead, silent or cut off from the others costs
-/// one failed call. An election takes 1 to 2 s with etcd's default timing, which the default lease
-/// outlasts. A write that may have reached a server is never sent again. When etcd's token has
-/// expired, the store logs in again.
+/// To connect, the store asks all addresses of all endpoints at once, and takes the first that can
+/// reach a majority. So a server that is dead, silent or cut off from the others costs one failed
+/// call. An election takes 1 to 2 s with etcd's default timing, which the default lease outlasts.
 ///
 /// Restoring a snapshot of etcd undoes acknowledged writes. <lifering/ownership.hpp> says what that
 /// can cost.

@@ -33,9 +33,7 @@ struct kubernetes_options {
 };
 
 /// Makes a store that keeps each record in an annotation of a Lease object. The objects are named
-/// `lifering-GROUP.KEY`, and `kubectl get leases -l lifering/group` lists them. The store keeps one
-/// HTTPS connection, which it opens when it is first used and after an error. That may take one
-/// more timeout of the call. It is thread-safe.
+/// `lifering-GROUP.KEY`, and `kubectl get leases -l lifering/group` lists them. It is thread-safe.
 ///
 /// At rest each member makes nine requests for every lease. With the default lease, a hundred
 /// members make 225 a second, which a small control plane notices; give them a longer lease.

@@ -6,6 +6,9 @@
 //   file_lease_store()            <lifering/ownership.hpp>              for members on one host
 //   testing::memory_lease_store   <lifering/testing.hpp>                for tests, with outages
 //
+// The first three keep one connection for each call that is under way. No call outlasts its
+// timeout, not even for DNS. After any failure they look up the names, connect and log in anew.
+//
 // Any database that has a conditional write can be a store. Implement the four functions below, and
 // check the result with testing::check_lease_store() of <lifering/testing.hpp>.
 #pragma once

@@ -11,14 +11,12 @@
 
 namespace lifering {
 
-/// Makes a store that keeps leases in one table of PostgreSQL 13 or later. It opens one connection
-/// when it is first used, and another after each error. It is thread-safe.
+/// Makes a store that keeps leases in one table of PostgreSQL 13 or later. It is thread-safe.
 ///
 /// `connection` is a connection string or URI of libpq, and libpq's environment variables apply. Of
-/// several hosts, or addresses of one name, the first that accepts writes is chosen. The one that
-/// was used last is tried first, and each gets 250 ms before the next is tried beside it, so a
-/// silent one costs no lease. Connecting may take one more timeout of the call; `connect_timeout`
-/// has no effect.
+/// several hosts, or addresses of one name, the first that answers and accepts writes is chosen.
+/// The one that was used last is tried first, and each gets 250 ms before the next is tried beside
+/// it, so a silent server or name costs no lease. `connect_timeout` has no effect.
 ///
 /// Each call is one transaction, at the level READ COMMITTED whatever the default is. It keeps
 /// nothing in the session, so PgBouncer may stand in between, also in its transaction mode. But

@@ -102,7 +102,7 @@ class http_connection {
       }
       const bool is_waiting_for_dns = !unresolved.empty() || running.empty();
       const auto response =
-          advance(running, is_waiting_for_dns ? host_lookups::poll_interval : ever);
+          advance(running, is_waiting_for_dns ? host_lookups::poll_interval : long_wait);
       if (!response) continue;
       if (wins(*response)) {
         chosen_ = {response->server, response->address};
@@ -122,14 +122,14 @@ class http_connection {
     std::list<transfer> running;
     running.emplace_back(*this, chosen_, request, deadline);
     for (;;) {
-      if (std::optional<http_response> response = advance(running, ever))
+      if (std::optional<http_response> response = advance(running, long_wait))
         return std::move(*response);
     }
   }
 
  private:
   /// libcurl ends a wait earlier when the time of a transfer runs out.
-  static constexpr std::chrono::milliseconds ever{1000};
+  static constexpr std::chrono::milliseconds long_wait{1000};
 
   /// One request to one server. The destructor abandons it.
   class transfer {
