@@ -23,8 +23,9 @@ cmake_minimum_required(VERSION 3.22)
 set(rules
   "include/lifering/asio.hpp     : std public asio"
   "include/lifering/cache.hpp    : std public"
-  "include/lifering/cluster.hpp  : std value"
+  "include/lifering/cluster.hpp  : std impure value"
   "include/lifering/detail/extension.hpp : std public"
+  "include/lifering/detail/member_flags.hpp : std public"
   "include/lifering/cluster/member.hpp   : std impure value"
   "include/lifering/cluster/messenger.hpp : std public"
   "include/lifering/cluster/monitor.hpp  : std public"
@@ -113,7 +114,7 @@ set(rules
   "tests/bench/bench_holders.cpp : std impure ownership"
   "tests/bench                   : std impure system public base ring swim wire sim local support benchmark")
 
-set(value_headers balancer callback claims config endpoint error event hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
+set(value_headers balancer callback claims config diagnostics endpoint error event flags hash keyring lease_store member message metrics operation options placement ring state_store transport weight without_keys)
 set(impure_headers
   atomic barrier cmath condition_variable ctime future latch mutex random semaphore shared_mutex stop_token thread)
 

@@ -58,7 +58,9 @@ if(library_type STREQUAL "SHARED_LIBRARY")
   set(library_suffix ${CMAKE_SHARED_LIBRARY_SUFFIX}.${PROJECT_VERSION})
 endif()
 install_library(lifering "${PROJECT_DESCRIPTION}" "${cflags}")
-install(DIRECTORY include/lifering TYPE INCLUDE)
+# The excluded headers are shared only by our own libraries and programs.
+install(DIRECTORY include/lifering TYPE INCLUDE
+  REGEX "/detail/(diagnostics|extension|flags|member_flags|without_keys)[.]hpp$" EXCLUDE)
 
 # The libraries beside the core are installed if they have been built, and can be packaged apart.
 get_property(components GLOBAL PROPERTY LIFERING_COMPONENTS)

@@ -39,8 +39,10 @@ if(Boost_FOUND AND NOT LIFERING_SANITIZE)
     target_compile_options(shop PRIVATE -Wno-subobject-linkage)
   endif()
 
-  lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp
-    LINKS http_server lifering::balancer $<TARGET_NAME_IF_EXISTS:lifering::control>)
+  if(LIFERING_CONTROL)
+    lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp
+      LINKS http_server lifering::balancer lifering::control)
+  endif()
 elseif(NOT Boost_FOUND)
   message(STATUS "shop, tenant_router and the guide's other services left out: they need Boost 1.74 or later")
 endif()

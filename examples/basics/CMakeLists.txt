@@ -41,9 +41,8 @@ lifering_program(route_request SOURCES route_request.cpp)
 
 lifering_program(hello_cluster SOURCES hello_cluster.cpp)
 
-if(LIFERING_COMPAT)
-  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat)
-  target_include_directories(proxy_upstreams PRIVATE ../services)
+if(LIFERING_COMPAT AND LIFERING_CONTROL)
+  lifering_program(proxy_upstreams SOURCES proxy_upstreams.cpp LINKS lifering::compat lifering::control)
 endif()
 
 if(lifering_httplib_FOUND AND TARGET nlohmann_json::nlohmann_json)

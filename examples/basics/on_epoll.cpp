@@ -1,9 +1,7 @@
-#include <signal.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
-#include <sys/signalfd.h>
-#include <unistd.h>
 
+#include <csignal>
 #include <functional>
 #include <iostream>
 #include <lifering/cluster.hpp>
@@ -25,17 +23,12 @@ class event_loop {
 
   void stop() { is_running_ = false; }
 
-  void run(const sigset_t& signals, const std::function<void()>& on_signal) {
+  void run() {
     const int epoll = ::epoll_create1(EPOLL_CLOEXEC);
-    for (const int source : {wakeup_, ::signalfd(-1, &signals, SFD_CLOEXEC)}) {
-      epoll_event wanted{.events = EPOLLIN, .data = {.fd = source}};
-      ::epoll_ctl(epoll, EPOLL_CTL_ADD, source, &wanted);
-    }
-    for (epoll_event event{}; is_running_;) {
-      signalfd_siginfo content;
-      if (::epoll_wait(epoll, &event, 1, -1) != 1) continue;
-      if (::read(event.data.fd, &content, sizeof content) < 0) continue;
-      if (event.data.fd != wakeup_) on_signal();
+    epoll_event event{.events = EPOLLIN, .data = {}};
+    ::epoll_ctl(epoll, EPOLL_CTL_ADD, wakeup_, &event);
+    for (eventfd_t count = 0; is_running_;) {
+      if (::epoll_wait(epoll, &event, 1, -1) == 1) ::eventfd_read(wakeup_, &count);
       for (const auto& function : take_posted())
         function();
     }
@@ -54,33 +47,24 @@ class event_loop {
 };
 
 int main() {
-  // Block SIGTERM before you make the cluster. Our threads that run your code inherit this mask.
-  sigset_t signals;
-  sigemptyset(&signals);
-  sigaddset(&signals, SIGTERM);
-  pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-
-  event_loop loop;  // It comes first, since lifering's threads post to it until they have ended.
-  lifering::cluster cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
-  cluster.on_event([&](const lifering::end_event&) {
-    loop.post([&] {
-      std::cout << "the member has ended\n";
+  static event_loop loop;  // It comes first, since lifering's threads post to it until they end.
+  static lifering::cluster cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
+  std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
+  cluster.wait_for_end([](const lifering::result<>& outcome) {
+    loop.post([outcome] {
+      std::cout << "the member has ended: " << outcome << '\n';
       loop.stop();
     });
   });
   lifering::ownership tenants(cluster.start(), lifering::file_lease_store("leases"), {});
 
   // A request. The callback may run on another thread, so it only passes the answer to the loop.
-  tenants.enter("acme", std::chrono::minutes(1), [&](lifering::result<lifering::entry> answer) {
+  tenants.enter("acme", std::chrono::minutes(1), [](lifering::result<lifering::entry> answer) {
     loop.post([entered = std::make_shared<decltype(answer)>(std::move(answer))] {
       std::cout << (entered->value.guard ? "acme is held here" : entered->message) << '\n';
-      ::kill(::getpid(), SIGTERM);  // As your supervisor would.
+      std::raise(SIGTERM);  // As your supervisor would.
     });
   });
   std::cout << "the request waits for the lease, and the loop runs\n";
-
-  loop.run(signals, [&] {
-    std::cout << "leaving\n";
-    cluster.leave([](const auto&) {});  // The end_event follows, and has the outcome too.
-  });
+  loop.run();
 }

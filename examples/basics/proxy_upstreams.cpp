@@ -25,8 +25,6 @@
 #include <string>
 #include <vector>
 
-#include "join.hpp"
-
 namespace {
 
 using nodes = std::vector<lifering::ring_node>;
@@ -105,7 +103,6 @@ int run(const std::vector<std::string>& given) {
   options.bind = given[2];
   options.cluster = given[3];
   options.seeds.assign(given.begin() + 6, given.end());
-  options.keys = keys_from_environment();
   options.weight = *lifering::weight::from_thousandths(0);
   lifering::compat::haproxy haproxy;
   haproxy.number = lifering::compat::haproxy::numbers::name;
@@ -113,7 +110,7 @@ int run(const std::vector<std::string>& given) {
 
   std::string written;
   std::string reported;
-  lifering::cluster cluster(options);
+  lifering::cluster cluster(lifering::options_from_environment(options));
   cluster.on_event([&](const lifering::member_event&) {
     const auto [servers, left_out] = select_servers(cluster.members(), options.placement);
     if (left_out != reported) std::cerr << (reported = left_out);
@@ -132,8 +129,9 @@ int run(const std::vector<std::string>& given) {
     }
     std::cout << servers.size() << " servers" << std::endl;
   });
-  cluster.start();
-  wait_for_seeds(cluster);
+  cluster.start().serve_when_joined();
+  if (cluster.self().phase == lifering::member_phase::joining)
+    cluster.wait_for_end().or_throw();  // A seed has refused us.
 
   for (std::string line; std::getline(std::cin, line);) {
   }

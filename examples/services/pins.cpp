@@ -1,21 +1,22 @@
+#include <csignal>
 #include <iostream>
 #include <lifering/cluster/routing.hpp>
 #include <string>
 
+#include "environment.hpp"
 #include "http_server.hpp"
-#include "service.hpp"
 
 int main() try {
-  const stop_signals signals;
-  lifering::options options = options_from_environment();
+  lifering::options options = lifering::options_from_environment(instance_addresses());
   options.services = {{variable("ROLE"), options.service}};  // Each role has a ring of its own.
   options.pins_file = options.name + ".pins";                // Keeps what `lifering pin` has set.
   if (const std::string tenant = variable("DEDICATED_TO", ""); !tenant.empty()) {
     options.pins = {{tenant}};
     options.dedicated = true;
   }
-  lifering::cluster cluster(options);
-  member_end end(cluster);
+  static lifering::cluster cluster(options);
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
   const auto locate = [&](web::request& in) -> web::awaitable<web::response> {
@@ -28,10 +29,8 @@ int main() try {
   };
   const web::server http(cluster.self().service, {{web::verb::get, "/tenants/{name}", locate}});
 
-  wait_for_seeds(cluster);
-  cluster.serve();
-  signals.wait();
-  return end.leave();
+  cluster.serve_when_joined();
+  return exit_code(cluster.wait_for_end());
 } catch (const std::exception& error) {
   std::cerr << "pins: " << error.what() << '\n';
   return 2;

@@ -1,10 +1,11 @@
+#include <csignal>
 #include <iostream>
 #include <lifering/balancer.hpp>
 #include <random>
 #include <string>
 
+#include "environment.hpp"
 #include "http_server.hpp"
-#include "service.hpp"
 
 // The HTTP address of the instance that should get this request. Empty if there is none.
 std::string target_of(const lifering::cluster& cluster, const std::string& tenant) {
@@ -17,9 +18,9 @@ std::string target_of(const lifering::cluster& cluster, const std::string& tenan
 }
 
 int main() try {
-  const stop_signals signals;
-  lifering::cluster cluster(options_from_environment());
-  member_end end(cluster);
+  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
   lifering::balancer balancer(
@@ -41,10 +42,8 @@ int main() try {
   };
   const web::server http(here, {{web::verb::get, "/tenants/{name}", serve_tenant}});
 
-  wait_for_seeds(cluster);
-  cluster.serve();
-  signals.wait();
-  return end.leave();
+  cluster.serve_when_joined();
+  return exit_code(cluster.wait_for_end());
 } catch (const std::exception& error) {
   std::cerr << "route_tenants: " << error.what() << '\n';
   return 2;

@@ -1,4 +1,5 @@
 #include <chrono>
+#include <csignal>
 #include <iostream>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
@@ -10,8 +11,8 @@
 
 #include "at_holder.hpp"
 #include "carts.hpp"
+#include "environment.hpp"
 #include "http_server.hpp"
-#include "service.hpp"
 
 using namespace std::chrono_literals;
 using lifering::tenure;
@@ -23,9 +24,9 @@ awaitable<response> refuse_tenant() {
 }
 
 int main() try {
-  const stop_signals signals;
-  lifering::cluster cluster(options_from_environment());
-  member_end end(cluster);
+  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
   const auto db = std::make_shared<database>(variable("DATABASE"));
 
@@ -96,10 +97,8 @@ int main() try {
                           {web::verb::post, "/cart/{name}", for_tenant(add_one)},
                           {web::verb::get, "/cart", for_tenant(show_cart)}});
 
-  wait_for_seeds(cluster);
-  cluster.serve();
-  signals.wait();
-  return end.leave();  // Hands over both the tenants and the cache.
+  cluster.serve_when_joined();
+  return exit_code(cluster.wait_for_end());
 } catch (const std::exception& error) {
   std::cerr << "shop: " << error.what() << '\n';
   return 2;

@@ -1,19 +1,20 @@
 #include <chrono>
+#include <csignal>
 #include <iostream>
 #include <lifering/cache.hpp>
 #include <string>
 
+#include "environment.hpp"
 #include "http_server.hpp"
-#include "service.hpp"
 // This comes after Boost.Asio, which it then uses.
 #include <lifering/asio.hpp>
 
 using namespace std::chrono_literals;
 
 int main() try {
-  const stop_signals signals;
-  lifering::cluster cluster(options_from_environment());
-  member_end end(cluster);
+  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
   // Put your database's query here. It is called only for keys that no instance has.
@@ -39,10 +40,8 @@ int main() try {
                          {{web::verb::get, "/users/{name}", get_user},
                           {web::verb::delete_, "/users/{name}", remove_user}});
 
-  wait_for_seeds(cluster);
-  cluster.serve();
-  signals.wait();
-  return end.leave();  // Hands the entries over to the other instances.
+  cluster.serve_when_joined();
+  return exit_code(cluster.wait_for_end());
 } catch (const std::exception& error) {
   std::cerr << "user_cache: " << error.what() << '\n';
   return 2;

@@ -294,6 +294,22 @@ auto async_join(cluster& member, std::vector<std::string> seeds, Token&& token) 
   return async_join(member, std::move(seeds), default_timeout, std::forward<Token>(token));
 }
 
+/// Asynchronous cluster::serve_when_joined(). Completes with `result<>`.
+template <class Token>
+auto async_serve_when_joined(cluster& member, Token&& token) {
+  return async_call<result<>>(
+      [&member](auto&& done) { return member.serve_when_joined(std::move(done)); },
+      std::forward<Token>(token));
+}
+
+/// Asynchronous cluster::wait_for_end(). Completes with `result<>`.
+template <class Token>
+auto async_wait_for_end(cluster& member, Token&& token) {
+  return async_call<result<>>(
+      [&member](auto&& done) { return member.wait_for_end(std::move(done)); },
+      std::forward<Token>(token));
+}
+
 /// Asynchronous cluster::leave(). Completes with `result<leave_report>`.
 template <class Token>
 auto async_leave(cluster& member, std::chrono::milliseconds timeout, Token&& token) {

@@ -16,8 +16,17 @@
 //     // For a readiness probe:
 //     const lifering::readiness state = cluster.readiness();
 //
-//     // Before the process ends. A listener for `end_event` learns when it has to.
+//     // Before the process ends:
 //     if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+//
+// A service starts and stops in these steps:
+//
+//     static lifering::cluster cluster(lifering::options_from_environment());
+//     std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
+//     cluster.start();
+//     // Make the cache or other components here, and open your own port.
+//     cluster.serve_when_joined();
+//     cluster.wait_for_end().or_throw();  // Serve requests until this returns.
 //
 // The members find each other and detect failures by gossip (SWIM with the Lifeguard extensions).
 // Each member keeps its own *view*, the list of members that it believes to be present, and
@@ -42,6 +51,7 @@
 // messenger.hpp for messages, monitor.hpp for metrics and health, and routing.hpp for pins.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <cstddef>
 #include <functional>
@@ -128,9 +138,8 @@ LIFERING_API std::string to_string(const leave_report& report);
 /// rings that might take more than a millisecond. Threads called "lifering-dns" look up seeds that
 /// are names, and "lifering-log" exists while there are log lines to write (see log_sink).
 ///
-/// Signals. The library handles none. Threads that run your code have the signal mask of the thread
-/// that made the object, and the others block signals. So if you wait for SIGTERM with sigwait() or
-/// a signalfd, block it before you make the object.
+/// Signals. The library handles none; call begin_leave() from your own handler. Threads that run
+/// your code have the signal mask of the thread that made the object, and the others block signals.
 ///
 /// Listeners are called one at a time, never under a lock, and in the order that
 /// <lifering/cluster/event.hpp> describes. A slow listener delays later events, but not the
@@ -146,8 +155,7 @@ LIFERING_API std::string to_string(const leave_report& report);
 ///   - After stop() or the event `superseded`, they return errc::stopped, or do nothing if they
 ///     return no result. A call that is waiting at that moment returns errc::canceled.
 ///
-/// Every function that waits also has a form with a callback; see <lifering/callback.hpp>. Only
-/// start(), stop() and the destructor have none, since they don't wait for other members.
+/// Every function that waits for other members has a callback form; see <lifering/callback.hpp>.
 ///
 /// fork(). The child has a copy of the object, but not its threads, and the copy counts as stopped.
 /// The child may call ring() and owns(), which answer from the last ring, and may destroy the
@@ -193,38 +201,57 @@ class LIFERING_API cluster {
   /// Contacts the seeds, or `options::seeds` if you give none, and waits until one of them has
   /// exchanged its view with ours. members() and ring() then show the cluster. `options::seeds`
   /// describes how a seed is written. The value is 1 if a seed answered. It is 0, and that is no
-  /// error, if the only seed is this member itself. To join `options::seeds` with another timeout,
-  /// write `join({}, 2s)`. With `options::seeds` you need this call only to learn how the join
-  /// ends, for example to end a process that is refused; it takes over the join that start() began.
+  /// error, if the only seed is this member itself. It takes over the join that start() began.
   ///
   /// After these errors the member runs alone and keeps trying in the background:
   ///   - no_seed_answered, which is normal for the first member of a new cluster;
   ///   - the refusals wrong_cluster, wrong_version, wrong_placement, wrong_key, too_many_members,
   ///     and invalid_address (the seed can't reach the address that we advertise).
   /// After name_in_use the member gets the event `superseded` and stops. `busy` means that another
-  /// join() or a leave() is under way. Throws invalid_seed.
+  /// join() is under way, and `stopped` that a leave has begun. Throws invalid_seed.
   result<std::size_t> join(std::vector<std::string> seeds = {},
                            std::chrono::milliseconds timeout = default_timeout);
   pending_call join(std::vector<std::string> seeds, callback<result<std::size_t>> done);
   pending_call join(std::vector<std::string> seeds, std::chrono::milliseconds timeout,
                     callback<result<std::size_t>> done);
 
+  /// Waits until the seeds have answered, or none has within `default_timeout`, as for the first
+  /// member of a cluster, and then does what serve() does. Start in the phase `joining`, and call
+  /// this when your own port is open.
+  ///
+  /// If a seed refuses us, the member leaves instead, so that a rollout with a wrong setting stops
+  /// at its first process; wait_for_end() returns the refusal. A leave, stop() or drain() ends the
+  /// wait without serving. The callback gets an error in all of these cases.
+  void serve_when_joined();
+  pending_call serve_when_joined(callback<result<>> done);
+
   /// Leaves the cluster so that no request is lost. Keep serving requests until it returns. It
-  /// first drains, and waits until every member has the ring without us, for at most three quarters
-  /// of the timeout. In that time it also waits for services, such as `ownership` and the cache, to
-  /// hand over what they hold. It then announces the leave and waits for acknowledgements. Peers
-  /// get the event `updated` and then `left`. Overlapping calls share one leave and the earliest
-  /// deadline.
+  /// first drains, and has three quarters of the timeout to wait until every member has the ring
+  /// without us, and components such as `ownership` and the cache have handed over what they hold.
+  /// It then announces the leave and waits for acknowledgements. Peers get the event `updated` and
+  /// then `left`. Overlapping calls share one leave and the earliest deadline.
   ///
-  /// Afterwards the port stays open, members() and ring() are no longer updated, and join() would
-  /// start a new instance under the same name.
+  /// A leave is final; to join again, make a new cluster object. The port stays open until stop(),
+  /// but members() and ring() are no longer updated.
   ///
-  /// Errors: timed_out if we have left, but some members had not confirmed the ring, a service had
-  /// not finished, or too few acknowledged the leave; keys_lost if we have left, but `ownership`
-  /// could not release all of its keys; stopped if we had left before.
+  /// Errors: timed_out if we have left, but some members had not confirmed the ring, a component
+  /// had not finished, or too few acknowledged the leave; keys_lost if we have left, but
+  /// `ownership` could not release all of its keys; stopped if we had left before.
   result<leave_report> leave(std::chrono::milliseconds timeout = default_leave_timeout);
   pending_call leave(callback<result<leave_report>> done);
   pending_call leave(std::chrono::milliseconds timeout, callback<result<leave_report>> done);
+
+  /// Begins what leave() does, and returns at once; wait_for_end() has the outcome. It is
+  /// async-signal-safe, and may be called at any time and any number of times. Before start(), it
+  /// makes start() leave instead of joining. It does nothing once the member has ended, in a forked
+  /// child, and during or after the destruction of a `static` object.
+  void begin_leave(std::chrono::milliseconds timeout = default_leave_timeout) noexcept;
+
+  /// Waits until the member has ended, whoever began that, and returns end_event::outcome. The
+  /// process should then finish its requests and exit. It may be called before start(), after the
+  /// end, and by several threads. The destructor ends the member as stop() does.
+  result<> wait_for_end();
+  pending_call wait_for_end(callback<result<>> done);
 
   /// Stops for good without leaving, which peers see as a crash. Closes the port, and ends pending
   /// operations with errc::canceled. members() and ring() keep the last view. May be called twice.
@@ -284,8 +311,8 @@ class LIFERING_API cluster {
 
   // The next three functions change this member, and gossip tells the peers. They return when
   // self() and ring() show the change, which takes as long as building a ring. Peers learn of a new
-  // weight or phase only after our own ring has it. A change that is made after leave() is kept for
-  // the next join(). A callback gets errc::stopped or errc::canceled if the member has stopped.
+  // weight or phase only after our own ring has it. A callback gets errc::stopped or errc::canceled
+  // if the member has stopped.
 
   /// Changes our weight, metadata or service addresses. A new weight moves keys only to us or away
   /// from us. Throws metadata_too_large or service_too_long, and then changes nothing, if a value
@@ -323,6 +350,8 @@ class LIFERING_API cluster {
   listener on_any_event(std::function<void(const event&)> function);
 
   std::shared_ptr<cluster_detail::engine> engine_;
+  /// Counts the running calls of begin_leave(). The destructor makes it negative.
+  std::atomic<int> leave_callers_{0};
 };
 
 template <class Function>

@@ -1,5 +1,7 @@
 // The functions of lifering::cluster: they check arguments, hand work to the engine, and wait.
+#include <climits>
 #include <lifering/cluster.hpp>
+#include <thread>
 
 #include "cluster/request.hpp"
 #include "cluster/test_hooks.hpp"
@@ -23,6 +25,14 @@ request<result<std::size_t>> join_request(engine& on, std::vector<std::string> s
 request<result<leave_report>> leave_request(engine& on, milliseconds timeout) {
   return make_request<leave_report>(
       on, [timeout](engine& e, swim::command_id id) { e.leave(id, bounded(timeout)); });
+}
+
+request<result<>> serving_request(engine& on) {
+  return make_request(on, [](engine& e, swim::command_id id) { e.serve_when_joined(id); });
+}
+
+request<result<>> end_request(engine& on) {
+  return {on, [&on](const auto& done) { on.await_end(done); }};
 }
 
 request<result<>> phase_request(engine& on, member_phase phase) {
@@ -49,6 +59,14 @@ std::unique_ptr<cluster> shared_threads::make_member(options given) const {
   return std::unique_ptr<cluster>(new cluster(std::move(given), threads_));
 }
 
+void set_ring_gather(const cluster& member, milliseconds time) {
+  engine::of(member).publisher().set_ring_gather(time);
+}
+
+void set_event_queue_size(const cluster& member, std::size_t events) {
+  engine::of(member).dispatcher().set_events_max(events);
+}
+
 void post_to_protocol_thread(const cluster& member, std::function<void()> work) {
   engine::of(member).post([work = std::move(work)](engine&) { work(); });
 }
@@ -64,6 +82,10 @@ cluster::cluster(lifering::options options, std::shared_ptr<cluster_detail::memb
     : engine_(engine::make(std::move(options), std::move(shared))) {}
 
 cluster::~cluster() {
+  // A signal handler on another thread may be inside begin_leave(), which never blocks.
+  leave_callers_ += INT_MIN;
+  while (leave_callers_ != INT_MIN && !engine_->is_forked_child())
+    std::this_thread::yield();
   engine_->abandon();
 }
 
@@ -88,6 +110,27 @@ pending_call cluster::join(std::vector<std::string> seeds, callback<result<std::
 pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
                            callback<result<std::size_t>> done) {
   return cluster_detail::join_request(*engine_, std::move(seeds), timeout).then(done);
+}
+
+void cluster::serve_when_joined() {
+  static_cast<void>(cluster_detail::serving_request(*engine_).wait());
+}
+
+pending_call cluster::serve_when_joined(callback<result<>> done) {
+  return cluster_detail::serving_request(*engine_).then(done);
+}
+
+void cluster::begin_leave(milliseconds timeout) noexcept {
+  if (++leave_callers_ > 0) engine_->begin_leave(timeout);
+  --leave_callers_;
+}
+
+result<> cluster::wait_for_end() {
+  return cluster_detail::end_request(*engine_).wait();
+}
+
+pending_call cluster::wait_for_end(callback<result<>> done) {
+  return cluster_detail::end_request(*engine_).then(done);
 }
 
 result<leave_report> cluster::leave(milliseconds timeout) {

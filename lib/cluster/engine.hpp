@@ -2,6 +2,7 @@
 // to the application's threads.
 #pragma once
 
+#include <asio/posix/basic_stream_descriptor.hpp>
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
@@ -23,6 +24,7 @@
 #include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/files/peers_file.hpp"
+#include "cluster/leave_trigger.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/monitor/observations.hpp"
@@ -90,6 +92,16 @@ class engine : public std::enable_shared_from_this<engine> {
   /// For the cluster's destructor: stops, and calls no listener any more.
   void abandon();
 
+  bool is_forked_child() const noexcept { return process_.is_forked_child(); }
+
+  /// Async-signal-safe. A forked child shares the eventfd, and must not make its parent leave.
+  void begin_leave(std::chrono::milliseconds timeout) noexcept {
+    if (!is_forked_child()) leave_trigger_.pull(timeout);
+  }
+
+  /// Completes `done` with the outcome of the member's end, at once if that has come.
+  void await_end(std::shared_ptr<async_detail::completion<result<>>> done);
+
   /// Empty while the engine is running, else not_started or stopped. Safe in a forked child.
   std::error_code unavailable() const;
 
@@ -126,6 +138,7 @@ class engine : public std::enable_shared_from_this<engine> {
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
 
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
+  void serve_when_joined(swim::command_id id);
   void leave(swim::command_id id, base::duration timeout);
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
   void forget(swim::command_id id, const std::string& name);
@@ -140,7 +153,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void update(swim::command_id id, const member_update& change);
   /// Likewise for our claims. Calls `done` when our rings show the change, or with the error.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
-  void request_phase(member_phase phase) { role_.request(phase); }
+  void request_phase(member_phase phase);
   void report_health(bool good) { role_.report_health(good, steady_now()); }
 
   /// Completes an operation as soon as all changes so far are published.
@@ -164,6 +177,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void stop_and_wait();
   void close();
   void close_control();
+  void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
   // Commands.
@@ -172,8 +186,11 @@ class engine : public std::enable_shared_from_this<engine> {
   void issue(Command command, continuation then);
   void post_when_published(task work);
   void join_in_background();
-  void announce_leave(swim::command_id id, outcome agreement);
-  void end_leave(const outcome& result, bool has_left);
+  void serve_unless_refused();
+  void finish_serving_calls(const outcome& result);
+  void watch_leave_trigger();
+  void announce_leave(outcome hand_over);
+  void end_leave(const outcome& hand_over, const swim::completed& announcement);
   void announce(role value);
 
   // The protocol's effects.
@@ -207,12 +224,16 @@ class engine : public std::enable_shared_from_this<engine> {
   log_queue log_queue_;
   cluster_detail::services services_;
   observations observed_{options_};
+  leave_trigger leave_trigger_;
 
   mutable base::mutex mutex_;
   std::condition_variable lifecycle_changed_;
   lifecycle lifecycle_ LIFERING_GUARDED_BY(mutex_) = lifecycle::created;
   std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
+  std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
+  std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
+      LIFERING_GUARDED_BY(mutex_);
   /// Only the strand writes it, with the mutex. So the strand alone may read it without the mutex.
   published_state state_;
 
@@ -226,6 +247,8 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point wake_due = base::never;
   };
   std::optional<timers> timers_;
+  /// Borrows the descriptor of `leave_trigger_` until close().
+  std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
   pin_keeper pins_{*this};
   present_members members_;
@@ -241,12 +264,18 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Our role among the present members. The protocol is told only after the ring is published.
   own_role role_{options_};
   std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
-  struct pending_leave {
+  int joins_under_way_ = 0;
+  std::optional<outcome> last_join_;
+  std::vector<swim::command_id> serving_calls_;  ///< Of serve_when_joined(), waiting for a join.
+  std::optional<outcome> refusal_;               ///< The join for which we leave.
+  struct leave_progress {
     std::vector<swim::command_id> calls;
-    base::time_point deadline;  ///< The earliest deadline of these calls.
-    bool announced;
+    base::time_point deadline = base::never;            ///< The earliest deadline of these calls.
+    base::time_point hand_over_deadline = base::never;  ///< Likewise for the parts.
+    bool is_announced = false;
+    std::optional<end_event> end;
   };
-  std::optional<pending_leave> leaving_;
+  std::optional<leave_progress> leaving_;  ///< It stays set, because a leave is final.
   bool superseded_ = false;
   bool announcing_role_ = false;
   /// The last one that was put into a batch.

@@ -81,6 +81,32 @@ const std::shared_ptr<base::callback_thread>& extension::callbacks() const noexc
   return engine::of(*cluster_).callbacks();
 }
 
+std::vector<member> extension::missing() const {
+  return engine::of(*cluster_).observed().missing();
+}
+
+std::vector<member> extension::unreplaced() const {
+  return engine::of(*cluster_).observed().unreplaced();
+}
+
+std::map<std::string, std::chrono::milliseconds> extension::hold_downs() const {
+  return engine::of(*cluster_).observed().hold_downs(cluster_detail::steady_now());
+}
+
+pending_call extension::inspect(const endpoint& address, callback<result<inspection>> done) const {
+  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
+    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
+                                                "; one host and its port would be right"});
+  const auto step = [address](engine& e, swim::command_id id) {
+    e.pass_on(swim::inspect_command{id, address});
+  };
+  return cluster_detail::make_request<inspection>(engine::of(*cluster_), step).then(done);
+}
+
+std::vector<rejection> extension::rejections() const {
+  return engine::of(*cluster_).observed().rejections();
+}
+
 void extension::tell(question asked, std::chrono::milliseconds timeout) const {
   query_request(engine::of(*cluster_), std::move(asked), timeout).begin(nullptr);
 }

@@ -106,7 +106,6 @@ void check_limits(const options& given, option_checks& check) {
   check.range("limits.tombstones", given.limits.tombstones, 16, 1'000'000);
   check.range("limits.streams", given.limits.streams, 4, 10'000);
   check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);
-  check.range("limits.event_queue", given.limits.event_queue, 16, 1'000'000);
   check.range("limits.message_queue", given.limits.message_queue, std::size_t{64} << 10,
               std::size_t{1} << 30);
 }
@@ -131,7 +130,6 @@ void check_tokens(const options& given, option_checks& check) {
 }
 
 void check_delays(const options& given, option_checks& check) {
-  check.range("ring_gather", given.ring_gather, 0ms, 10s);
   check.zero_or_range("warm_up", given.warm_up, 100ms, 24h);
   check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
   check.range("health.good_for", given.health.good_for, 0ms, 24h);

@@ -5,6 +5,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/message.hpp>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <string>
 #include <system_error>
 #include <type_traits>

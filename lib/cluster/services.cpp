@@ -87,20 +87,21 @@ void services::await_hand_over(base::time_point deadline, outcome so_far,
   waits_.push_back({deadline, std::move(so_far), std::move(then)});
 }
 
-void services::advance(std::optional<member_phase> handing_over_in, base::time_point now) {
+void services::advance(const std::function<bool(const service_report&)>& is_done,
+                       base::time_point now) {
   if (waits_.empty()) return;
   member_names busy;
   for (const auto& [name, report] : reports()) {
-    if (handing_over_in && report.available && report.settled_in != handing_over_in)
-      busy.push_back(name);
+    if (report.available && !is_done(report)) busy.push_back(name);
   }
   for (wait& each : std::exchange(waits_, {})) {
-    if (!busy.empty() && !each.so_far.error) {
+    if (!busy.empty()) {
       if (now < each.deadline) {
         waits_.push_back(std::move(each));
         continue;
       }
-      each.so_far = {errc::timed_out, base::name_list(busy) + " had not handed everything over"};
+      each.so_far.error = errc::timed_out;
+      each.so_far.reason = base::name_list(busy) + " had not handed everything over";
     }
     each.then(std::move(each.so_far));
   }

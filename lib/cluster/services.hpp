@@ -40,12 +40,12 @@ class services {
   // The waits for a hand-over. Only the protocol's thread may use these functions.
 
   /// Calls `then` in the first advance() in which all parts have handed their data over. It gets
-  /// `so_far`, or an error if that is a success and the deadline has passed.
+  /// `so_far`, with an error if the deadline has passed before that.
   void await_hand_over(base::time_point deadline, outcome so_far,
                        std::function<void(outcome)> then);
 
-  /// `handing_over_in` is our phase while we drain or leave. Otherwise no wait has to go on.
-  void advance(std::optional<member_phase> handing_over_in, base::time_point now);
+  /// `is_done` says whether a part with this report has nothing left to hand over.
+  void advance(const std::function<bool(const service_report&)>& is_done, base::time_point now);
   base::time_point next_deadline() const noexcept;
 
  private:

@@ -22,6 +22,10 @@ class LIFERING_API shared_threads {
   std::shared_ptr<member_threads> threads_;
 };
 
+/// Change two constants of a member that has not been started.
+LIFERING_API void set_ring_gather(const cluster& member, std::chrono::milliseconds time);
+LIFERING_API void set_event_queue_size(const cluster& member, std::size_t events);
+
 /// Calls `work` on the protocol's thread of a running member. While it blocks, the member is frozen
 /// as by SIGSTOP: its port stays open, and nothing answers there.
 LIFERING_API void post_to_protocol_thread(const cluster& member, std::function<void()> work);

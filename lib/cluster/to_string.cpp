@@ -88,7 +88,17 @@ std::string to_string(const connectivity_event& change) {
 }
 
 std::string_view to_string(end_cause cause) noexcept {
-  return cause == end_cause::left ? "left" : "superseded";
+  switch (cause) {
+    case end_cause::left:
+      return "left";
+    case end_cause::superseded:
+      return "superseded";
+    case end_cause::refused:
+      return "refused";
+    case end_cause::stopped:
+      return "stopped";
+  }
+  return "unknown";
 }
 
 std::string to_string(const readiness& state) {
@@ -136,14 +146,6 @@ std::string to_string(const peer_status& peer) {
 std::string to_string(const ring_agreement& agreement) {
   return fields("agreeing", agreement.agreeing, "differing", agreement.differing, "unheard",
                 agreement.unheard, "agreed_for", agreement.agreed_for);
-}
-
-std::string to_string(const inspection& found) {
-  return fields("udp", found.udp, "tcp", found.tcp, "name", found.name, "detail", found.detail);
-}
-
-std::string to_string(const rejection& rejected) {
-  return fields("name", rejected.name, "address", rejected.address, "reason", rejected.reason);
 }
 
 std::string to_string(const protocol_options& timing) {

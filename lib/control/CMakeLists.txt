@@ -13,6 +13,7 @@ lifering_layer(control
     balancing.cpp changes.cpp diagnosis.cpp exchange.cpp handler.cpp history.cpp json.cpp keys.cpp peer_service.cpp status.cpp
     pins.cpp table_feed.cpp views.cpp why.cpp
     server/access.cpp server/listener.cpp server/server.cpp
+    settings/member_flags.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
   LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
 # Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.

@@ -4,7 +4,7 @@
 
 #include <chrono>
 #include <lifering/cluster/member.hpp>
-#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <optional>
 #include <string>

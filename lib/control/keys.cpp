@@ -162,7 +162,7 @@ key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds
     all[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     all[name].problem = "no answer";
-  for (const auto& each : monitor(asker).unreplaced())
+  for (const auto& each : extension(asker).unreplaced())
     if (each.state == member_state::failed) all[each.name].problem = "failed";
   return all;
 }

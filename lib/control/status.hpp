@@ -12,8 +12,8 @@ namespace lifering::control {
 
 /// Which failed members a survey counts.
 enum class absence {
-  recent,  ///< Those of monitor::missing().
-  any,     ///< Those of monitor::unreplaced(). This is for steps that can't be undone.
+  recent,  ///< Those of extension::missing().
+  any,     ///< Those of extension::unreplaced(). This is for steps that can't be undone.
 };
 
 struct cluster_status {
@@ -27,7 +27,7 @@ struct cluster_status {
   /// The members that any member misses (see `absence`), by their state.
   std::vector<std::string> failed;
   std::vector<std::string> left;
-  std::map<std::string, std::chrono::milliseconds> held_down;  ///< See monitor::hold_downs().
+  std::map<std::string, std::chrono::milliseconds> held_down;  ///< See extension::hold_downs().
   std::size_t expected = 0;                                    ///< `options::bootstrap_expect`.
   std::vector<std::string> unsettled;  ///< Members for which services_are_settled() is false.
   std::vector<std::string> degraded;   ///< See service_report::degraded.

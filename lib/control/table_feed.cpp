@@ -101,7 +101,7 @@ bool is_in_minority(cluster& self, const member_list& members, const std::string
   };
   for (const member& each : members)
     count(each, each.state == member_state::suspect ? lost : ours);
-  for (const member& each : monitor(self).unreplaced())
+  for (const member& each : extension(self).unreplaced())
     if (each.state == member_state::failed && members.find(each.name) == nullptr) count(each, lost);
   return ours.size != lost.size ? ours.size < lost.size : lost.first_name < ours.first_name;
 }

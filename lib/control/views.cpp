@@ -35,7 +35,7 @@ class member_rows {
   explicit member_rows(const context& on)
       : on_(on),
         peers_(monitor(on.cluster).agreement().peers),
-        missing_(monitor(on.cluster).missing()) {}
+        missing_(extension(on.cluster).missing()) {}
 
   bool is_self(const member& of) const { return of.name == monitor(on_.cluster).settings().name; }
   bool is_missing(const member& of) const {

@@ -139,7 +139,7 @@ class investigation {
 std::future<result<inspection>> investigation::begin_inspection(const endpoint& address) {
   std::promise<result<inspection>> inspected;
   auto pending = inspected.get_future();
-  monitor(cluster_).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
+  extension(cluster_).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
     inspected.set_value(std::move(found));
   });
   return pending;
@@ -193,7 +193,7 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   const auto& found = evidence.found = await(std::move(pending));
   if (!evidence.has_answered()) return evidence;
   // A restarted process of that name is not held down, and has another epoch.
-  const auto hold_downs = monitor(cluster_).hold_downs();
+  const auto hold_downs = extension(cluster_).hold_downs();
   const auto known = find_known(cluster_, &member::name, found.name);
   if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
     evidence.hold_down = hold_downs.at(found.name);
@@ -332,7 +332,7 @@ void peer_service::answer_reach(const incoming_query& query) {
 void peer_service::try_to_reach(const std::string& name, std::function<void(std::string)> done) {
   const auto known = find_known(cluster_, &member::name, name);
   if (!known) return;
-  monitor(cluster_).inspect(known->address, [name, done](const result<inspection>& found) {
+  extension(cluster_).inspect(known->address, [name, done](const result<inspection>& found) {
     if (!found || found.value.udp == errc::busy) return;
     const auto reached = found.value.name == name ? reach_of(found.value) : reach{};
     done(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
@@ -343,7 +343,7 @@ void peer_service::try_to_reach(const std::string& name, std::function<void(std:
 /// The answer has a size limit, so the rejections of the name in the query come first, and rows
 /// that do not fit are left out.
 void peer_service::answer_rejections(const incoming_query& query) {
-  auto all = monitor(cluster_).rejections();
+  auto all = extension(cluster_).rejections();
   std::ranges::reverse(all);
   std::stable_partition(all.begin(), all.end(),
                         [&](const auto& each) { return each.name == query.payload; });

@@ -3,7 +3,7 @@
 #pragma once
 
 #include <cstddef>
-#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <utility>
 #include <vector>
 

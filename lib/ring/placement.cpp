@@ -75,8 +75,7 @@ placement_options placement_options::slots() {
 }
 
 placement_options placement_options::slots(std::uint32_t bits) {
-  using enum ring_detail::segment_count;
-  return {.segments = bits, .segment_count = bits < ring_detail::hashed_bits_min ? any : many};
+  return {.segments = bits};
 }
 
 std::optional<problem> placement_options::validate() const {

@@ -252,11 +252,9 @@ class segments_rule final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
-    const std::uint32_t segment_bits_min =
-        options.segment_count == segment_count::any ? 1 : hashed_bits_min;
-    if (options.segments < segment_bits_min || options.segments > segment_bits_max) {
-      return invalid_placement("segments is " + to_string(options.segments) + "; use " +
-                               to_string(segment_bits_min) + " to " + to_string(segment_bits_max) +
+    if (options.segments < 1 || options.segments > segment_bits_max) {
+      return invalid_placement("segments is " + to_string(options.segments) + "; use 1 to " +
+                               to_string(segment_bits_max) +
                                ", the base-2 logarithm of their number");
     }
     const placement_options defaults;

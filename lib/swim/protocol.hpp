@@ -182,7 +182,6 @@ class protocol {
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
   void notice_lateness();
   void shed_load();
-  void restart_detection(base::duration paused_for);
 
   shared_state shared_;
   failure_detector detector_{shared_};

@@ -20,6 +20,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <csignal>
 #include <cstdio>
 #include <cstdlib>
 #include <lifering/balancer.hpp>
@@ -32,8 +33,6 @@
 #include <thread>
 
 #include "database.hpp"
-#include "join.hpp"
-#include "stop_signals.hpp"
 
 namespace {
 
@@ -71,7 +70,7 @@ void note(std::atomic<double>& noted_at, const std::string& text) {
 std::mutex behaviour_mutex;
 std::string behaviour = "well";
 
-/// A behaviour is "PART-fail" or "PART-hang". The parts are requests, acquires, loads and exits.
+/// A behaviour is "PART-fail" or "PART-hang". The parts are requests, acquires and loads.
 void obey(const std::string& part) {
   const auto is = [&](const char* how) {
     const std::lock_guard lock(behaviour_mutex);
@@ -126,16 +125,13 @@ class client {
 using caller = std::shared_ptr<const client>;
 
 lifering::options member_options() {
-  lifering::options options{.name = setting("NAME"), .cluster = "shop"};
+  lifering::options options =
+      lifering::options_from_environment({.name = setting("NAME"), .cluster = "shop"});
   options.advertise = setting("IP");
   options.service = setting("IP") + ":9000";
   options.seeds = {"shop"};
   options.zone = setting("ZONE");
-  options.phase = lifering::member_phase::joining;
-  options.keys = keys_from_environment();
   options.control = setting("IP") + ":7947";
-  options.control_token = setting("LIFERING_CONTROL_TOKEN");
-  options.control_read_token = setting("LIFERING_READ_TOKEN");
   set_if_given(options.weight, "WEIGHT");
   set_if_given(options.warm_up, "WARM_UP_MS");
   set_if_given(options.serve_alone, "SERVE_ALONE");
@@ -248,20 +244,12 @@ void load_page(std::vector<lifering::pending_load> entries) {
     entry.finish(std::to_string(now()) + std::string(200, ' '));
 }
 
-lifering::cluster& started(lifering::cluster& member) {
-  const member_end end(member);  // Its listener stays registered.
-  member.start();
-  return member;
-}
-
 class service {
  public:
-  service() {
+  explicit service(lifering::cluster& member) : cluster_(member) {
     for (int job = std::stoi(setting("JOBS", "0")); job > 0; --job)
       tenants_.keep_active("job-" + std::to_string(job)).or_throw();
   }
-
-  lifering::cluster& cluster() { return cluster_; }
 
   void answer(const caller& from) {
     const auto [verb, key] = from->read();
@@ -269,6 +257,7 @@ class service {
     if (verb == "misbehave") {
       const std::lock_guard lock(behaviour_mutex);
       behaviour = key;
+      if (key == "exits-hang") std::signal(SIGTERM, SIG_IGN);
       return from->answer("ok");
     }
     obey("requests");
@@ -336,9 +325,9 @@ class service {
     return "ok " + std::to_string(count) + ' ' + proof;
   }
 
-  lifering::cluster cluster_{member_options()};
+  lifering::cluster& cluster_;
   lifering::ownership tenants_{
-      started(cluster_),
+      cluster_.start(),
       lifering::postgres_lease_store(setting("DATABASE"), setting("LEASES", "leases")), handlers(),
       ownership_options()};
   lifering::balancer balancer_{cluster_};
@@ -371,15 +360,15 @@ void serve(service& instance) {
 
 int main() {
   std::setvbuf(stdout, nullptr, _IOLBF, 0);
-  const stop_signals stop;
   std::thread(watch).detach();
-  service instance;
+  static lifering::cluster cluster(member_options());
+  std::signal(SIGTERM,
+              [](int) { cluster.begin_leave(patience * lifering::default_leave_timeout); });
+  service instance(cluster);
   std::thread([&] { serve(instance); }).detach();
-  instance.cluster().serve();
+  cluster.serve_when_joined();
 
-  stop.wait();
-  obey("exits");
-  const auto left = instance.cluster().leave(patience * lifering::default_leave_timeout);
+  const auto left = cluster.wait_for_end();
   std::printf("left: %s\n", to_string(left).c_str());
   // As a server that shuts down gracefully, it answers the requests that are on their way.
   sleep_for(700ms);

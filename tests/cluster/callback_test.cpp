@@ -215,7 +215,7 @@ TEST_CASE("the changes of a member and of its pins have callback forms", "[callb
   CHECK(done.get());
   CHECK(second.self().metadata == "new");
   std::future<lifering::result<lifering::inspection>> found;
-  monitor(second).inspect(first.self().address, into(found));
+  lifering::extension(second).inspect(first.self().address, into(found));
   CHECK(found.get().value.name == "a");
   std::future<lifering::result<lifering::leave_report>> left;
   second.leave(into(left));

@@ -77,7 +77,8 @@ TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is return
         errc::metadata_too_large);
   for (const char* text : {"127.0.0.1:0", "0.0.0.0:7946", "224.0.0.1:7946"}) {
     const auto nobody = *lifering::endpoint::parse(text);
-    CHECK(thrown_by([&] { return monitor(member).inspect(nobody); }) == errc::invalid_address);
+    CHECK(thrown_by([&] { return lifering::extension(member).inspect(nobody, ignore_result); }) ==
+          errc::invalid_address);
   }
   CHECK(member.self().weight == 1);
 
@@ -129,74 +130,36 @@ TEST_CASE("another cluster's members and another placement's are refused with th
   CHECK(foreign.members().size() == 1);
   for (const std::error_code reason : {errc::wrong_cluster, errc::wrong_placement}) {
     CHECK(eventually([&] {
-      return std::ranges::count(monitor(seed).rejections(), reason, &lifering::rejection::reason) >
-             0;
+      return std::ranges::count(lifering::extension(seed).rejections(), reason,
+                                &lifering::rejection::reason) > 0;
     }));
   }
-  CHECK(std::ranges::count(monitor(seed).rejections(), "c", &lifering::rejection::name) > 0);
+  CHECK(std::ranges::count(lifering::extension(seed).rejections(), "c",
+                           &lifering::rejection::name) > 0);
 }
 
-TEST_CASE("a member that leaves is reported as left, and may join again with the same object",
+TEST_CASE("a member that leaves is reported as left, and returns only as a new object",
           "[cluster]") {
   event_memory seen;
-  event_memory seen_by_goer;
-  auto options = member_options("stays");
-  options.ring_gather = 0ms;
-  cluster stays(options);
+  cluster stays(member_options("stays"));
+  set_ring_gather(stays, 0ms);
   seen.attach(stays);
   stays.start();
-  auto restart_options = options;
-  restart_options.name = "restarts";
-  auto restarts = std::make_unique<cluster>(restart_options);
-  restarts->start();
-  restarts->join(seeds_of(stays)).or_throw();
-  options.name = "goes";
-  cluster goes(options);
-  seen_by_goer.attach(goes);
-  goes.start();
-  for (int cycle = 1; cycle <= 50; ++cycle) {
-    INFO("cycle " << cycle);
-    REQUIRE(goes.join(seeds_of(stays)).or_throw() == 1);
-    REQUIRE(find_member(goes, "stays").has_value());
+  for (int cycle = 1; cycle <= 10; ++cycle) {
+    CAPTURE(cycle);
+    cluster goes(member_options("goes"));
+    REQUIRE(goes.start().join(seeds_of(stays)).or_throw() == 1);
     REQUIRE(seen.has(event_kind::joined, "goes", cycle));
-    REQUIRE(goes.leave().or_throw().acknowledged >= 1);
+    REQUIRE(goes.leave().or_throw().acknowledged == 1);
     REQUIRE(seen.has(event_kind::left, "goes", cycle));
-    REQUIRE_FALSE(find_member(stays, "goes").has_value());
-    REQUIRE_FALSE(find_member(goes, "goes").has_value());
-    REQUIRE_FALSE(goes.owns("key"));
-    // What happens while it is away: now a departure, now an arrival.
-    if (restarts) {
-      restarts->leave().or_throw();
-      restarts.reset();
-    } else {
-      restarts = std::make_unique<cluster>(restart_options);
-      restarts->start();
-      restarts->join(seeds_of(stays)).or_throw();
-    }
+    const auto again = goes.join(seeds_of(stays));
+    CHECK(again.error == errc::stopped);
+    CHECK_THAT(again.message, Catch::Matchers::ContainsSubstring("make a new cluster object"));
+    CHECK_FALSE(find_member(stays, "goes"));
+    CHECK_FALSE(find_member(goes, "goes"));
   }
-  // Its events alternated, whatever it missed; and nobody was ever taken for dead.
-  REQUIRE(goes.join(seeds_of(stays)).or_throw() == 1);
-  CHECK(eventually([&] {
-    return goes.members().size() == stays.members().size() &&
-           goes.ring().fingerprint() == stays.ring().fingerprint();
-  }));
-  for (auto* events : {&seen, &seen_by_goer}) {
-    std::map<std::string, bool> present;
-    for (const auto& each : events->all()) {
-      const auto* change = std::get_if<lifering::member_event>(&each);
-      if (change == nullptr) continue;
-      const auto& name = change->subject.name;
-      INFO(to_string(change->kind) << ' ' << name);
-      CHECK(change->kind != event_kind::failed);
-      if (change->kind == event_kind::joined) {
-        CHECK_FALSE(present[name]);
-        present[name] = true;
-      } else if (change->kind == event_kind::left) {
-        CHECK(present[name]);
-        present[name] = false;
-      }
-    }
-  }
+  CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), event_kind::failed,
+                           &lifering::member_event::kind) == 0);
 }
 
 TEST_CASE("a second process under one name is refused and told where the first is", "[cluster]") {

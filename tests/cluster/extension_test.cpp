@@ -16,7 +16,7 @@ using lifering::metric;
 
 /// A part that does what the test tells it to.
 struct scripted_part : lifering::part {
-  void on_leave() override { when_leaving(); }
+  void on_leave(std::chrono::milliseconds) override { when_leaving(); }
   void add_metrics(std::vector<metric>& all) override {
     when_measured();
     all.push_back({"scripted", "Scripted."});

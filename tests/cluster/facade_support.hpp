@@ -30,6 +30,8 @@ namespace lifering_test {
 using namespace std::chrono_literals;
 using lifering::messenger;
 using lifering::monitor;
+using lifering::cluster_detail::set_event_queue_size;
+using lifering::cluster_detail::set_ring_gather;
 
 /// How long a test waits for what must come: long, since it only passes when something is broken.
 inline constexpr std::chrono::seconds patience{30};

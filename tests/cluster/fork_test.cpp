@@ -36,7 +36,9 @@ bool holds_in_child(const Rule& rule, int attempts = is_sanitized ? 3 : 1) {
 bool fails_in_child(cluster& member) {
   lifering::extension(member).log(lifering::log_level::off, "The child has no thread for this.");
   member.update({.metadata = "child"});
-  return member.join({"127.0.0.1:1"}).error == errc::stopped &&
+  member.begin_leave();  // The parent must not leave.
+  return member.wait_for_end().error == errc::stopped &&
+         member.join({"127.0.0.1:1"}).error == errc::stopped &&
          !monitor(member).wait_for(3, patience);
 }
 
@@ -60,4 +62,5 @@ TEST_CASE("a forked child reads the ring and ends its copy of a member", "[clust
   // The parent's member doesn't notice.
   first->update({.metadata = "parent"});
   CHECK(eventually([&] { return find_member(second, "a")->metadata == "parent"; }));
+  CHECK(first->readiness());
 }

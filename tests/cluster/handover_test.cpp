@@ -14,10 +14,9 @@ using lifering::ring_event;
 
 TEST_CASE("a blocked listener still sees keys move away and back", "[handover]") {
   event_memory seen;
-  auto options = member_options("a");
-  options.limits.event_queue = 16;
-  options.ring_gather = 0ms;
-  cluster first(options);
+  cluster first(member_options("a"));
+  set_event_queue_size(first, 16);
+  set_ring_gather(first, 0ms);
   std::promise<void> release;
   first.on_event([released = release.get_future().share()](const auto&) { released.wait(); });
   seen.attach(first);
@@ -48,9 +47,8 @@ TEST_CASE("a blocked listener still sees keys move away and back", "[handover]")
 TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[handover]") {
   cluster late(member_options("late"));
   late.start();
-  auto options = member_options("slow");
-  options.ring_gather = 10s;  // It begins to gather with its join.
-  cluster slow(options);
+  cluster slow(member_options("slow"));
+  set_ring_gather(slow, 10s);  // It begins to gather with its join.
   slow.start().join(seeds_of(late)).or_throw();
   REQUIRE(slow.agreed(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
@@ -69,9 +67,8 @@ TEST_CASE("a leave ends although the rings of its peers are never equal to its o
   leaver.start();
   cluster restless(member_options("restless"));
   restless.start().join(seeds_of(leaver)).or_throw();
-  auto options = member_options("slow");
-  options.ring_gather = 100ms;
-  cluster slow(options);
+  cluster slow(member_options("slow"));
+  set_ring_gather(slow, 100ms);
   slow.start().join(seeds_of(leaver)).or_throw();
   REQUIRE(slow.agreed(patience));
   auto left = std::async(std::launch::async, [&] { return leaver.leave(patience); });
@@ -87,8 +84,8 @@ TEST_CASE("our own phase and weight are in our ring when the call returns", "[ha
   event_memory seen;
   auto options = member_options("b");
   options.phase = lifering::member_phase::joining;
-  options.ring_gather = 10s;
   cluster second(options);
+  set_ring_gather(second, 10s);
   seen.attach(second);
   second.start().join(seeds_of(first)).or_throw();
   second.serve();
@@ -201,7 +198,7 @@ TEST_CASE("a second leave shares the first, and shortens its wait for a frozen p
   second.freeze();
   std::future<lifering::result<lifering::leave_report>> unhurried;
   first.leave(10min, into(unhurried));
-  CHECK(first.join().error == errc::busy);
+  CHECK(first.join().error == errc::stopped);
   if (is_announced)
     REQUIRE(eventually([&] { return first.self().state == lifering::member_state::left; }));
   std::future<lifering::result<lifering::leave_report>> hurried;

@@ -1,4 +1,4 @@
-// Whether a member is ready, and how a service learns that it has to end.
+// Whether a member is ready.
 #include <future>
 
 #include "cluster/facade_support.hpp"
@@ -11,7 +11,6 @@ namespace {
 using namespace lifering_test;
 using Catch::Matchers::ContainsSubstring;
 using lifering::cluster;
-using lifering::end_cause;
 using lifering::end_event;
 using lifering::readiness_event;
 
@@ -81,7 +80,7 @@ TEST_CASE("a part's report and its end take effect at once, on an idle member to
 TEST_CASE("a part that becomes available for its hand-over doesn't make the member ready",
           "[readiness]") {
   struct slow_starter : lifering::part {
-    void on_leave() override {
+    void on_leave(std::chrono::milliseconds) override {
       lifering::extension(*member).report(*this,
                                           {{.settled_in = lifering::member_phase::draining}});
       was_ready = member->readiness().ready;
@@ -138,61 +137,6 @@ TEST_CASE("a join after that of start() is logged once", "[readiness]") {
   member.join().or_throw();
   member.stop();
   CHECK(lines == 1);
-}
-
-TEST_CASE("a leave ends with one event, which says what was not handed over", "[readiness]") {
-  event_memory seen;
-  lifering::part queue;
-  cluster member(member_options("a"));
-  seen.attach(member);
-  lifering::extension(member).attach(queue, "queue");
-  lifering::extension(member).report(queue, lifering::service_report{});
-  member.start().leave(40ms, ignore_result);
-  CHECK_FALSE(member.leave(40ms));
-  CHECK(member.leave().error == lifering::errc::stopped);
-  member.stop();
-  const auto ends = seen.all_of<end_event>();
-  REQUIRE(ends.size() == 1);
-  CHECK(ends[0].cause == end_cause::left);
-  CHECK_THAT(ends[0].outcome.message, ContainsSubstring("had not handed everything over"));
-}
-
-TEST_CASE("a listener that comes after the end is told of it, unless the member has joined again",
-          "[readiness]") {
-  const bool has_left = GENERATE(true, false);
-  const bool joins_again = GENERATE(true, false) && has_left;
-  event_memory late, later;
-  cluster first(member_options("a"));
-  cluster second(member_options(has_left ? "b" : "a"));
-  CHECK(bool(second.start().join(seeds_of(first.start()))) == has_left);
-  if (has_left) CHECK(second.leave());
-  if (joins_again) CHECK(second.join(seeds_of(first)));
-  second.stop();  // All events have been delivered now, to nobody.
-  late.attach(second);
-  later.attach(second);
-  second.stop();
-  for (event_memory* each : {&late, &later}) {
-    const auto ends = each->all_of<end_event>();
-    REQUIRE(ends.size() == (joins_again ? 0 : 1));
-    if (!joins_again) CHECK(ends[0].cause == (has_left ? end_cause::left : end_cause::superseded));
-  }
-}
-
-TEST_CASE("a member whose name is taken gets the same event, and stop() causes none",
-          "[readiness]") {
-  event_memory seen_by_first, seen_by_second;
-  cluster first(member_options("same"));
-  cluster second(member_options("same"));
-  seen_by_first.attach(first);
-  seen_by_second.attach(second);
-  CHECK(second.start().join(seeds_of(first.start())).error == lifering::errc::name_in_use);
-  second.stop();
-  first.stop();
-  CHECK(seen_by_first.all_of<end_event>().empty());
-  const auto ends = seen_by_second.all_of<end_event>();
-  REQUIRE(ends.size() == 1);
-  CHECK(ends[0].cause == end_cause::superseded);
-  CHECK(ends[0].outcome.error == lifering::errc::name_in_use);
 }
 
 }  // namespace

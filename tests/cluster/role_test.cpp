@@ -60,21 +60,6 @@ TEST_CASE("a drained member that gets well stays drained", "[role]") {
   CHECK(eventually([&] { return serves(both.first, "b"); }));
 }
 
-TEST_CASE("what is set after a leave is what the next instance says", "[role]") {
-  pair_of_members both;
-  both.second.leave().or_throw();
-  both.second.update({.metadata = "second instance"});
-  both.second.update({.weight = 2});
-  both.second.drain();
-  REQUIRE(eventually([&] { return both.first.members().size() == 1; }));
-  CHECK_FALSE(find_member(both.second, "b"));
-  both.second.join(seeds_of(both.first)).or_throw();
-  REQUIRE(monitor(both.first).wait_for(2, patience));
-  CHECK(eventually([&] { return find_member(both.first, "b")->metadata == "second instance"; }));
-  CHECK(find_member(both.first, "b")->weight == 2);
-  CHECK(eventually([&] { return find_member(both.first, "b")->phase == member_phase::draining; }));
-}
-
 TEST_CASE("tombstones are listed with how they went, and forgotten ones as left", "[role]") {
   cluster first(member_options("a"));
   first.start();
@@ -107,8 +92,8 @@ TEST_CASE("a crashed member is unreplaced, but missing only if it had keys", "[r
   if (role == "observer") both.second.update({.weight = 0});
   REQUIRE(both.second.agreed(patience));
   both.second.stop();
-  REQUIRE(eventually([&] { return monitor(both.first).unreplaced().size() == 1; }));
-  CHECK(monitor(both.first).missing().empty() == (role != "serving"));
+  REQUIRE(eventually([&] { return lifering::extension(both.first).unreplaced().size() == 1; }));
+  CHECK(lifering::extension(both.first).missing().empty() == (role != "serving"));
   CHECK(stat(both.first, "members_unreplaced") == (role == "serving" ? 1 : 0));
   CHECK(stat(both.first, "members_failed") == 1);
   CHECK(monitor(both.second).protocol_lag() == 0ms);

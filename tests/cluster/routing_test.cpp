@@ -14,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "cluster/test_hooks.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 #include "support/scratch.hpp"
@@ -33,13 +34,13 @@ struct site {
     made.placement.segments = 10;
     made.protocol.tolerated_outage = long_enough;
     made.protocol.suspicion_multiplier = 100;
-    made.ring_gather = std::chrono::milliseconds(10);
     made.services = std::move(services);
     return made;
   }
 
   cluster& add(options given) {
     members.push_back(std::make_unique<cluster>(std::move(given)));
+    cluster_detail::set_ring_gather(*members.back(), std::chrono::milliseconds(10));
     members.back()->start();
     for (const auto& each : members)
       REQUIRE(monitor(*each).wait_for(members.size(), long_enough));

@@ -65,8 +65,8 @@ std::error_code come_and_go(cluster& member, const std::vector<std::string>& see
   auto error = member.join(seeds, 5s).error;
   if (!is_expected(error)) return error;
   if (!error) ++joins;
-  // A leave cancels another thread's join, so let some joins finish.
-  if (error == errc::busy && (joins < joins_min || round % 8 != 0)) {
+  // A leave is final, so let the joins have their time first.
+  if (joins < joins_min || round < 60) {
     std::this_thread::sleep_for(5ms);
     return {};
   }

@@ -295,7 +295,7 @@ TEST_CASE("a member whose packets we can't read is refused, and both sides know 
   });
   CHECK(too_new.join(seeds_of(running), patience).error == lifering::errc::wrong_version);
   CHECK(eventually([&] {
-    return std::ranges::count(monitor(running).rejections(),
+    return std::ranges::count(lifering::extension(running).rejections(),
                               make_error_code(lifering::errc::wrong_version),
                               &lifering::rejection::reason) > 0;
   }));

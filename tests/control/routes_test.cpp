@@ -134,7 +134,7 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   all.a.stop();
   CHECK(all.of_a({"POST", "/drain"}).status == 409);
   const auto stream = all.of_a({"GET", "/events", {{"last", "1"}}});
-  CHECK(json::parse(stream.more(0ms).substr(6))["reason"].text() == "this member is not running");
+  CHECK(json::parse(stream.more(0ms).substr(6))["cause"].text() == "stopped");
   CHECK(stream.more(0ms).empty());
 }
 
@@ -148,7 +148,7 @@ TEST_CASE("status and why name a member that is held down", "[long]") {
     all.try_emplace(name, options).first->second.start();
   }
   cluster &a = all.at('a'), &i = all.at('i');
-  const auto is_held_down = [&] { return monitor(i).hold_downs().contains("i"); };
+  const auto is_held_down = [&] { return lifering::extension(i).hold_downs().contains("i"); };
   // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
   for (int failures = 0; failures < 8 && !is_held_down(); ++failures) {
     REQUIRE(eventually([&] { return is_held_down() || a.ring().size() + i.ring().size() == 18; }));

@@ -257,7 +257,7 @@ class harness {
       std::visit([this](const auto& one) { carry_out(one); }, each);
     effects_.clear();
     const auto& limits = member_.settings().limits;
-    // Our own member is not counted: it returns from a leave or a hold-down even to a full table.
+    // Our own member is not counted: it returns from a hold-down even to a full table.
     view_row own;
     LIFERING_CHECK(member_.find_member("m0", own));
     LIFERING_CHECK(member_.present_members() - (own.present() ? 1 : 0) <= limits.members);

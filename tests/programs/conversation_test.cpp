@@ -86,7 +86,7 @@ TEST_CASE("a wrong command line is one message that names the value, and exit co
       {with({"--vnodes", "-3"}), "\"-3\""},
       {with({"--placement", "classic", "--vnodes", "70000"}), "70000"},
       {with({"--placement", "classic", "--label", "no place"}), "no place"},
-      {with({"--segments", "9"}), "9"},
+      {with({"--segments", "23"}), "23"},
       {with({"--profile", "moon"}), "\"moon\""},
       {with({"--log", "loud"}), "\"loud\""},
       {with({"--no-such-flag", "x"}), "\"--no-such-flag\""},

@@ -112,7 +112,7 @@ for own in classic mixed slots; do
   done
 done
 refuses 'label is "x"; it must hold {node} and {i} exactly once each' owner --nodes a --placement classic --label x key
-refuses 'segments is 30; use 10 to 22, the base-2 logarithm of their number' owner --nodes a --placement slots --segments 30 k
+refuses 'segments is 30; use 1 to 22, the base-2 logarithm of their number' owner --nodes a --placement slots --segments 30 k
 refuses '--replicas takes a whole number from 1 to 4294967295, not "0"' owner --nodes a --replicas 0 key
 refuses 'key "zz" isn'"'"'t pairs of hexadecimal digits' owner --nodes a --hex zz
 refuses 'file "absent" can'"'"'t be read; give one that exists and is readable' owner --nodes-file absent key

@@ -68,8 +68,8 @@ TEST_CASE("what is wrong with a placement is one message with the value and the 
   CHECK(fault(options) == "vnodes is 65537; use 1 to 65536, or 0 for 150");
 
   options = placement_options::slots();
-  options.segments = 9;
-  CHECK(fault(options) == "segments is 9; use 10 to 22, the base-2 logarithm of their number");
+  options.segments = 0;
+  CHECK(fault(options) == "segments is 0; use 1 to 22, the base-2 logarithm of their number");
   options.segments = 23;
   CHECK(!fault(options).empty());
 

@@ -252,6 +252,22 @@ TEST_CASE("remembered peers that are gone do not keep a member from founding a c
   CHECK(has_joined(v, 0) == is_remembered);
 }
 
+TEST_CASE("remembered peers are tried only until we have joined", "[swim]") {
+  test_cluster v(3);
+  const bool is_remembered = GENERATE(true, false);
+  std::size_t at_that_address = 1;
+  v.resolver = [&](const std::string& text) {
+    return seed_resolved{text, {v.at(at_that_address).address}, {}, is_remembered};
+  };
+  v.join(0, 1);
+  v.run_for(5s);
+  REQUIRE(has_joined(v, 0));
+  at_that_address = 2;  // A stranger.
+  v.run_for(300s);
+  view_row row;
+  CHECK(v.machine(0).find_member("m3", row) == !is_remembered);
+}
+
 TEST_CASE("without TCP, a member that lacks most of the view still learns it soon", "[swim]") {
   test_cluster v(8, {}, GENERATE(range<std::uint64_t>(1, 5)));
   v.refuses_stream = [](std::size_t, std::size_t) { return true; };

@@ -98,21 +98,15 @@ TEST_CASE("a member alone leaves at once") {
   CHECK_FALSE(v.at(0).done.front().error);
 }
 
-TEST_CASE("after a leave the same object joins again, as a newer instance") {
+TEST_CASE("a leave is final") {
   test_cluster v(4);
   v.form();
-  const auto before = v.machine(3).self()->epoch;
-  for (int round = 0; round < 5; ++round) {
-    v.leave(3);
-    REQUIRE(v.run_until([&] { return v.everywhere("m4", member_state::left); }, 2s));
-    v.run_for(1s);
-    v.join(3, 0);
-    REQUIRE(
-        v.run_until([&] { return v.everywhere("m4", member_state::alive) && v.same_view(); }, 2s));
-  }
-  CHECK(v.machine(3).self()->epoch > before);
-  CHECK(v.count(0, event_kind::left, "m4") == 5);
-  CHECK(v.count(0, event_kind::joined, "m4") == 6);
+  v.leave(3);
+  v.run_for(GENERATE(0s, 1s));
+  v.join(3, 0);
+  CHECK(v.at(3).done.back().error == errc::stopped);
+  v.run_for(30s);
+  CHECK(v.everywhere("m4", member_state::left));
 }
 
 TEST_CASE("a running member refutes a suspicion and is alive again") {

@@ -39,13 +39,6 @@ int main(int argc, char** argv) try {
   if (argc != 2) throw std::invalid_argument("give the number of this instance, from 1 to 9");
   const std::string number = argv[1];
 
-  // Block Ctrl-C and SIGTERM in all threads, so that we can wait for them below.
-  sigset_t stop_signals;
-  sigemptyset(&stop_signals);
-  sigaddset(&stop_signals, SIGINT);
-  sigaddset(&stop_signals, SIGTERM);
-  pthread_sigmask(SIG_BLOCK, &stop_signals, nullptr);
-
   lifering::options options;
   options.name = "greeter-" + number;                    // Unique, and the same after a restart.
   options.cluster = "tutorial";                          // The same for all instances.
@@ -53,7 +46,9 @@ int main(int argc, char** argv) try {
   options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // Whom to contact first.
   options.service = "127.0.0.1:800" + number;            // Where others send us requests.
   options.control = "127.0.0.1:900" + number;            // The status page.
-  lifering::cluster cluster(options);
+  static lifering::cluster cluster(options);             // Static, for the signal handler.
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.on_event([](const lifering::member_event& event) {
     std::cout << event.subject.name << ' ' << event.kind << std::endl;
   });
@@ -65,11 +60,8 @@ int main(int argc, char** argv) try {
   cluster.start();
   std::thread serving([&] { server.listen_after_bind(); });
 
-  int received = 0;
-  sigwait(&stop_signals, &received);
-
-  // Keep serving until the others know that our keys are theirs now.
-  if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
+  // After a signal, keep serving until the others know that our keys are theirs now.
+  if (const auto ended = cluster.wait_for_end(); !ended) std::cerr << ended.message << '\n';
   std::this_thread::sleep_for(std::chrono::seconds(1));  // For clients that were just sent here.
   server.stop();
   serving.join();

@@ -23,6 +23,7 @@
 // This file has the routing. The forwarding is in http_proxy.hpp, and the server is that of the
 // other services, ../http_server.hpp.
 #include <algorithm>
+#include <boost/asio/signal_set.hpp>
 #include <charconv>
 #include <condition_variable>
 #include <iostream>
@@ -34,9 +35,8 @@
 #include <random>
 #include <set>
 
+#include "environment.hpp"
 #include "http_proxy.hpp"
-#include "join.hpp"
-#include "stop_signals.hpp"
 
 namespace {
 
@@ -283,42 +283,43 @@ void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message << '\n';
 }
 
-int run_instance(settings given) {
-  const stop_signals stop;
-  given.member.service = given.http.to_string();
-  given.member.phase = lifering::member_phase::joining;  // Owns no tenant before serve().
-  lifering::cluster cluster(given.member);
-  member_end end(cluster);
-  cluster.start();
-  instance service(cluster, given);
-  const web::server server = serve_http(given.http, service);
-  wait_for_seeds(cluster);
-  cluster.serve();
-  warn_if_failed(cluster.agreed(agreement_timeout));
-  std::cout << "ready" << std::endl;
+boost::asio::io_context main_loop;  // The main thread only waits in it.
 
-  stop.wait();
+/// Serves until a signal comes or the member ends. An instance can't call begin_leave() on the
+/// signal, because the routers must know it for as long as it has sessions.
+void serve_until_told(lifering::cluster& cluster) {
+  cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
+  cluster.serve_when_joined();
+  warn_if_failed(cluster.agreed(agreement_timeout));
+  if (cluster.readiness()) std::cout << "ready" << std::endl;
+  main_loop.run();
+}
+
+int run_instance(settings given) {
+  given.member.service = given.http.to_string();
+  lifering::cluster cluster(given.member);
+  instance service(cluster.start(), given);
+  const web::server server = serve_http(given.http, service);
+  serve_until_told(cluster);
   cluster.drain();
   warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "drained" << std::endl;
   service.wait_for_sessions(steady_clock::now() + drain_timeout);
-  return end.leave();
+  cluster.begin_leave();
+  return exit_code(cluster.wait_for_end());
 }
 
 int run_router(settings given) {
-  const stop_signals stop;
   given.member.weight = *lifering::weight::from_thousandths(0);  // Sees the ring, owns nothing.
   lifering::cluster cluster(given.member);
-  member_end end(cluster);
-  cluster.start();
-  wait_for_seeds(cluster);
+  cluster.start().serve_when_joined();  // Without a ring, we could only refuse requests.
   {
     router routes(cluster, given);
     const web::server server = serve_http(given.http, routes);
-    std::cout << "ready" << std::endl;
-    stop.wait();
+    serve_until_told(cluster);
   }
-  return end.leave();
+  cluster.begin_leave();
+  return exit_code(cluster.wait_for_end());
 }
 
 /// Sets the option `name` from `text`.
@@ -342,11 +343,7 @@ void read_option(const std::string& name, const std::string& text, settings& to)
   } else if (name == "--zone") {
     to.member.zone = text;
   } else if (name == "--control") {
-#if defined(LIFERING_CONTROL)
     to.member.control = text;
-#else
-    throw std::runtime_error("--control needs lifering::control, without which this was built");
-#endif
   } else {
     throw std::runtime_error(name + " is unknown; run tenant_router alone to see the options");
   }
@@ -354,10 +351,8 @@ void read_option(const std::string& name, const std::string& text, settings& to)
 
 settings read_settings(const std::vector<std::string>& words) {
   settings result;
-  result.member.cluster = "tenant_router";
-  result.member.name = words[1];
-  result.member.bind = words[2];
-  result.member.keys = keys_from_environment();
+  result.member = lifering::options_from_environment(
+      {.name = words[1], .cluster = "tenant_router", .bind = words[2]});
   const auto http = lifering::endpoint::parse(words[3]);
   if (!http || http->port == 0)
     throw std::runtime_error(words[3] + " is no IP:PORT with a port from 1");
@@ -381,6 +376,8 @@ int main(int argc, char** argv) {
     std::cerr << usage;
     return 2;
   }
+  boost::asio::signal_set signals(main_loop, SIGTERM, SIGINT);
+  signals.async_wait([](auto, int) { main_loop.stop(); });
   try {
     return (words[0] == "instance" ? run_instance : run_router)(read_settings(words));
   } catch (const std::exception& error) {

@@ -11,6 +11,7 @@
 #include <charconv>
 #include <chrono>
 #include <condition_variable>
+#include <csignal>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -30,8 +31,7 @@
 
 #include "database.hpp"
 #include "dispatch.hpp"
-#include "join.hpp"
-#include "stop_signals.hpp"
+#include "environment.hpp"
 #include "tenant.grpc.pb.h"
 
 namespace {
@@ -244,12 +244,11 @@ struct settings {
 
 /// Serves until SIGTERM or SIGINT, or until the member has ended. Returns the exit code.
 int run(settings given) {
-  const stop_signals stop;
   // The handlers share it, because one that is stuck may outlive the ownership object.
   const auto db = std::make_shared<database>(given.database_address);
-  given.member.phase = lifering::member_phase::joining;  // Holds no tenant before serve().
-  lifering::cluster cluster(given.member);
-  member_end end(cluster);
+  static lifering::cluster cluster(given.member);
+  for (const int each : {SIGTERM, SIGINT})
+    std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
   lifering::ownership keys(cluster, lifering::postgres_lease_store(given.database_address),
                            handlers_for(db), given.ownership);
@@ -271,23 +270,22 @@ int run(settings given) {
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
             << given.grpc_address.to_string() << std::endl;
 
-  wait_for_seeds(cluster);
-  // We are not ready before serve(), so this listener misses no change.
+  // We are not ready before we serve, so this listener misses no change.
   const auto health = cluster.on_event([&](const lifering::readiness_event& event) {
     server->GetHealthCheckService()->SetServingStatus(event.readiness.ready);
   });
-  cluster.serve();
+  cluster.serve_when_joined();
   // A rolling restart should wait for "ready" before it stops the next instance.
   keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
-    if (balanced) std::cout << "ready" << std::endl;
+    if (balanced && cluster.self().phase == lifering::member_phase::serving)
+      std::cout << "ready" << std::endl;
   });
 
-  stop.wait();
   // The server keeps running while the tenants are stored and handed over, to forward late calls.
-  const int exit_code = end.leave();
+  const auto outcome = cluster.wait_for_end();
   health.remove();
   server->Shutdown(std::chrono::system_clock::now() + 2s);
-  return exit_code;
+  return exit_code(outcome);
 }
 
 std::chrono::milliseconds read_lease(const std::string& text) {
@@ -300,10 +298,8 @@ std::chrono::milliseconds read_lease(const std::string& text) {
 
 settings read_settings(const std::vector<std::string>& words) {
   settings result;
-  result.member.cluster = "tenant_service";
-  result.member.name = words[0];
-  result.member.bind = words[1];
-  result.member.keys = keys_from_environment();
+  result.member = lifering::options_from_environment(
+      {.name = words[0], .cluster = "tenant_service", .bind = words[1]});
   result.ownership.idle_timeout = 10min;
   const auto address = lifering::endpoint::parse(words[2]);
   if (!address) throw std::runtime_error(words[2] + " is no IP:PORT");

@@ -9,12 +9,12 @@
 //   - The first event about a member is `joined`. After `suspected` comes `recovered`, `failed`,
 //     `left`, or `updated` if the member has restarted. After `failed` or `left` comes `joined`.
 //   - When a member event is delivered, ring() already includes that change. The ring event comes
-//     after the member events that caused it. If `options::ring_gather` delays a new ring, it
-//     delays these member events too.
+//     after the member events that caused it. Changes that follow a ring within 300 ms share the
+//     next one, and their events wait for it.
 //   - Each ring event's `before` is the previous ring event's `after`.
-//   - If the listeners fall further behind than `limits.event_queue` allows, waiting events are
-//     merged. The field `merged` of member events and ring events says so. Intermediate states are
-//     then lost, but the last state is always right.
+//   - If the listeners fall 4096 events behind, waiting events are merged. The field `merged` of
+//     member events and ring events says so. Intermediate states are then lost, but the last state
+//     is always right.
 //   - `declared_failed` is delivered before all waiting events and messages, because the
 //     application may be serving stale data.
 //   - start() causes a ring event, if we own keys, then a connectivity event, and then a readiness
@@ -118,17 +118,17 @@ struct readiness_event {
 enum class end_cause : std::uint8_t {
   left,        ///< A leave has finished, be it your own call or an operator's `lifering leave`.
   superseded,  ///< Another process has our name, and this member has stopped.
+  refused,     ///< A seed has refused us during cluster::serve_when_joined(), and we have left.
+  stopped,     ///< cluster::stop() was called before a leave had finished.
 };
 
-/// This member is out of the cluster, and won't return by itself. A service should finish its
-/// requests and end, as it does after SIGTERM. It need not call leave() any more. There is no such
-/// event for stop(). A listener that is added later gets it too, unless the member has joined
-/// again.
+/// This member is out of the cluster for good. Every member has exactly one such event, and a
+/// listener that is added later gets it too. See also cluster::wait_for_end().
 struct end_event {
   std::uint64_t number = 0;                    ///< Counts the events of all kinds, from 1.
   std::chrono::system_clock::time_point time;  ///< When the member ended.
   end_cause cause{};                           ///< Why it has ended.
-  /// The error of the leave, if any, or errc::name_in_use. It suits the process's exit code.
+  /// By the cause: what leave() returns, errc::name_in_use, what join() returns, or errc::stopped.
   result<> outcome{};
 };
 

@@ -1,5 +1,4 @@
-// Watching and operating a member: its metrics, its connectivity, the application's health, and
-// the tools with which an operator finds out why a process is not a member.
+// Watching and operating a member: its metrics, its connectivity and the application's health.
 //
 //     lifering::monitor monitor(cluster);
 //     if (monitor.connectivity() != lifering::connectivity::joined) raise_alarm();
@@ -12,7 +11,6 @@
 #include <functional>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
-#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -79,21 +77,6 @@ class LIFERING_API monitor {
   /// `protocol.tombstone_time` say how many and for how long. The list is at most a second old.
   std::vector<member> tombstones() const;
 
-  /// Those tombstones in whose place no member with a new name has joined, sorted by name. A member
-  /// with a weight is replaced only by one with a weight, and an observer only by an observer.
-  /// Their age doesn't matter, so they may be running on the other side of a partition. A member
-  /// that was gone before we heard from it is not listed here, though it may be at older members.
-  /// The list is at most a second old.
-  std::vector<member> unreplaced() const;
-
-  /// Those of unreplaced() that had keys, and have been gone for less than `protocol.missing_time`.
-  std::vector<member> missing() const;
-
-  /// The members that stay out of the ring because they have failed repeatedly, and for how much
-  /// longer; see `protocol.hold_down`. It includes ourselves. For another member, the time is that
-  /// at which it will return if it is running. The list is at most a second old.
-  std::map<std::string, std::chrono::milliseconds> hold_downs() const;
-
   /// Which peers have the same ring as we do, with the round-trip time to each and when we last
   /// heard from it. Linear in the number of members. The data is at most a second old, and newer
   /// just after cluster::agreed() or a query.
@@ -111,15 +94,6 @@ class LIFERING_API monitor {
   /// Errors: unknown_member if no failed member has this name.
   result<> forget(std::string_view name) const;
   pending_call forget(std::string_view name, callback<result<>> done) const;
-
-  /// Asks the process at an address who it is, over UDP and over TCP, without joining it. This
-  /// shows which protocol a firewall blocks, or which setting differs. It takes at most 14 probe
-  /// timeouts. Whatever is wrong at that address is in the value. Throws invalid_address.
-  result<inspection> inspect(const endpoint& address) const;
-  pending_call inspect(const endpoint& address, callback<result<inspection>> done) const;
-
-  /// The last 32 senders that we have turned away, oldest first. At most a second old.
-  std::vector<rejection> rejections() const;
 
  private:
   const cluster* cluster_;

@@ -90,9 +90,9 @@ struct protocol_options {
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
-  /// How long a failed or left member counts as missing, unless a new member replaces it sooner;
-  /// see monitor::missing(). Raise it if hosts that reboot must hold up `lifering rolling` for
-  /// longer. 0 to 7 days, in whole seconds.
+  /// How long a failed or left member counts as missing, unless a new member replaces it sooner.
+  /// Raise it if hosts that reboot must hold up `lifering rolling` for longer. 0 to 7 days, in
+  /// whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
   /// Flap damping. A member that fails twice within five times this duration stays out of the ring
@@ -117,7 +117,6 @@ struct limit_options {
   /// Members behind one address share the limit. Keep it well below `streams`, so that one host
   /// can't use up all streams.
   std::size_t streams_per_source = 64;
-  std::size_t event_queue = 4096;  ///< Events waiting for the application, 16 to 1,000,000.
 
   /// Bytes of messages waiting for the application, each counted as its payload plus 128. 64 KiB to
   /// 1 GiB. A direct or broadcast message that doesn't fit is dropped and counted; a reliable one
@@ -228,9 +227,9 @@ struct LIFERING_API options {
   /// us or you call join().
   std::vector<std::string> seeds{};
 
-  /// A file in which we keep the addresses of up to 64 peers. After a restart, a join tries them as
-  /// well as the seeds, so that it succeeds even if all seeds are down. Give each member a file of
-  /// its own. Empty: no file.
+  /// A file in which we keep the addresses of up to 64 peers. After a restart we try them beside
+  /// the seeds until we have joined, so that we can join even if all seeds are down. Give each
+  /// member a file of its own. Empty: no file.
   ///
   /// A separate thread replaces the file atomically, within 2 s of a change and at most every 2 s;
   /// the destructor waits for that thread. A file that is missing, truncated, out of date or from
@@ -323,16 +322,6 @@ struct LIFERING_API options {
   protocol_options protocol{};  ///< Intervals and timeouts.
   limit_options limits{};       ///< Sizes of packets, tables and queues.
 
-  /// Batches changes of the ring, so that many joins or failures at once cause few rebuilds. The
-  /// first change after a quiet period is published at once. Further changes within this time are
-  /// published together at its end. Changes that we make ourselves, and the end of a join or leave,
-  /// are never delayed. 0 to 10 s, where 0 publishes every change by itself.
-  ///
-  /// If a rebuild is slow (over a tenth of this time), the next one also waits until no change has
-  /// come for a third of this time. That extra wait ends after the time of ten rebuilds, or after
-  /// ten times this time, whichever is shorter.
-  std::chrono::milliseconds ring_gather{300};
-
   health_options health{};  ///< When an unhealthy application gives its keys away.
 
   /// What we do when no peer answers any more. If false, we assume that the fault is ours, keep the
@@ -377,6 +366,22 @@ struct LIFERING_API options {
   /// valid. Does not use the network.
   [[nodiscard]] std::optional<problem> validate() const;
 };
+
+/// Reads the environment variables of `lifering-agent` over `defaults`. Its `--help` lists them
+/// all: the flag `--key-file` is LIFERING_KEY_FILE, and so on. A service usually needs these:
+///
+///     LIFERING_NAME, LIFERING_CLUSTER   `name` and `cluster`; required unless `defaults` has them
+///     LIFERING_JOIN                     `seeds`, with commas between them
+///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL   the addresses
+///     LIFERING_KEY_FILE                 a file with the encryption keys
+///     LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN   `control_token` and `control_read_token`
+///
+/// An empty variable counts as not set. The phase of the result is always `joining`, for
+/// cluster::serve_when_joined(). The placements of <lifering/compat.hpp> must be set in code.
+///
+/// Throws std::system_error with errc::invalid_option, which names the wrong value, or a file that
+/// can't be used. Link lifering::control for this function.
+LIFERING_API options options_from_environment(options defaults = {});
 
 /// Checks how a seed is written, without looking it up. Returns nothing if it is valid.
 [[nodiscard]] LIFERING_API std::optional<problem> validate_seed(std::string_view text);

@@ -1,5 +1,5 @@
-// Internal. What the parts that are built on a cluster need from it: the cache, ownership, the
-// balancer and the control address. An application needs nothing from here.
+// Internal, and not installed. What the parts that are built on a cluster need from it: the cache,
+// ownership, the balancer and the control address.
 //
 //     class queue : lifering::part {
 //       void add_metrics(std::vector<lifering::metric>& all) override { ... }
@@ -15,6 +15,7 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/message.hpp>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <memory>
 #include <optional>
@@ -91,8 +92,10 @@ class LIFERING_API part {
  public:
   virtual ~part() = default;
 
-  /// cluster::leave() has begun. Called on the protocol's thread, so it must not block or throw.
-  virtual void on_leave() {}
+  /// The member has begun to leave, for good, and waits `patience` for the part's hand-over. A part
+  /// that gives up at that very time still gets its report heard. Called again only if a later
+  /// leave() shortens the wait. It runs on the protocol's thread, so it must not block or throw.
+  virtual void on_leave(std::chrono::milliseconds /*patience*/) {}
 
   /// Whether a query of this part has a lasting effect on its receiver. Without encryption such a
   /// query travels over TCP only, because anybody could forge a datagram. Asked of the sender's
@@ -145,7 +148,35 @@ class LIFERING_API extension {
   /// The thread "lifering-calls", for the callback forms of a part; see lib/base/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
+  /// Changes that follow a new ring within this time are published together, in one ring.
+  static constexpr std::chrono::milliseconds ring_gather() noexcept {
+    return std::chrono::milliseconds(300);
+  }
+
   // Other members.
+
+  /// Those of monitor::tombstones() in whose place no member with a new name has joined, sorted by
+  /// name. A member with a weight is replaced only by one with a weight, and an observer only by an
+  /// observer. Their age doesn't matter, so they may be running on the other side of a partition. A
+  /// member that was gone before we heard from it is not listed here, though it may be at older
+  /// members. The list is at most a second old.
+  std::vector<member> unreplaced() const;
+
+  /// Those of unreplaced() that had keys, and have been gone for less than `protocol.missing_time`.
+  std::vector<member> missing() const;
+
+  /// The members that stay out of the ring because they have failed repeatedly, and for how much
+  /// longer; see `protocol.hold_down`. It includes ourselves. For another member, the time is that
+  /// at which it will return if it is running. The list is at most a second old.
+  std::map<std::string, std::chrono::milliseconds> hold_downs() const;
+
+  /// Asks the process at an address who it is, over UDP and over TCP, without joining it. This
+  /// shows which protocol a firewall blocks, or which setting differs. It takes at most 14 probe
+  /// timeouts. Whatever is wrong at that address is in the value. Throws invalid_address.
+  pending_call inspect(const endpoint& address, callback<result<inspection>> done) const;
+
+  /// The last 32 senders that we have turned away, oldest first. At most a second old.
+  std::vector<rejection> rejections() const;
 
   /// Sends a question as messenger::query() does, but doesn't wait, and ignores the replies. Unlike
   /// a message, it is repeated if it is lost, and the application's listeners don't see it.

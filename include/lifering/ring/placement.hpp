@@ -24,9 +24,6 @@ struct ring_node;
 
 namespace ring_detail {
 class foreign_rule;
-
-/// How few segments a placement may have.
-enum class segment_count : bool { many, any };
 }  // namespace ring_detail
 
 /// The available placements. If you have no other system to agree with, choose `slots`.
@@ -138,7 +135,7 @@ struct LIFERING_API placement_options {
   /// coincide, the node with the smaller name gets the keys.
   std::string label = "{node}#{i}";
 
-  /// For `slots`: the base-2 logarithm of the number of segments, 10 to 22. A segment takes 2
+  /// For `slots`: the base-2 logarithm of the number of segments, 1 to 22. A segment takes 2
   /// bytes, or 4 with more than 65,535 nodes. More segments make the shares more even and changes
   /// of the ring slower. Allow about 250 segments for each node of the largest cluster that you
   /// expect; the default suits up to 1000 nodes. Choose the value once, because changing it moves
@@ -155,9 +152,6 @@ struct LIFERING_API placement_options {
 
   /// For `foreign`: the other system's placement, made by <lifering/compat.hpp>.
   foreign_placement foreign{};
-
-  /// Internal. slots(bits) sets it.
-  ring_detail::segment_count segment_count = ring_detail::segment_count::many;
 
   static placement_options classic();  ///< With 150 points for each node.
   static placement_options mixed();    ///< With 150 points for each node.

@@ -150,7 +150,7 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
 }
 
 // A node that has only given its shards away would still be missed by its group when it ends.
-void node_shell::on_leave() {
+void node_shell::on_leave(std::chrono::milliseconds /*patience*/) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;

@@ -115,7 +115,7 @@ class node_shell final : effects, part, network::listener {
   void when(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
-  void on_leave() override;
+  void on_leave(std::chrono::milliseconds patience) override;
   void feed(auto input);
   void turn();
   void turn_after_leave();

@@ -16,7 +16,7 @@ dispatcher::dispatcher(asio::any_io_executor executor, const limit_options& limi
     : strand_(asio::make_strand(std::move(executor))),
       on_exception_(std::move(on_exception)),
       message_bytes_max_(limits.message_queue),
-      events_(limits.event_queue, event_queue::ring_bytes_max) {}
+      events_(event_queue::default_events_max, event_queue::ring_bytes_max) {}
 
 template <class Value>
 listener_id dispatcher::add(listeners<Value> dispatcher::*to,
@@ -74,15 +74,13 @@ void dispatcher::push(own_event change) {
   const base::unique_lock lock(mutex_);
   const bool is_end = std::holds_alternative<end_event>(change);
   if (closed_ || (event_listeners_.empty() && !is_end)) return;
-  has_ended_ = has_ended_ || is_end;
   events_.push(std::move(change));
   schedule();
 }
 
-void dispatcher::forget_end() {
+void dispatcher::set_events_max(std::size_t count) {
   const base::unique_lock lock(mutex_);
-  has_ended_ = false;
-  delivered_end_.reset();
+  events_.set_events_max(count);
 }
 
 void dispatcher::push(message value) {
@@ -158,7 +156,7 @@ void dispatcher::deliver_some() {
       deliver(lock, message_listeners_, first);
     } else if (const auto first = events_.pop()) {
       ++counts_.delivered;
-      if (has_ended_ && std::holds_alternative<end_event>(*first)) {
+      if (std::holds_alternative<end_event>(*first)) {
         delivered_end_ = first;
         last_told_of_end_ = listener_id{last_listener_};
       }

@@ -50,8 +50,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
   void push(own_event change);
-  /// The member joins again, so later listeners must not be told of its end.
-  void forget_end();
+  void set_events_max(std::size_t count);  ///< For tests.
 
   /// Queues a message, or drops it if the queue is full or there is no listener.
   void push(message value);
@@ -122,7 +121,6 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   listeners<incoming_query> query_listeners_ LIFERING_GUARDED_BY(mutex_);
   std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
   event_queue events_ LIFERING_GUARDED_BY(mutex_);
-  bool has_ended_ LIFERING_GUARDED_BY(mutex_) = false;
   std::optional<event> delivered_end_ LIFERING_GUARDED_BY(mutex_);
   listener_id last_told_of_end_ LIFERING_GUARDED_BY(mutex_){};  ///< Later ones have missed it.
   std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);

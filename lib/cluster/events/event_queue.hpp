@@ -47,6 +47,7 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 /// of named rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
+  static constexpr std::size_t default_events_max = 4096;
   /// Enough for about 120 rings of the default placement.
   static constexpr std::size_t ring_bytes_max = std::size_t{64} << 20;
 
@@ -60,6 +61,8 @@ class event_queue {
   void push(own_event change);
 
   std::optional<event> pop();
+
+  void set_events_max(std::size_t count) noexcept { events_max_ = count; }  ///< For tests.
 
   std::size_t size() const noexcept { return entries_.size(); }
 
@@ -80,7 +83,7 @@ class event_queue {
   void insert(position before, entry value);
   entry take(position at);
 
-  const std::size_t events_max_;
+  std::size_t events_max_;
   const std::size_t ring_bytes_max_;
   std::list<entry> entries_;
   /// The last queued entry for each key. The name in a key is a view into that entry.

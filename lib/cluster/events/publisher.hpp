@@ -11,6 +11,7 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster/options.hpp>
+#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -43,12 +44,11 @@ struct batch {
 /// for the writer must be called on the strand of the protocol.
 ///
 /// A ring that is quick to build is built on that strand, and any other on the thread of
-/// ring_builder. Batches that arrive during a build, or within `options::ring_gather` after one,
+/// ring_builder. Batches that arrive during a build, or within `ring_gather` after one,
 /// are gathered: they are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
-  explicit publisher(const options& given)
-      : gather_(given.ring_gather), ring_({}, given.placement), named_(given.placement) {}
+  explicit publisher(const options& given) : ring_({}, given.placement), named_(given.placement) {}
 
   // For readers; the functions of lifering::cluster with the same names document these.
 
@@ -72,6 +72,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   counts count() const;
 
   // For the writer.
+
+  void set_ring_gather(base::duration time) { gather_ = time; }  ///< For tests, before bind().
 
   struct environment {
     asio::strand<asio::any_io_executor> strand;
@@ -123,7 +125,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::vector<ring_event> publish_rings(batch& next);
   void conclude(const batch& done);
 
-  const base::duration gather_;
+  base::duration gather_ = extension::ring_gather();
   published_ring ring_;
   mutable named_rings named_;
   std::optional<environment> environment_;

@@ -20,15 +20,6 @@ request<result<>> forget_request(engine& on, std::string_view name) {
       on, [name = std::string(name)](engine& e, swim::command_id id) { e.forget(id, name); });
 }
 
-request<result<inspection>> inspect_request(engine& on, const endpoint& address) {
-  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
-    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
-                                                "; one host and its port would be right"});
-  return make_request<inspection>(on, [address](engine& e, swim::command_id id) {
-    e.pass_on(swim::inspect_command{id, address});
-  });
-}
-
 }  // namespace
 }  // namespace cluster_detail
 
@@ -89,18 +80,6 @@ std::vector<member> monitor::tombstones() const {
   return engine::of(*cluster_).observed().tombstones();
 }
 
-std::vector<member> monitor::missing() const {
-  return engine::of(*cluster_).observed().missing();
-}
-
-std::vector<member> monitor::unreplaced() const {
-  return engine::of(*cluster_).observed().unreplaced();
-}
-
-std::map<std::string, std::chrono::milliseconds> monitor::hold_downs() const {
-  return engine::of(*cluster_).observed().hold_downs(cluster_detail::steady_now());
-}
-
 ring_agreement monitor::agreement() const {
   const engine& on = engine::of(*cluster_);
   return on.observed().agreement(cluster_->ring(), *on.publisher().records(),
@@ -121,18 +100,6 @@ result<> monitor::forget(std::string_view name) const {
 
 pending_call monitor::forget(std::string_view name, callback<result<>> done) const {
   return cluster_detail::forget_request(engine::of(*cluster_), name).then(done);
-}
-
-result<inspection> monitor::inspect(const endpoint& address) const {
-  return cluster_detail::inspect_request(engine::of(*cluster_), address).wait();
-}
-
-pending_call monitor::inspect(const endpoint& address, callback<result<inspection>> done) const {
-  return cluster_detail::inspect_request(engine::of(*cluster_), address).then(done);
-}
-
-std::vector<rejection> monitor::rejections() const {
-  return engine::of(*cluster_).observed().rejections();
 }
 
 }  // namespace lifering

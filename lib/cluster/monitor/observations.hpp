@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdint>
 #include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <string>
 #include <vector>

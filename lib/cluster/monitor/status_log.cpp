@@ -65,6 +65,13 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   log_(log_level::warning, line);
 }
 
+void status_log::left(const outcome& result) const {
+  // Runbook: "Left the cluster, although"
+  if (result.error)
+    return log_(log_level::warning, "Left the cluster, although " + result.reason + '.');
+  log_(log_level::info, "Left the cluster, with everything handed over.");
+}
+
 void status_log::join_refused(const swim::join_refused& refusal, base::time_point now) {
   limited_(limited_line::join_refused, log_level::warning, now, [&] {
     return "Refused to admit " + name_and_address(refusal.name, refusal.address) + ": " +

@@ -28,7 +28,7 @@ class status_log {
   /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
-  void left() { has_logged_join_ = false; }
+  void left(const outcome& result) const;
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   void callback_threw(const std::string& what, base::time_point now);
 

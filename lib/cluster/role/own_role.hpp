@@ -49,10 +49,6 @@ class own_role {
   /// This instance has joined or founded a cluster.
   void set_joined() { has_joined_ = true; }
   void begin_leave() { is_leaving_ = true; }
-  void end_leave() {
-    is_leaving_ = false;
-    has_joined_ = false;
-  }
 
   struct changes {
     bool role = false;    ///< Of current().

@@ -61,7 +61,7 @@ Bytes that are not UTF-8 are printed as U+FFFD.
 std::optional<arguments> read_arguments(std::span<const char* const> words) {
   arguments result;
   programs::syntax syntax{.program = "lifering-agent",
-                          .flags = programs::member_flags(result),
+                          .flags = programs::member_flags(result, programs::read_foreign_placement),
                           .required = {"name", "cluster"}};
   syntax.flags.push_back(
       {"quit-on-eof", "", "quit when stdin ends", programs::store(result.quit_on_eof)});

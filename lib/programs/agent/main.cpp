@@ -275,10 +275,7 @@ int main(int argc, char** argv) {
     const auto given = read_arguments(words.subspan(is_keygen ? 2 : words.empty() ? 0 : 1));
     if (!given) return exit_ok;
     if (given->missing_secret.empty()) return agent(*given).run();
-    return fail(exit_try_again,
-                "the file \"" + given->missing_secret +
-                    "\" is missing or empty; try again when it is there",
-                given->options.log);
+    return fail(exit_try_again, given->missing_secret, given->options.log);
   } catch (const usage_error& error) {
     return fail(exit_usage, error.what());
   } catch (const std::exception& error) {

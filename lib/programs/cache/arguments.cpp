@@ -93,9 +93,10 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   result.threads = std::max(std::thread::hardware_concurrency() / 2, 1U);
   result.node.peer_timeout = {};
   const auto own = cache_flags(result);
-  programs::syntax syntax{.program = "lifering-cache",
-                          .flags = programs::member_flags(result.member),
-                          .required = {"name", "cluster", "clients"}};
+  programs::syntax syntax{
+      .program = "lifering-cache",
+      .flags = programs::member_flags(result.member, programs::read_foreign_placement),
+      .required = {"name", "cluster", "clients"}};
   syntax.flags.insert(syntax.flags.begin(), own.begin(), own.end());
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;

@@ -118,10 +118,8 @@ int fail(int exit_code, std::string_view message) {
 int main(int argc, char** argv) try {
   const auto given = memcache::read_arguments({argv + (argc > 0 ? 1 : 0), argv + argc});
   if (!given) return programs::exit_ok;
-  if (const std::string& path = given->member.missing_secret; !path.empty()) {
-    return fail(programs::exit_try_again,
-                "the file \"" + path + "\" is missing or empty; try again when it is there");
-  }
+  if (!given->member.missing_secret.empty())
+    return fail(programs::exit_try_again, given->member.missing_secret);
   return run(*given);
 } catch (const programs::usage_error& error) {
   return fail(programs::exit_usage, error.what());

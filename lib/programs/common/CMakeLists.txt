@@ -3,7 +3,7 @@
 # The parser of flags. It needs nothing of the library, so lifering-sim links it too.
 add_library(lifering_command_line STATIC command_line.cpp)
 target_compile_features(lifering_command_line PUBLIC cxx_std_20)
-target_include_directories(lifering_command_line PUBLIC .. PRIVATE ${PROJECT_SOURCE_DIR}/include)
+target_include_directories(lifering_command_line PUBLIC .. ${PROJECT_SOURCE_DIR}/include)
 target_link_libraries(lifering_command_line PRIVATE CLI11::CLI11 lifering_development)
 # Optimising CLI11 takes several times as long as compiling it, and it runs only once, at the start.
 target_compile_options(lifering_command_line PRIVATE -O0 -U_FORTIFY_SOURCE)
@@ -13,7 +13,11 @@ if(NOT LIFERING_BUILD_PROGRAMS)
   return()
 endif()
 
-add_library(lifering_programs_common STATIC escape.cpp log.cpp member_flags.cpp service.cpp)
+add_library(lifering_programs_common STATIC escape.cpp log.cpp service.cpp)
+if(NOT LIFERING_CONTROL)
+  target_sources(lifering_programs_common PRIVATE ../../control/settings/member_flags.cpp)
+  target_compile_definitions(lifering_programs_common PRIVATE LIFERING_WITHOUT_CONTROL)
+endif()
 target_link_libraries(lifering_programs_common
   PUBLIC
     lifering::lifering $<TARGET_NAME_IF_EXISTS:lifering::compat> $<TARGET_NAME_IF_EXISTS:lifering::control>

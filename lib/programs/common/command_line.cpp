@@ -4,13 +4,9 @@
 #include <CLI/Config.hpp>
 #include <CLI/Formatter.hpp>
 #include <algorithm>
-#include <cctype>
-#include <charconv>
-#include <cstdlib>
 #include <fstream>
 #include <iostream>
 #include <lifering/detail/config.hpp>
-#include <lifering/detail/without_keys.hpp>
 #include <map>
 #include <sstream>
 #include <utility>
@@ -25,10 +21,6 @@ using word_list = std::vector<std::string>;
 using value_map = std::map<std::string_view, std::vector<flag_value>>;
 
 const flag config_flag{"config", "FILE", "", {}};
-
-bool is_switch(const flag& row) {
-  return row.value_name.empty();
-}
 
 std::string in_quotes(std::string_view text) {
   return '"' + std::string(text) + '"';
@@ -62,7 +54,7 @@ word_list checked_words(std::span<const flag> flags, const word_list& words) {
     const flag* row = flag_in_word(flags, *word);
     if (row == nullptr) continue;
     const std::string name = word->substr(0, word->find('='));
-    if (is_switch(*row)) {
+    if (row->is_switch()) {
       if (name != *word) throw usage_error(name + " takes no value");
     } else if (*word == name + '=') {
       result.back() = name;
@@ -85,7 +77,7 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
   std::vector<const CLI::Option*> options;
   for (const flag& row : flags) {
     const std::string name = "--" + std::string(row.name);
-    options.push_back((is_switch(row) ? app.add_flag(name) : app.add_option(name))->take_all());
+    options.push_back((row.is_switch() ? app.add_flag(name) : app.add_option(name))->take_all());
   }
   std::reverse(words.begin(), words.end());  // CLI11 takes them from the back.
   try {
@@ -96,7 +88,7 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
   for (std::size_t i = 0; i < flags.size(); ++i) {
     const flag& row = flags[i];
     for (const std::string& text : options[i]->results())
-      values[row.name].push_back({is_switch(row) ? "" : text, "--" + std::string(row.name)});
+      values[row.name].push_back({row.is_switch() ? "" : text, "--" + std::string(row.name)});
   }
   return app.remaining();
 }
@@ -104,49 +96,10 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
 // The environment and the file. CLI11 can apply both by itself, but then the file would win over
 // the environment, and an error message couldn't say where a wrong value came from.
 
-/// The values of a flag, from the texts that a variable or a key of the file holds.
-std::vector<flag_value> values_from(const flag& row, const word_list& texts,
-                                    const std::string& source) {
-  std::vector<flag_value> result;
-  for (const std::string& text : texts) {
-    if (!row.is_list || !text.empty()) result.push_back({text, source});
-  }
-  if (!row.is_list && result.size() != 1) {
-    throw usage_error(source + " takes one value; put quotes around one with spaces or commas");
-  }
-  if (!is_switch(row)) return result;
-  const std::string& text = result[0].text;
-  if (text == "true" || text == "1") return {{"", source}};
-  if (text == "false" || text == "0") return {};
-  result[0].reject("true or false");
-}
-
-std::string variable_for(std::string_view name) {
-  std::string variable = "LIFERING_";
-  for (const char c : name)
-    variable += c == '-' ? '_' : static_cast<char>(std::toupper(c));
-  return variable;
-}
-
 /// Adds the flag's variable to `values`, unless the flag is there already.
-///
-/// Only the variables of known flags are read, and others are no error. Kubernetes sets
-/// LIFERING_PORT, LIFERING_SERVICE_HOST and LIFERING_SERVICE_PORT in all pods of a namespace that
-/// has a Service called lifering. So no flag may have one of these names.
 void read_variable(const flag& row, value_map& values) {
   if (values.contains(row.name)) return;
-  const std::string variable = variable_for(row.name);
-  const char* set = std::getenv(variable.c_str());
-  if (set == nullptr || *set == '\0') return;
-  word_list texts(1);
-  for (const char c : std::string_view(set)) {
-    if (row.is_list && (c == ',' || c == ' ' || c == '\n')) {
-      texts.emplace_back();
-    } else {
-      texts.back() += c;
-    }
-  }
-  values[row.name] = values_from(row, texts, variable);
+  if (auto given = row.values_in_environment()) values.emplace(row.name, *std::move(given));
 }
 
 /// CLI11 gives two characters a meaning even between quotes: version 2.1 ends the line at a `#`,
@@ -209,7 +162,7 @@ void read_file(const syntax& of, const flag_value& path, value_map& values) {
   }
   for (const auto& [row, given] : texts) {
     const std::string source = std::string(row->name) + " in " + path.text;
-    values.emplace(row->name, values_from(*row, given, source));
+    values.emplace(row->name, row->values_from(given, source));
   }
 }
 
@@ -248,34 +201,6 @@ std::string help_entry(const std::string& usage, std::string_view help) {
 }
 
 }  // namespace
-
-usage_error::usage_error(const std::string& message)
-    : std::runtime_error(lifering::detail::without_keys(message)) {}
-
-void flag_value::reject(std::string_view expected) const {
-  throw usage_error(source + " takes " + std::string(expected) + ", not " + in_quotes(text));
-}
-
-unsigned flag_value::number(unsigned min, unsigned max) const {
-  unsigned value = 0;
-  const char* end = text.data() + text.size();
-  const auto [stopped, error] = std::from_chars(text.data(), end, value);
-  if (error == std::errc{} && stopped == end && value >= min && value <= max) return value;
-  const std::string range = min == 0 ? "up" : "from " + std::to_string(min);
-  reject("a whole number " + range + " to " + std::to_string(max));
-}
-
-flag_action store(std::string& to) {
-  return [&to](const flag_value& given) { to = given.text; };
-}
-
-flag_action store(std::vector<std::string>& to) {
-  return [&to](const flag_value& given) { to.push_back(given.text); };
-}
-
-flag_action store(bool& to) {
-  return [&to](const flag_value&) { to = true; };
-}
 
 std::optional<operands> parse(const syntax& of, std::span<const char* const> arguments) {
   const auto dashes = std::find(arguments.begin(), arguments.end(), std::string_view("--"));
@@ -320,7 +245,7 @@ std::string describe(std::span<const flag> flags) {
   for (const flag& row : flags) {
     if (row.help.empty()) continue;
     std::string usage = "--" + std::string(row.name);
-    if (!is_switch(row)) usage += ' ' + std::string(row.value_name);
+    if (!row.is_switch()) usage += ' ' + std::string(row.value_name);
     text += help_entry(usage, std::string(row.help) + (row.is_list ? "; may be repeated" : ""));
   }
   return text +

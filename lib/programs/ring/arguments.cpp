@@ -55,7 +55,7 @@ Exit code: 0, 2 for wrong use, 1 when the output can't be written.
 std::optional<std::vector<std::string>> read_arguments(arguments args, std::vector<flag> flags,
                                                        lifering::placement_options& placement,
                                                        bool takes_words) {
-  for (flag& row : programs::placement_flags(placement))
+  for (flag& row : programs::placement_flags(placement, programs::read_foreign_placement))
     flags.push_back(std::move(row));
   const programs::syntax syntax{
       .program = "lifering ring",

@@ -78,6 +78,13 @@ void joiner::look_up_seeds() {
 }
 
 void joiner::on_resolved(const seed_resolved& answer) {
+  // The addresses of our last run have served their purpose, and may be somebody else's by now.
+  if (answer.is_remembered && has_been_member_) {
+    std::erase(seeds_, answer.seed);
+    lookups_pending_.erase(answer.seed);
+    if (joining_) std::erase(joining_->resolving, answer.seed);
+    return try_more();
+  }
   std::vector<endpoint> addresses;
   bool ourselves = false;
   for (const endpoint& address : answer.addresses) {
@@ -353,7 +360,6 @@ void joiner::stop(std::error_code error, const std::string& detail) {
   if (joining_) finish(error, 0);
   seeds_.clear();
   lookups_pending_.clear();
-  bootstrapped_ = false;
 }
 
 // Bootstrapping.
@@ -391,8 +397,9 @@ void joiner::gather_evidence() {
 }
 
 void joiner::check_bootstrap() {
-  if (bootstrapped_ || !shared_.running()) return;
   const bool has_joined = shared_.connectivity == connectivity::joined;
+  has_been_member_ = has_been_member_ || has_joined;
+  if (bootstrapped_ || !shared_.running()) return;
   const unsigned expected = shared_.settings.bootstrap_expect;
   if (expected == 0) {
     if (has_joined && !is_sampling()) bootstrap();

@@ -150,6 +150,7 @@ class joiner {
   std::vector<endpoint> silent_seeds_;
   base::time_point silent_seeds_until_{};
   bool bootstrapped_ = false;
+  bool has_been_member_ = false;  ///< Our connectivity has been `joined`.
   std::size_t next_seed_ = 0;
   unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.
   bool missing_ =

@@ -308,7 +308,7 @@ bool local_member::succeeds_target(const ping& request) {
   return request.target_epoch < shared_.self->epoch;
 }
 
-// Leaving and rejoining.
+// Leaving.
 
 void local_member::announce_leave() {
   LIFERING_CHECK(shared_.running());
@@ -317,13 +317,6 @@ void local_member::announce_leave() {
   shared_.held_down = false;
   shared_.set_row(id, nullptr, shared_.table.at(id).incarnation, member_state::left);
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
-}
-
-void local_member::rejoin() {
-  LIFERING_CHECK(shared_.state == run_state::left);
-  shared_.state = run_state::running;
-  shared_.epoch_confirmed = false;
-  raise_epoch(shared_.self->epoch);
 }
 
 // Time.

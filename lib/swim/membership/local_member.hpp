@@ -52,8 +52,6 @@ class local_member {
 
   /// Marks our row as left and queues that update.
   void announce_leave();
-  /// Starts a new instance after a leave.
-  void rejoin();
 
   /// A probe of ours got no answer at all, which may be our own fault.
   void on_trouble() noexcept { had_trouble_ = true; }

@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <lifering/cluster/event.hpp>
 #include <lifering/cluster/message.hpp>
-#include <lifering/cluster/metrics.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <span>
 #include <string>
 #include <system_error>

@@ -177,10 +177,8 @@ TEST_CASE("each number has the range that its header states", "[options]") {
   CHECK(range_of(given.limits.tombstones) == "limits.tombstones: 16 to 1000000");
   CHECK(range_of(given.limits.streams) == "limits.streams: 4 to 10000");
   CHECK(range_of(given.limits.streams_per_source) == "limits.streams_per_source: 1 to 10000");
-  CHECK(range_of(given.limits.event_queue) == "limits.event_queue: 16 to 1000000");
   CHECK(range_of(given.limits.message_queue) == "limits.message_queue: 65536 to 1073741824");
   CHECK(range_of(given.bootstrap_expect) == "bootstrap_expect: 0 to 16384");
-  CHECK(range_of(given.ring_gather) == "ring_gather: 0 ms to 10000 ms");
   CHECK(range_of(given.warm_up) == "warm_up: 0 (off) or 100 ms to 86400000 ms");
   CHECK(range_of(given.health.bad_for) == "health.bad_for: 0 ms to 86400000 ms");
   CHECK(range_of(given.health.good_for) == "health.good_for: 0 ms to 86400000 ms");
@@ -191,11 +189,9 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
   check({
       {"small datagrams", [](options& o) { o.limits.datagram = 511; }, invalid, "is 511"},
       {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, invalid, "is 65508"},
-      {"gathering backwards", [](options& o) { o.ring_gather = -1ms; }, invalid, "is -1 ms"},
-      {"endless gathering", [](options& o) { o.ring_gather = 10001ms; }, invalid, "is 10001 ms"},
       {"short hold-down", [](options& o) { o.protocol.hold_down = 999ms; }, invalid, "is 999 ms"},
       {"late helpers", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid, "be below"},
-      {"few segments", [](options& o) { o.placement.segments = 9; }, errc::invalid_placement, "9"},
+      {"few segments", [](options& o) { o.placement.segments = 0; }, errc::invalid_placement, "0"},
   });
 }
 

@@ -12,7 +12,6 @@
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/compat.hpp>
-#include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
 #include <string>
 #include <system_error>
@@ -170,7 +169,8 @@ bool a_balancer_shows_its_metrics() {
   lifering::cluster alone({.name = "alone", .cluster = "package test", .bind = "127.0.0.1:0"});
   lifering::balancer balancer(alone);
   balancer.count("a");
-  return !lifering::extension(alone).service_metrics().empty();
+  return lifering::to_prometheus(lifering::monitor(alone).stats()).find("balancer_") !=
+         std::string::npos;
 #else
   return true;
 #endif

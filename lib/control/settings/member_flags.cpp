@@ -1,45 +1,40 @@
-#include "common/member_flags.hpp"
+// The one table of a member's flags and variables. If lifering::control is not built, the programs
+// compile this file themselves, with LIFERING_WITHOUT_CONTROL.
+#include <poll.h>
+#include <unistd.h>
 
+#include <array>
 #include <chrono>
 #include <cstdlib>
+#include <ctime>
 #include <filesystem>
-#include <lifering/cluster.hpp>
-#include <lifering/detail/without_keys.hpp>
+#include <lifering/control.hpp>
+#include <lifering/detail/member_flags.hpp>
 #include <memory>
+#include <nlohmann/json.hpp>
 #include <system_error>
 
-#include "common/log.hpp"
-
-#if defined(LIFERING_COMPAT)
-#include <lifering/compat.hpp>
-#endif
-#if defined(LIFERING_CONTROL)
-#include <lifering/control.hpp>
-#endif
-
-namespace programs {
+namespace lifering::detail {
 namespace {
 
 void read_profile(const flag_value& given, member_settings& to) {
-  if (given.text == "lan") {
-    to.options = lifering::options::lan();
-  } else if (given.text == "wan") {
-    to.options = lifering::options::wan();
-  } else if (given.text == "local") {
-    to.options = lifering::options::local();
-  } else {
+  if (given.text != "lan" && given.text != "wan" && given.text != "local")
     given.reject("lan, wan or local");
-  }
+  const options preset = given.text == "lan"   ? options::lan()
+                         : given.text == "wan" ? options::wan()
+                                               : options::local();
+  to.options.protocol = preset.protocol;
+  to.options.limits.streams_per_source = preset.limits.streams_per_source;
 }
 
 void read_seed(const flag_value& given, member_settings& to) {
-  if (const auto found = lifering::validate_seed(given.text))
+  if (const auto found = validate_seed(given.text))
     throw usage_error(given.source + ": " + found->text);
   to.seeds.push_back(given.text);
 }
 
 void read_control([[maybe_unused]] const flag_value& given, [[maybe_unused]] member_settings& to) {
-#if defined(LIFERING_CONTROL)
+#if !defined(LIFERING_WITHOUT_CONTROL)
   to.options.control = given.text;
 #else
   throw usage_error(given.source +
@@ -47,20 +42,21 @@ void read_control([[maybe_unused]] const flag_value& given, [[maybe_unused]] mem
 #endif
 }
 
-/// Whether the file is missing or empty; its path is then noted as the missing secret.
+/// Whether the file is missing or empty; that is then noted as the missing secret.
 bool note_if_missing(const std::string& path, member_settings& to) {
   std::error_code error;
   const auto size = std::filesystem::file_size(path, error);
   if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
-  to.missing_secret = lifering::detail::without_keys(path);
+  to.missing_secret =
+      "the file \"" + without_keys(path) + "\" is missing or empty; try again when it is there";
   return true;
 }
 
-template <std::string lifering::options::*Token>
+template <std::string options::*Token>
 void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& to) {
-#if defined(LIFERING_CONTROL)
+#if !defined(LIFERING_WITHOUT_CONTROL)
   if (note_if_missing(given.text, to)) return;
-  const auto token = lifering::control::read_token_file(given.text);
+  const auto token = control::read_token_file(given.text);
   if (!token) throw usage_error(given.source + ": " + token.message);
   to.options.*Token = token.value;
 #else
@@ -68,8 +64,8 @@ void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& 
 #endif
 }
 
-lifering::keyring& keyring_of(member_settings& settings) {
-  if (!settings.options.keys) settings.options.keys = std::make_shared<lifering::keyring>();
+keyring& keyring_of(member_settings& settings) {
+  if (!settings.options.keys) settings.options.keys = std::make_shared<keyring>();
   return *settings.options.keys;
 }
 
@@ -80,12 +76,12 @@ void read_key_file(const flag_value& given, member_settings& to) {
 }
 
 void read_encryption(const flag_value& given, member_settings& to) {
-  to.encryption = lifering::parse_encryption_mode(given.text);
+  to.encryption = parse_encryption_mode(given.text);
   if (!to.encryption) given.reject("off, accept or require");
 }
 
 void read_weight(const flag_value& given, member_settings& to) {
-  const auto weight = lifering::weight::parse(given.text);
+  const auto weight = weight::parse(given.text);
   if (!weight) given.reject("0, or 0.01 to 1000000 with at most three decimals");
   to.options.weight = *weight;
 }
@@ -115,7 +111,6 @@ void read_outage(const flag_value& given, member_settings& to) {
 }
 
 void read_log_level(const flag_value& given, member_settings& to) {
-  using lifering::log_level;
   for (const auto level :
        {log_level::debug, log_level::info, log_level::warning, log_level::error, log_level::off}) {
     to.options.level = level;
@@ -129,58 +124,78 @@ void read_log_format(const flag_value& given, member_settings& to) {
   if (!to.logs_json && given.text != "text") given.reject("text or json");
 }
 
-void read_placement(const flag_value& given, lifering::placement_options& to) {
-  if (const auto kind = lifering::parse_placement(given.text)) {
+void read_placement(const flag_value& given, placement_options& to,
+                    foreign_placement_reader foreign) {
+  if (const auto kind = parse_placement(given.text)) {
     to.kind = *kind;
     to.foreign = {};
     return;
   }
   const std::string name = given.text.substr(0, given.text.find(':'));
-  if (lifering::parse_placement(name)) {
+  if (parse_placement(name)) {
     throw usage_error(given.source + ": " + name +
                       " takes no options after a colon; use --vnodes, --label or --segments");
   }
-#if defined(LIFERING_COMPAT)
-  if (!lifering::compat::is_name(given.text)) {
-    given.reject(
-        "slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka");
-  }
-  try {
-    to.foreign = lifering::compat::parse(given.text).foreign;
-  } catch (const std::system_error& wrong) {
-    throw usage_error(given.source + ": " + wrong.what());
-  }
-  to.kind = lifering::placement_kind::foreign;
-#else
-  given.reject("slots, mixed or classic");
-#endif
+  if (foreign == nullptr) given.reject("slots, mixed or classic");
+  to.foreign = foreign(given);
+  to.kind = placement_kind::foreign;
 }
+
+/// The current time as RFC 3339 text in UTC, to the millisecond.
+std::string utc_now() {
+  ::timespec now{};
+  ::timespec_get(&now, TIME_UTC);
+  std::tm parts{};
+  std::array<char, 32> text{};
+  std::strftime(text.data(), text.size(), "%FT%T.", gmtime_r(&now.tv_sec, &parts));
+  return text.data() + std::to_string(1000 + now.tv_nsec / 1'000'000).substr(1) + 'Z';
+}
+
+/// A sink that writes one JSON object a line to stderr. It bypasses stdio, because exit() would
+/// wait for a thread that is blocked in there.
+log_sink json_log(std::string member_name) {
+  return [name = std::move(member_name)](log_level level, std::string_view message) {
+    using json = nlohmann::ordered_json;
+    const json entry{
+        {"time", utc_now()}, {"level", to_string(level)}, {"member", name}, {"message", message}};
+    const std::string line = entry.dump(-1, ' ', false, json::error_handler_t::replace) + '\n';
+    pollfd room{STDERR_FILENO, POLLOUT, 0};
+    ::poll(&room, 1, -1);  // The descriptor may be non-blocking.
+    [[maybe_unused]] const auto written = ::write(STDERR_FILENO, line.data(), line.size());
+  };
+}
+
+/// `lifering` and the proxies send these variables. Whoever sets one for a whole pod expects the
+/// member to ask for it. They have no flags, since everybody can read a command line.
+constexpr std::array token_variables{
+    std::pair("LIFERING_CONTROL_TOKEN", &options::control_token),
+    std::pair("LIFERING_READ_TOKEN", &options::control_read_token)};
 
 }  // namespace
 
-std::vector<flag> placement_flags(lifering::placement_options& to) {
+std::vector<flag> placement_flags(placement_options& to, foreign_placement_reader foreign) {
   return {
       {"placement", "P",
        "slots (default), mixed, classic, or another system's: nginx, haproxy:key=addr-port, "
        "kafka:partitions=12, ... (see lifering ring --help)",
-       [&to](const flag_value& given) { read_placement(given, to); }},
+       [&to, foreign](const flag_value& given) { read_placement(given, to, foreign); }},
       {"vnodes", "N", "classic, mixed: points of a node of weight 1, 1 to 65536 (default 150)",
        [&to](const flag_value& given) { to.vnodes = given.number(); }},
       {"label", "L", "classic, mixed: what is hashed for a point (default {node}#{i})",
        store(to.label)},
-      {"segments", "K", "slots: 2^K segments, 10 to 22 (default 18)",
+      {"segments", "K", "slots: 2^K segments, 1 to 22 (default 18)",
        [&to](const flag_value& given) { to.segments = given.number(); }},
   };
 }
 
-std::vector<flag> member_flags(member_settings& to) {
+std::vector<flag> member_flags(member_settings& to, foreign_placement_reader foreign) {
   constexpr bool list = true;
   const auto with = [&to](void (*read)(const flag_value&, member_settings&)) -> flag_action {
     return [&to, read](const flag_value& given) { read(given, to); };
   };
   lifering::options& options = to.options;
   std::vector<flag> flags{
-      // This row is first because a profile replaces all options.
+      // This row is first because later ones change single values of the profile.
       {"profile", "P", "lan (default), wan or local: the protocol's timing", with(read_profile)},
       {"name", "NAME", "this member's name; unique in the cluster, kept over restarts",
        store(options.name)},
@@ -216,9 +231,9 @@ std::vector<flag> member_flags(member_settings& to) {
       {"control-token-file", "F",
        "a token of 16 or more characters, which TCP clients of --control then need for all but "
        "/ready and /metrics, on loopback too; file modes as for --key-file",
-       with(read_token_file<&lifering::options::control_token>)},
+       with(read_token_file<&options::control_token>)},
       {"control-read-token-file", "F", "a second token, which may read but change nothing",
-       with(read_token_file<&lifering::options::control_read_token>)},
+       with(read_token_file<&options::control_read_token>)},
       {"key-file", "F", "keys to encrypt with, one a line; mode 0600, or root's with mode 0440",
        with(read_key_file), list},
       {"encryption", "MODE",
@@ -231,7 +246,7 @@ std::vector<flag> member_flags(member_settings& to) {
       {"named-service", "NAME=ADDRESS", "a further service address", with(read_named_service),
        list},
       {"not-ready", "", "own no keys until the command ready",
-       [&options](const flag_value&) { options.phase = lifering::member_phase::joining; }},
+       [&options](const flag_value&) { options.phase = member_phase::joining; }},
       {"no-serve-alone", "",
        "own no keys until another member is joined, unless we are the only seed",
        [&options](const flag_value&) { options.serve_alone = false; }},
@@ -248,7 +263,7 @@ std::vector<flag> member_flags(member_settings& to) {
       {"log", "LEVEL", "debug, info (default), warning, error or off", with(read_log_level)},
       {"log-format", "F", "text (default) or json", with(read_log_format)},
   };
-  for (flag& row : placement_flags(options.placement))
+  for (flag& row : placement_flags(options.placement, foreign))
     flags.push_back(std::move(row));
   return flags;
 }
@@ -262,13 +277,13 @@ void complete(member_settings& settings) {
                         error.what());
     }
   }
-  // `lifering` sends this variable. Whoever sets it for a whole pod expects the member to ask for
-  // it.
   lifering::options& options = settings.options;
-  const char* token = std::getenv("LIFERING_CONTROL_TOKEN");
-  if (token != nullptr && options.control_token.empty() && !options.control.text().empty())
-    options.control_token = token;
-  for (lifering::pinned_key& pin : options.pins) {
+  for (const auto& [variable, token] : token_variables) {
+    const char* value = std::getenv(variable);
+    if (value != nullptr && (options.*token).empty() && !options.control.text().empty())
+      options.*token = value;
+  }
+  for (pinned_key& pin : options.pins) {
     if (pin.ring.empty()) pin.ring = options.control_ring;
     if (pin.ring != options.control_ring && !options.services.contains(pin.ring)) {
       throw usage_error("--named-pin " + pin.ring + '=' + pin.key +
@@ -280,4 +295,31 @@ void complete(member_settings& settings) {
   if (settings.logs_json) settings.options.log = json_log(settings.options.name);
 }
 
-}  // namespace programs
+}  // namespace lifering::detail
+
+lifering::options lifering::options_from_environment(options defaults) try {
+  detail::member_settings given;
+  given.options = defaults;
+  given.options.allow.clear();  // A list in a variable replaces the default.
+  for (const auto& [variable, token] : detail::token_variables)
+    if (const char* value = std::getenv(variable); value && *value) given.options.*token = value;
+  for (const detail::flag& row : detail::member_flags(given, nullptr)) {
+    for (const auto& value :
+         row.values_in_environment().value_or(std::vector<detail::flag_value>()))
+      row.action(value);
+  }
+  if (!given.seeds.empty()) given.options.seeds = given.seeds;
+  if (given.options.allow.empty()) given.options.allow = defaults.allow;
+  given.options.phase = member_phase::joining;
+  if (given.options.name.empty())
+    throw detail::usage_error(
+        "LIFERING_NAME is required: this member's name, unique in the cluster");
+  if (given.options.cluster.empty())
+    throw detail::usage_error("LIFERING_CLUSTER is required: the id that all members share");
+  if (!given.missing_secret.empty()) throw detail::usage_error(given.missing_secret);
+  detail::complete(given);
+  return given.options;
+} catch (const detail::usage_error& error) {
+  throw_if(problem{errc::invalid_option, error.what()});
+  throw;
+}

@@ -1,0 +1,45 @@
+// Internal, and not installed. The flags that describe a member of a cluster. Every program that
+// runs a member has all of them, and options_from_environment() reads their variables.
+#pragma once
+
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/options.hpp>
+#include <lifering/detail/flags.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+namespace lifering::detail {
+
+/// What the member's flags say.
+struct member_settings {
+  lifering::options options;
+  std::vector<std::string> seeds;
+  std::optional<encryption_mode> encryption;  ///< Empty if --encryption wasn't given.
+  bool logs_json = false;
+
+  /// The error message if a key or token file is missing or empty. The platform may still deliver
+  /// it, so a program should exit with `exit_try_again` and not with `exit_usage`.
+  std::string missing_secret;
+
+  /// Whether the program has to call join(), which it may have to even without seeds.
+  bool joins() const {
+    return !seeds.empty() || !options.peers_file.empty() || !options.serve_alone;
+  }
+};
+
+/// Reads the placement of another system, which only a caller that links lifering::compat can do.
+/// Throws usage_error.
+using foreign_placement_reader = foreign_placement (*)(const flag_value&);
+
+/// The rows for a table of flags. They store into `to`, which must outlive them.
+LIFERING_API std::vector<flag> member_flags(member_settings& to, foreign_placement_reader foreign);
+
+/// Applies what depends on several flags, and validates the options. Throws usage_error.
+LIFERING_API void complete(member_settings& settings);
+
+/// The rows of member_flags() that choose the placement. `lifering ring` has only these.
+LIFERING_API std::vector<flag> placement_flags(placement_options& to,
+                                               foreign_placement_reader foreign);
+
+}  // namespace lifering::detail

@@ -1,0 +1,45 @@
+// Carries cluster::begin_leave() from a signal handler to the protocol's thread.
+#pragma once
+
+#include <sys/eventfd.h>
+
+#include <algorithm>
+#include <atomic>
+#include <chrono>
+#include <climits>
+#include <optional>
+
+#include "base/descriptor.hpp"
+
+namespace lifering::cluster_detail {
+
+/// A handler may neither lock nor allocate, so it can't post to Asio. It writes to an eventfd,
+/// which also keeps the request until the member has started.
+class leave_trigger {
+ public:
+  /// Async-signal-safe.
+  void pull(std::chrono::milliseconds timeout) noexcept {
+    const int interrupted_errno = errno;
+    const auto wanted = static_cast<int>(std::clamp<std::int64_t>(timeout.count(), 1, INT_MAX));
+    for (int old = timeout_ms_; wanted < old && !timeout_ms_.compare_exchange_weak(old, wanted);) {
+    }
+    const std::uint64_t one = 1;
+    [[maybe_unused]] const auto written = ::write(event_.get(), &one, sizeof one);
+    errno = interrupted_errno;
+  }
+
+  /// The shortest timeout so far, if pull() has been called since the last take().
+  std::optional<std::chrono::milliseconds> take() {
+    if (eventfd_t count = 0; ::eventfd_read(event_.get(), &count) != 0) return std::nullopt;
+    return std::chrono::milliseconds(timeout_ms_);
+  }
+
+  /// Readable while take() has something to return.
+  int descriptor() const noexcept { return event_.get(); }
+
+ private:
+  const base::descriptor event_{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
+  std::atomic<int> timeout_ms_{INT_MAX};
+};
+
+}  // namespace lifering::cluster_detail

@@ -1,0 +1,257 @@
+// How a service starts and ends: serve_when_joined(), begin_leave() and wait_for_end().
+#include <csignal>
+#include <future>
+#include <lifering/testing.hpp>
+#include <new>
+
+#include "cluster/facade_support.hpp"
+#include "support/attempts.hpp"
+#include "support/catch.hpp"
+
+namespace life_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::end_cause;
+using lifering::end_event;
+using lifering::errc;
+using lifering::extension;
+using lifering::member_phase;
+using lifering::result;
+
+lifering::options service_options(std::string name, std::vector<std::string> seeds = {}) {
+  auto options = never_failing_options(std::move(name));
+  options.phase = member_phase::joining;
+  options.seeds = std::move(seeds);
+  return options;
+}
+
+/// Checks that all ways of asking give the same end, once, also when they come late.
+result<> check_end(cluster& member, end_cause cause) {
+  std::future<result<>> first;
+  member.wait_for_end(into(first));
+  REQUIRE(first.wait_for(patience) == std::future_status::ready);
+  const result<> outcome = first.get();
+  member.begin_leave();
+  member.stop();
+  event_memory late;
+  const auto listener = member.on_event([&](const lifering::event& event) { late.add(event); });
+  member.stop();  // Waits for the listener.
+  listener.remove();
+  const auto ends = late.all_of<end_event>();
+  REQUIRE(ends.size() == 1);
+  CHECK(ends[0].cause == cause);
+  CHECK(ends[0].outcome.message == outcome.message);
+  CHECK(member.wait_for_end().error == outcome.error);
+  return outcome;
+}
+
+/// A part that never settles by itself, and tells what patience it has been given.
+struct slow_part : lifering::part {
+  void on_leave(std::chrono::milliseconds given) override {
+    patience_ms = given.count();
+    ++calls;
+  }
+  std::atomic<std::int64_t> patience_ms = 0;
+  std::atomic<int> calls = 0;
+};
+
+TEST_CASE("a member serves only when its seed has answered", "[life]") {
+  cluster seed(never_failing_options("seed"));
+  std::optional<freezer> frozen(seed.start());
+  cluster member(service_options("a", seeds_of(seed)));
+  std::future<result<>> serving;
+  member.start().serve_when_joined(into(serving));
+  member.update({.metadata = "the protocol's thread has run"});
+  CHECK(member.self().phase == member_phase::joining);
+
+  SECTION("then it has the cluster's ring") {
+    frozen.reset();
+    CHECK(serving.get());
+    CHECK(member.ring().size() == 2);
+  }
+  SECTION("a drain meanwhile wins") {
+    member.drain();
+    CHECK(serving.get().error == errc::canceled);
+    frozen.reset();
+    REQUIRE(monitor(member).wait_for(2, patience));
+    CHECK(member.self().phase == member_phase::draining);
+  }
+  SECTION("a signal meanwhile ends it without an error") {
+    member.begin_leave();
+    CHECK(serving.get().error == errc::stopped);
+    CHECK(check_end(member, end_cause::left));
+  }
+  SECTION("so does stop(), with one") {
+    member.stop();
+    CHECK(serving.get().error == errc::canceled);
+    CHECK(check_end(member, end_cause::stopped).error == errc::stopped);
+  }
+}
+
+TEST_CASE("the first member of a cluster serves", "[life]") {
+  auto options = service_options("a");
+  if (GENERATE(true, false)) options.seeds = {own_host() + ":1"};
+  cluster member(options);
+  member.start().serve_when_joined();
+  CHECK(member.readiness());
+}
+
+TEST_CASE("seeds that were given to join() and have not answered found no cluster", "[life]") {
+  auto options = service_options("a");
+  options.serve_alone = false;
+  cluster member(options);
+  CHECK(member.start().join({own_host() + ":1"}).error == errc::no_seed_answered);
+  member.serve_when_joined();
+  CHECK_FALSE(member.owner("key"));
+}
+
+TEST_CASE("a refusal ends a member that waits to serve", "[life]") {
+  cluster seed(member_options("seed"));
+  const bool has_same_name = GENERATE(true, false);
+  auto options = service_options(has_same_name ? "seed" : "a", seeds_of(seed.start()));
+  if (!has_same_name) options.cluster = "another";
+  cluster member(options);
+  member.start();
+  if (GENERATE(true, false)) CHECK_FALSE(member.join());  // The refusal comes first.
+  member.serve_when_joined();
+  CHECK(check_end(member, has_same_name ? end_cause::superseded : end_cause::refused).error ==
+        (has_same_name ? errc::name_in_use : errc::wrong_cluster));
+  CHECK_FALSE(member.owns("key"));
+}
+
+TEST_CASE("a member that has joined is not ended by the refusal of another seed", "[life]") {
+  pair_of_members both(service_options("b"));
+  auto options = member_options("stranger");
+  options.cluster = "another";
+  cluster stranger(options);
+  CHECK(both.second.join(seeds_of(stranger.start())).error == errc::wrong_cluster);
+  both.second.serve_when_joined();
+  CHECK(both.second.readiness());
+}
+
+TEST_CASE("after a signal that comes before start(), no peer hears of the member", "[life]") {
+  event_memory seen;
+  cluster seed(member_options("seed"));
+  seen.attach(seed);
+  cluster member(service_options("a", seeds_of(seed.start())));
+  std::future<result<>> ended;
+  member.wait_for_end(into(ended));
+  member.begin_leave();
+  member.start().serve_when_joined();
+  CHECK(ended.get());
+  CHECK(check_end(member, end_cause::left));
+  seed.stop();
+  CHECK(seen.all_of<lifering::member_event>().empty());
+}
+
+TEST_CASE("a member that never starts ends with stop() or its destructor", "[life]") {
+  std::future<result<>> canceled, ended;
+  {
+    cluster member(member_options("a"));
+    member.wait_for_end(into(canceled)).cancel();
+    CHECK(canceled.get().error == errc::canceled);
+    member.wait_for_end(into(ended));
+    if (GENERATE(true, false)) member.stop();
+  }
+  CHECK(ended.get().error == errc::stopped);
+}
+
+TEST_CASE("signals may come at any time in the life of a static member", "[life]") {
+  alignas(cluster) static std::byte storage[sizeof(cluster)];
+  static std::atomic<cluster*> member;
+  for (int round = 0; round < 20; ++round) {
+    member = new (storage) cluster(service_options("a"));
+    const auto before = std::signal(SIGUSR1, [](int) { member.load()->begin_leave(); });
+    std::jthread storm([](const std::stop_token& stop) {
+      do {
+        std::raise(SIGUSR1);
+        std::this_thread::yield();
+      } while (!stop.stop_requested());
+      std::raise(SIGUSR1);  // The object has been destroyed.
+    });
+    member.load()->start().serve_when_joined();
+    if (round % 2 == 0) CHECK(member.load()->wait_for_end());
+    member.load()->~cluster();
+    storm = {};
+    std::signal(SIGUSR1, before);
+  }
+}
+
+TEST_CASE("only a leave with less time changes the patience of the parts", "[life]") {
+  slow_part queue;
+  std::string last_line;
+  auto options = member_options("a");
+  options.level = lifering::log_level::info;
+  options.log = [&](lifering::log_level, std::string_view line) { last_line = line; };
+  cluster member(options);
+  extension(member).attach(queue, "queue");
+  extension(member).report(queue, lifering::service_report{});
+  member.start().begin_leave(400s);
+  REQUIRE(eventually([&] { return queue.calls == 1; }));
+  member.leave(800s, ignore_result);
+  member.update({.metadata = "the protocol's thread has run"});
+  CHECK(queue.patience_ms == 300'000);
+  member.begin_leave(40ms);
+  const result<> outcome = check_end(member, end_cause::left);
+  CHECK(queue.patience_ms == 30);
+  CHECK(outcome.error == errc::timed_out);
+  CHECK(last_line == R"(Left the cluster, although "queue" had not handed everything over.)");
+}
+
+TEST_CASE("a part that gives up when its patience ends is heard", "[life]") {
+  const bool has_silent_peer = GENERATE(true, false);
+  CHECK(is_once_quicker_than(1s, [&] {
+    slow_part queue;
+    pair_of_members both(never_failing_options("b"));
+    cluster& member = both.second;
+    extension(member).attach(queue, "queue");
+    extension(member).report(queue, lifering::service_report{});
+    std::optional<freezer> frozen;
+    if (has_silent_peer) frozen.emplace(both.first);
+    member.begin_leave(480ms);
+    REQUIRE(eventually([&] { return queue.calls == 1; }));
+    std::this_thread::sleep_for(std::chrono::milliseconds(queue.patience_ms + 1));
+    const bool is_waiting = member.self().state != lifering::member_state::left;
+    extension(member).report(
+        queue, {{.settled_in = member_phase::draining, .handed_over = {errc::keys_lost, "lost"}}});
+    // On a busy machine our report may come too late. That attempt doesn't count.
+    return is_waiting && member.wait_for_end().error == errc::keys_lost ? 0s : 2s;
+  }));
+}
+
+TEST_CASE("a member that is held down hands over and ends like any other", "[life][long]") {
+  lifering::testing::network network;
+  slow_part queue;
+  std::map<char, cluster> all;
+  for (const char name : std::string("abcdefghi")) {
+    auto options = network.attach(member_options({name}));
+    options.placement.segments = 10;
+    options.protocol.hold_down = 1h;
+    all.try_emplace(name, options).first->second.start();
+  }
+  cluster &a = all.at('a'), &i = all.at('i');
+  const auto is_held_down = [&] { return extension(i).hold_downs().contains("i"); };
+  // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
+  for (int failures = 0; failures < 8 && !is_held_down(); ++failures) {
+    REQUIRE(eventually([&] { return is_held_down() || a.ring().size() + i.ring().size() == 18; }));
+    const auto before = stat(i, "probes_failed");
+    network.partition({"i"});
+    REQUIRE(eventually([&] { return !find_member(a, "i"); }));
+    REQUIRE(eventually([&] { return is_held_down() || stat(i, "probes_failed") > before; }));
+    network.heal();
+  }
+  REQUIRE(is_held_down());
+  extension(i).attach(queue, "queue");
+  extension(i).report(queue, lifering::service_report{});
+  i.begin_leave(10min);
+  REQUIRE(eventually([&] { return queue.calls == 1; }));
+  i.update({.metadata = "the protocol's thread has run"});
+  CHECK(i.self().state != lifering::member_state::left);
+  extension(i).report(queue, {{.settled_in = member_phase::serving}});  // It has had no event.
+  CHECK(check_end(i, end_cause::left));
+}
+
+}  // namespace
+}  // namespace life_test
