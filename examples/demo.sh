@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Five processes on loopback agree on who owns every key; one is killed, one leaves, the killed one comes back.
+# Then three others raise a durable counter, and its holder is killed.
 #
 #   bash examples/demo.sh [--stay]
 #
-# Installs what is missing, builds lifering-agent, runs the story in under a minute and checks each step of it against what the
+# Installs what is missing, builds two programs, runs the story in under a minute and checks each step of it against what the
 # processes themselves say. Exits 0 only if all of it held. With --stay, the cluster then runs on until Ctrl-C, with a status page
 # and the `lifering` program to steer it.
 #
@@ -13,6 +14,7 @@ export LC_ALL=C
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 agent=$root/build/demo/bin/lifering-agent
+counter=$root/build/demo/bin/counter
 names=(cache-1 cache-2 cache-3 cache-4 cache-5)
 keys=100000
 
@@ -29,11 +31,12 @@ fi
 
 # --- Driving the agents: commands go into a pipe, answers and events come out in a file of $work ---
 
-declare -A pid=() input=() address=() control=()
+declare -A pid=() input=() address=() control=() counter_pid=() http_port=()
 
 cleanup() {
   local status=$?
   ((${#pid[@]} == 0)) || kill -KILL "${pid[@]}" 2>/dev/null || true
+  ((${#counter_pid[@]} == 0)) || kill -KILL "${counter_pid[@]}" 2>/dev/null || true
   if ((status == 0)); then
     rm -rf "$work"
   else
@@ -111,6 +114,31 @@ when() {
     sed -nE "s/^[^,]*,\"t\":([0-9.]+),\"member\":\{\"name\":\"$3\",.*/\1/p" |
     awk -v since="$since" '$1 >= since { printf "%.2f", $1 - since; exit }'
 }
+
+# --- Driving the counters: each acknowledged step is a line "COUNT HOLDER" in $work/steps ---
+
+# step NAME KEY: asks that process to raise the counter, with the idempotency key KEY.
+step() (
+  exec 3<>"/dev/tcp/127.0.0.1/${http_port[$1]}" || exit
+  printf 'POST /steps/%s HTTP/1.1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n' "$2" >&3
+  grep -E '^[0-9]+ counter-[0-9]$' <&3 >>"$work/steps"
+) 2>/dev/null
+
+# client NAME: takes steps through that process until $work/enough exists. It repeats a step that fails through any process.
+client() {
+  local number=0 through
+  while [[ ! -e $work/enough ]] && ((++number && SECONDS < minute_is_up)); do
+    through=$1
+    until step "$through" "$1-$number" || ((SECONDS >= minute_is_up)); do
+      through=counter-$((1 + RANDOM % 3))
+      sleep 0.05
+    done
+  done
+}
+
+steps() { wc -l <"$work/steps"; }
+has_steps() { (($(steps) >= $1)); }
+counts_without_gaps() { cmp -s <(cut -d ' ' -f 1 "$work/steps" | sort -n) <(seq "$(steps)"); }
 
 # --- What must hold ---
 
@@ -268,6 +296,38 @@ the_killed_one_returns() {
   show_fingerprints
 }
 
+a_counter_loses_nothing() {
+  tell "Three other processes raise a durable counter, and its holder is killed"
+  local port name holder before clients=()
+  port=$(first_free)
+  minute_is_up=$((SECONDS + 55))
+  : >"$work/steps"
+  for name in counter-{1..3}; do
+    http_port[$name]=$((port + ${name#*-} + 3))
+    setpriv --pdeathsig KILL "$counter" "$name" "127.0.0.1:$((port + ${name#*-}))" "127.0.0.1:$((port + 1))" \
+      "${http_port[$name]}" "$work" 2>"$work/$name.err" &
+    counter_pid[$name]=$!
+    disown
+  done
+  for name in counter-{1..3}; do
+    client "$name" &
+    clients+=($!)
+  done
+  check "three clients take steps, each through another process" within 25 has_steps 200
+  holder=$(tail -n 1 "$work/steps" | cut -d ' ' -f 2)
+  kill -KILL "${counter_pid[${holder:=counter-1}]}"
+  unset "counter_pid[$holder]"
+  before=$(steps)
+  echo "  $holder held the counter, and was killed after $before steps"
+  check "the steps go on" within 25 has_steps $((before + 200))
+  touch "$work/enough"
+  wait "${clients[@]}"
+  echo "  $(tail -n 1 "$work/steps" | cut -d ' ' -f 2) holds it now"
+  check "the $(steps) answers count from 1 to $(steps), so no step was lost or taken twice" counts_without_gaps
+  kill -KILL "${counter_pid[@]}" || true
+  counter_pid=()
+}
+
 stay_up() {
   local lifering=$root/build/demo/bin/lifering
   trap 'exit 0' INT TERM
@@ -310,7 +370,7 @@ mkdir -p "${log%/*}" && : >"$log"
 ((EUID == 0)) || bash cmake/install-deps.sh --check build || sudo -v || true
 quietly "Installing packages" bash cmake/install-deps.sh build
 quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
-quietly "Building" cmake --build --preset demo --target lifering-agent ${stay:+lifering-cli}
+quietly "Building" cmake --build --preset demo --target lifering-agent counter ${stay:+lifering-cli}
 [[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
 
 minute_is_up=$((SECONDS + 55))
@@ -320,6 +380,7 @@ five_form_a_cluster
 one_is_killed
 one_leaves
 the_killed_one_returns
+a_counter_loses_nothing
 
 if ((${#failures[@]} > 0)); then
   echo "The demo failed:"

@@ -30,7 +30,7 @@ if [[ ${1:-} == all ]]; then
   build dev "all all_tests" -D LIFERING_WERROR=ON -D LIFERING_BUILD_BENCHMARKS=ON
   build asan all_tests
   build tsan all_tests
-  build demo lifering-agent # So that the demo's test doesn't build beside the other tests.
+  build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
   trees=(dev asan tsan)
   chosen=()
 else

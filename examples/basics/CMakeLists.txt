@@ -50,3 +50,8 @@ if(lifering_httplib_FOUND AND TARGET nlohmann_json::nlohmann_json)
 else()
   message(STATUS "ring_from_consul left out: it needs pkg-config, cpp-httplib and nlohmann-json")
 endif()
+
+# demo.sh
+if(TARGET lifering::sqlite AND lifering_httplib_FOUND)
+  lifering_program(counter SOURCES counter.cpp LINKS lifering::sqlite PkgConfig::lifering_httplib)
+endif()
