@@ -19,3 +19,13 @@ set(with_a_server LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_
 lifering_program(state_client SOURCES state_client.cpp LINKS lifering::tenants lifering::postgres)
 lifering_add_test(tenants.postgres
   COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/postgres_test.py $<TARGET_FILE:state_client> ${with_a_server})
+
+if(PkgConfig_FOUND)
+  pkg_check_modules(lifering_libevent QUIET IMPORTED_TARGET libevent libevent_pthreads)
+endif()
+if(lifering_libevent_FOUND AND LIFERING_CONTROL)
+  lifering_program(on_libevent SOURCES on_libevent.cpp
+    LINKS lifering::tenants lifering::postgres lifering::control PkgConfig::lifering_libevent)
+  lifering_add_test(tenants.attack
+    COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/attack_test.py $<TARGET_FILE:on_libevent> ${with_a_server})
+endif()
