@@ -33,11 +33,7 @@ if(Boost_FOUND AND NOT LIFERING_SANITIZE)
   guide_service(user_cache lifering::cache)
   guide_service(route_tenants lifering::balancer)
   guide_service(pins)
-  guide_service(shop lifering::cache lifering::balancer lifering::postgres PostgreSQL::PostgreSQL)
-  if(TARGET shop AND CMAKE_CXX_COMPILER_ID STREQUAL GNU)
-    # g++ 12 warns of the frame that it makes itself for a coroutine in a header, if that has a lambda as its argument.
-    target_compile_options(shop PRIVATE -Wno-subobject-linkage)
-  endif()
+  guide_service(shop lifering::cache lifering::balancer lifering::tenants lifering::postgres PostgreSQL::PostgreSQL)
 
   if(LIFERING_CONTROL)
     lifering_program(tenant_router SOURCES services/tenant_router/tenant_router.cpp

@@ -29,8 +29,7 @@ using namespace std::chrono_literals;
 
 constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
 
-// The steps of the end, which ~server() describes. The second must outlast the time for which
-// at_holder.hpp keeps an idle connection.
+// The steps of the end, which ~server() describes.
 constexpr auto late_request_time = 1s;
 constexpr auto last_idle_time = 2s;
 constexpr auto stop_timeout = 20s;

@@ -1,26 +1,78 @@
+#include <libpq-fe.h>
+
 #include <chrono>
 #include <csignal>
 #include <iostream>
-#include <lifering/balancer.hpp>
-#include <lifering/cache.hpp>
-#include <lifering/ownership.hpp>
-#include <lifering/ownership/postgres.hpp>
+#include <map>
 #include <memory>
+#include <semaphore>
+#include <sstream>
 #include <string>
 #include <vector>
 
-#include "at_holder.hpp"
-#include "carts.hpp"
 #include "environment.hpp"
-#include "http_server.hpp"
+#include "http_client.hpp"
+// These come after Boost, so that <lifering/asio.hpp> uses it.
+#include <lifering/asio.hpp>
+#include <lifering/balancer.hpp>
+#include <lifering/cache.hpp>
+#include <lifering/ownership/postgres.hpp>
+#include <lifering/tenants.hpp>
+#include <lifering/tenants/postgres.hpp>
 
 using namespace std::chrono_literals;
-using lifering::tenure;
 using web::awaitable, web::response, web::text_response, web::use_awaitable;
 
-awaitable<response> refuse_tenant() {
-  co_return text_response("the header X-Tenant must have 1 to 64 letters, digits, _ or -",
-                          web::status::bad_request);
+// A tenant's cart. It needs no mutex and no SQL.
+class cart final : public lifering::tenant {
+ public:
+  cart(std::string title, std::string_view stored) : title_(std::move(title)) {
+    std::istringstream lines{std::string(stored)};
+    std::string product;
+    for (long quantity = 0; lines >> quantity >> product;)
+      quantities_[product] = quantity;
+    if (!lines.eof()) throw std::runtime_error("this is no cart");
+  }
+
+  // "PRODUCT QUANTITY" sets a quantity, and "PRODUCT" adds one.
+  std::string change(std::string_view request) override {
+    const std::size_t space = request.find(' ');
+    long& quantity = quantities_[std::string(request.substr(0, space))];
+    quantity = space == request.npos ? quantity + 1 : std::stol(std::string(request.substr(space)));
+    return space == request.npos ? "added" : "ok";
+  }
+
+  std::string read(std::string_view) const override { return title_ + encode(); }
+
+  std::string encode() const override {
+    std::string lines;
+    for (const auto& [product, quantity] : quantities_)
+      lines += '\n' + std::to_string(quantity) + ' ' + product;
+    return lines;
+  }
+
+ private:
+  std::string title_;
+  std::map<std::string, long> quantities_;
+};
+
+// Runs a statement on the prices, and returns its first value. The cache makes such calls rare.
+std::optional<std::string> query(const char* statement, std::vector<const char*> values) {
+  static std::counting_semaphore<> connections(4);
+  connections.acquire();
+  const std::string address = variable("DATABASE");
+  const char* const names[] = {"connect_timeout", "tcp_user_timeout", "dbname", nullptr};
+  const char* const settings[] = {"2", "4000", address.c_str(), nullptr};
+  const std::shared_ptr<PGconn> link(PQconnectdbParams(names, settings, 1), PQfinish);
+  const std::shared_ptr<PGresult> rows(
+      PQexecParams(link.get(), statement, static_cast<int>(values.size()), nullptr, values.data(),
+                   nullptr, nullptr, 0),
+      PQclear);
+  connections.release();
+  if (PQresultStatus(rows.get()) != PGRES_TUPLES_OK)
+    throw std::runtime_error(PQerrorMessage(link.get()));
+  if (PQntuples(rows.get()) == 0) return std::nullopt;
+  return PQgetvalue(rows.get(), 0, 0);
 }
 
 int main() try {
@@ -28,28 +80,37 @@ int main() try {
   for (const int each : {SIGTERM, SIGINT})
     std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
-  const auto db = std::make_shared<database>(variable("DATABASE"));
 
-  // Each tenant's cart is on one instance. The balancer moves busy tenants to cool instances.
-  lifering::ownership tenants(
-      cluster, lifering::postgres_lease_store(variable("DATABASE")), cart_handlers(db),
-      {.lease = 1ms * number_variable("LEASE_MS", 4000), .idle_timeout = 10min});
+  // Each cart is in the memory of one instance. The balancer moves busy tenants to cool instances.
+  web::poster peers;
   lifering::balancer balancer(cluster);
+  const auto make_cart = [](const std::string& tenant, std::string_view stored) {
+    return std::make_unique<cart>(cluster.name() + " holds the cart of " + tenant, stored);
+  };
+  lifering::tenants carts(cluster, lifering::postgres_lease_store(variable("DATABASE")),
+                          lifering::postgres_state_store(variable("DATABASE")), make_cart,
+                          {.send = std::bind_front(&web::poster::post, &peers, "/lifering"),
+                           .on_request = [&](const std::string& key) { balancer.count(key); },
+                           .lease = 1ms * number_variable("LEASE_MS", 4000)});
+  const auto from_peer = [&](web::request& in) -> awaitable<response> {
+    std::string reply = co_await lifering::async_receive(carts, in.body(), use_awaitable);
+    co_return response(web::status::ok, 11, std::move(reply));
+  };
 
   // All instances share one cache of prices.
   lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
-  const auto query_price = [db](const std::string& product) {
-    return db->query("SELECT price FROM prices WHERE product = $1", {product});
+  const auto query_price = [](const std::string& product) {
+    return query("SELECT price FROM prices WHERE product = $1", {product.c_str()});
   };
   lifering::cache prices(caches, "prices", query_price, {.expiry = 1h});
 
   boost::asio::thread_pool writers(4);  // libpq blocks, so it must not run on the server's threads.
   const auto put_price = [&](web::request& in) -> awaitable<response> {
     const auto write_row = [&]() -> awaitable<void> {
-      db->query(
+      query(
           "INSERT INTO prices VALUES ($1, $2) ON CONFLICT (product) "
           "DO UPDATE SET price = $2 RETURNING price",
-          in.values);
+          {in.values[0].c_str(), in.values[1].c_str()});
       co_return;
     };
     co_await boost::asio::co_spawn(writers, write_row(), use_awaitable);
@@ -57,45 +118,44 @@ int main() try {
     co_return text_response("ok");
   };
 
-  const auto put_item = [](const tenure& held, web::request& in) -> awaitable<response> {
-    cart_of(held).set(in.values[0], std::stoi(in.values[1]));
-    co_return text_response("ok");
+  const response no_tenant = text_response(
+      "the header X-Tenant must have 1 to 64 letters, digits, _ or -", web::status::bad_request);
+  const auto change_cart = [&](web::request& in) -> awaitable<response> {
+    const std::string tenant(in["X-Tenant"]);
+    if (!web::is_name(tenant)) co_return no_tenant;
+    const std::string request = in.values[0] + (in.values.size() > 1 ? ' ' + in.values[1] : "");
+    const lifering::request_options options{.idempotency_key = std::string(in["Idempotency-Key"])};
+    const auto done =
+        co_await lifering::async_change(carts, tenant, request, options, use_awaitable);
+    if (done.error == std::errc::invalid_argument ||
+        done.error == lifering::errc::message_too_large)
+      co_return text_response(done.message, web::status::bad_request);
+    co_return text_response(done.or_throw());  // The server turns an exception into 503.
   };
-  const auto add_one = [](const tenure& held, web::request& in) -> awaitable<response> {
-    cart_of(held).add_one(in.values[0]);
-    co_return text_response("added");
-  };
-  const auto show_cart = [&](const tenure& held, web::request&) -> awaitable<response> {
-    const auto items = cart_of(held).items();
-    std::vector<std::string> products;
-    for (const auto& item : items)
-      products.push_back(item.first);
+  const auto show_cart = [&](web::request& in) -> awaitable<response> {
+    const std::string tenant(in["X-Tenant"]);
+    if (!web::is_name(tenant)) co_return no_tenant;
+    const auto shown = co_await lifering::async_read(carts, tenant, "", use_awaitable);
+    std::istringstream lines(shown.or_throw());
+    std::string text;
+    std::getline(lines, text);
+    std::vector<std::string> quantities, products;
+    for (std::string quantity, product; lines >> quantity >> product; products.push_back(product))
+      quantities.push_back(quantity);
     const auto found = co_await lifering::async_get_many(prices, products, use_awaitable);
-    std::string text = cluster.name() + " holds the cart of " + held.key();
-    for (auto price = found.begin(); const auto& [product, quantity] : items) {
-      text += '\n' + std::to_string(quantity) + ' ' + product;
-      if (price->error != lifering::errc::not_found) text += " at " + price->or_throw();
-      ++price;
+    for (std::size_t i = 0; i < products.size(); ++i) {
+      text += '\n' + quantities[i] + ' ' + products[i];
+      if (found[i].error != lifering::errc::not_found) text += " at " + found[i].or_throw();
     }
     co_return text_response(text);
   };
 
-  // Turns one of these three into a route that runs it at the holder of the request's tenant.
-  const auto for_tenant = [&](auto handle) {
-    return [&, handle](web::request& in) {
-      const std::string tenant(in["X-Tenant"]);
-      if (!web::is_name(tenant)) return refuse_tenant();
-      return web::at_holder(tenants, tenant, in, [&](const tenure& held) {
-        balancer.count(held.key());
-        return handle(held, in);
-      });
-    };
-  };
   const web::server http(cluster.self().service,
                          {{web::verb::put, "/prices/{name}/{number}", put_price},
-                          {web::verb::put, "/cart/{name}/{number}", for_tenant(put_item)},
-                          {web::verb::post, "/cart/{name}", for_tenant(add_one)},
-                          {web::verb::get, "/cart", for_tenant(show_cart)}});
+                          {web::verb::put, "/cart/{name}/{number}", change_cart},
+                          {web::verb::post, "/cart/{name}", change_cart},
+                          {web::verb::get, "/cart", show_cart},
+                          {web::verb::post, "/lifering", from_peer}});
 
   cluster.serve_when_joined();
   return exit_code(cluster.wait_for_end());

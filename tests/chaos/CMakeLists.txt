@@ -10,7 +10,7 @@ endif()
 find_package(PostgreSQL REQUIRED)
 lifering_program(chaos_service SOURCES service.cpp
   LINKS lifering::balancer lifering::control lifering::postgres lifering::cache PostgreSQL::PostgreSQL)
-target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples/services)
+target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples/services/tenant_service)
 add_dependencies(chaos_service lifering-cli)
 
 lifering_add_test(chaos.checks_can_fail

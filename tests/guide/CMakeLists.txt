@@ -47,7 +47,6 @@ endfunction()
 follow_page(cache user_cache)
 follow_page(tenants route_tenants)
 follow_page(pins pins)
-follow_page(ownership shop)
 follow_page(shop shop)
 
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long

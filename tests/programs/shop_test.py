@@ -59,37 +59,40 @@ class Shop(unittest.TestCase):
         self.assertEqual(self.ask(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
         self.assertEqual(self.ask(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
 
-        connection.putrequest("POST", "/cart/anvil")
-        for field in [("X-Tenant", tenant)] + 4 * [("X-Hop", "1")]:
-            connection.putheader(*field)
-        connection.endheaders()
-        self.assertEqual(self.answer(connection), (421, "too many hops\n"))
+        for name in HOSTS:
+            self.send(through := self.connect(name), "POST", "/cart/anvil", tenant, **{"Idempotency-Key": "once"})
+            self.assertEqual(self.answer(through), (200, "added\n"))
+        self.send(connection, "POST", "/cart/rope", tenant, **{"Idempotency-Key": "once"})
+        self.assertEqual(self.answer(connection)[0], 400)
+        self.assertIn("\n101 anvil", self.ask(connection, "GET", "/cart", tenant)[1])
+
         for bad in "", "two words", "x" * 65:
             self.assertEqual(self.ask(connection, "GET", "/cart", bad)[0], 400)
         for path in "/", "/cart/", "/cart//1", "/cart/a/b", "/cart/a/1234567", "/cart/a/{number}", "/cart/a/1/", "/cart/a%20/1":
             self.assertEqual(self.ask(connection, "PUT", path, tenant)[0], 404, path)
 
-    def test_waiting_requests_take_no_thread_and_one_in_doubt_is_repeated_only_if_idempotent(self):
+    def test_requests_for_a_frozen_holder_take_no_thread_and_are_applied_once_although_it_wakes(self):
         frozen, local = self.tenant_of("shop-2"), self.tenant_of("shop-1")
-        holder, posts, put = self.shops.running["shop-2"], [self.connect() for _ in range(20)], self.connect()
+        holder, posts, client = self.shops.running["shop-2"], [self.connect() for _ in range(20)], self.connect()
+        self.assertEqual(self.ask(client, "PUT", "/cart/rocket/0", frozen)[0], 200)
         holder.send_signal(signal.SIGSTOP)
         os.waitpid(holder.pid, os.WUNTRACED)
-        began = time.monotonic()
-        self.send(put, "PUT", "/cart/rocket/1", frozen)
-        for connection in posts:
-            self.send(connection, "POST", "/cart/anvil", frozen)
+        self.send(client, "PUT", "/cart/rocket/1", frozen)
+        for number, connection in enumerate(posts):
+            self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
         eventually(lambda: sum(map(bool, unread_bytes_at(f"{HOSTS['shop-2']}:8080"))) > 3)  # shop-1 has two threads.
         self.assertEqual(self.ask(self.connect(), "GET", "/cart", local)[0], 200)
-        holder.kill()
 
-        # A POST that had not been sent yet goes to the next holder.
-        statuses = [self.answer(connection)[0] for connection in posts]
-        self.assertGreaterEqual(statuses.count(502), 3)
-        if self.answer(put)[0] != 200:  # On a busy machine the take-over may outlast the time for which it is repeated.
-            self.assertGreater(time.monotonic() - began, 14)
-        eventually(lambda: self.ask(put, "PUT", "/cart/rocket/1", frozen)[0] == 200)
-        self.assertEqual(self.ask(put, "POST", "/cart/anvil", frozen)[0], 200)
-        self.assertIn(f"\n{statuses.count(200) + 1} anvil\n", self.ask(put, "GET", "/cart", frozen)[1])
+        # On a busy machine the take-over may outlast the timeout of a request.
+        for number, connection in enumerate(posts):
+            while self.answer(connection)[0] != 200:
+                self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
+        self.answer(client)
+        eventually(lambda: self.ask(client, "PUT", "/cart/rocket/2", frozen)[0] == 200)
+        holder.send_signal(signal.SIGCONT)
+        eventually(lambda: not any(unread_bytes_at(f"{HOSTS['shop-2']}:8080")))
+        self.shops.wait_until_balanced()
+        self.assertIn("\n20 anvil\n2 rocket\n", self.ask(client, "GET", "/cart", frozen)[1])
 
     def test_an_instance_that_ends_says_so_in_its_last_response_and_closes_idle_connections(self):
         tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()

@@ -80,7 +80,7 @@ class Shops(Processes):
         report, answered = self.folder / "report", self.folder / "answered"
         wrk = self.start(["wrk", "-t1", f"-c{connections}", "-d1h", f"--timeout={PATIENCE}s", "--latency", "-s", "add.lua",
                           f"http://{proxy.address}"], stdout=self.enter_context(open(report, "w")))
-        eventually(lambda: int(self.database.query("SELECT count(*) FROM carts")) > tenants // 2)
+        eventually(lambda: int(self.database.query("SELECT count(*) FROM lifering_tenants")) > tenants // 2)
         for name in HOSTS:
             self.stop(name)
             self.launch(name)
@@ -94,6 +94,6 @@ class Shops(Processes):
             assert not re.search("Socket errors|Non-2xx", report.read_text()), report.read_text()[-3000:]
         for name in HOSTS:
             self.stop(name)
-        stored = sum(map(int, re.findall(r"anvil (\d+)", self.database.query("SELECT items FROM carts"))))
+        stored = sum(map(int, re.findall(r"\n(\d+) anvil", self.database.query("SELECT encode(record, 'escape') FROM lifering_tenants"))))
         assert stored == int(answered.read_text()), f"{answered.read_text()} anvils were added, and {stored} are stored"
         return f"{report.read_text()}No request has failed, and each of the {stored} additions is stored once."

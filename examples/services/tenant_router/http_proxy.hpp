@@ -4,8 +4,7 @@
 //
 // A request is read whole before it is forwarded: it can then be repeated, and a slow client
 // occupies no server behind us. A large body is kept in a temporary file meanwhile. A response is
-// passed on piece by piece, and may have any size. If your messages are small, ../at_holder.hpp
-// does with much less.
+// passed on piece by piece, and may have any size.
 #pragma once
 
 #include <fcntl.h>
