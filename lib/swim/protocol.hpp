@@ -132,6 +132,7 @@ class protocol {
 
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
+  std::error_code recent_refusal() const noexcept { return joiner_.recent_refusal(); }
 
   /// The other present members, in no particular order. O(members).
   std::vector<peer_observation> peers() const { return agreement_.peers(); }

@@ -26,7 +26,7 @@ struct role {
 /// are leaving or unhealthy. Our weight is lower while we warm up. And we stay `joining` until we
 /// have joined or founded a cluster, if we must not serve alone.
 ///
-/// The inputs take effect at the next advance(). The time is passed in. Only the last four
+/// The inputs take effect at the next advance(). The time is passed in. Only the last five
 /// functions are thread-safe.
 class own_role {
  public:
@@ -46,6 +46,11 @@ class own_role {
   void begin_join();
   /// A join has ended, and what it has found is published.
   void end_join();
+  /// The error with which a seed has lately turned us away while we are alone, or none. As for
+  /// begin_join(), it counts only if the refusals have gone on since our first join.
+  void note_refusal(std::error_code error) {
+    if (awaits_seeds_ || refusal_ != 0) refusal_ = error.value();
+  }
   /// This instance has joined or founded a cluster.
   void set_joined() { has_joined_ = true; }
   void begin_leave() { is_leaving_ = true; }
@@ -79,6 +84,7 @@ class own_role {
   bool is_warming_up() const noexcept { return is_warming_up_; }
   /// Whether no seed has answered or refused since we have started, and one still may.
   bool awaits_seeds() const noexcept { return awaits_seeds_; }
+  std::error_code refusal() const noexcept { return {refusal_, error_category()}; }
 
  private:
   role wanted() const;
@@ -98,6 +104,7 @@ class own_role {
   std::atomic<bool> may_found_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};
+  std::atomic<int> refusal_{0};  ///< An `errc`, or 0.
 
   role current_ = wanted();  ///< The last field, since wanted() reads the others.
 };

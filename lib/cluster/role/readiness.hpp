@@ -22,6 +22,7 @@ struct situation {
   std::size_t members = 0;
   lifering::connectivity connectivity = connectivity::alone;
   bool awaits_seeds = false;
+  std::error_code refusal{};  ///< See own_role::note_refusal().
   bool misses_failed_members = false;
   member_names unavailable_services{};
   bool holds_lease = false;  ///< See service_report::holds_lease.
@@ -40,6 +41,7 @@ inline std::string reason_out_of_touch(const situation& now, const options& give
   if (now.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
   if (now.connectivity != connectivity::alone) return {};
+  if (now.refusal) return "turned away by its seeds: " + now.refusal.message();
   // A member whose peers have all failed may be the one that is cut off, while the others go on
   // serving its keys. It waits for them for as long as they count as missing.
   return !may_serve_alone && now.misses_failed_members ? "alone" : "";

@@ -26,6 +26,14 @@ bool contains(const std::vector<endpoint>& all, const endpoint& address) noexcep
   return std::find(all.begin(), all.end(), address) != all.end();
 }
 
+/// Whether a member of our own cluster, as far as we can tell, has decided not to admit us.
+bool is_refusal(const stream_outcome& how) noexcept {
+  const std::error_code error = how.error;
+  return error == errc::wrong_version || error == errc::wrong_placement ||
+         error == errc::wrong_key || error == errc::name_in_use ||
+         error == errc::too_many_members || (error == errc::invalid_address && !how.detail.empty());
+}
+
 }  // namespace
 
 joiner::joiner(shared_state& shared, local_member& local, stream_sessions& streams,
@@ -130,6 +138,10 @@ void joiner::on_resolved(const seed_resolved& answer) {
 
 void joiner::report(const endpoint& address, const stream_outcome& how) {
   report(address.to_string(), how.error && !how.met_ourselves ? how.why() : "");
+  if (how.met_ourselves || !is_refusal(how)) return;
+  refusal_ = how.error;
+  // A member that is alone tries its seeds at least five times in this period; see pause().
+  refusal_counts_until_ = shared_.now + 60 * shared_.probe_interval();
 }
 
 /// Records why a seed failed. An empty reason removes the seed's report.
@@ -219,12 +231,8 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
   // These errors are real refusals, which the join reports instead of "no seed answered". A wrong
   // cluster id counts only at a given seed: an address that we remember from our last run may
   // belong to another cluster by now.
-  const bool refusal = (error == errc::wrong_cluster && contains(at.given, address)) ||
-                       error == errc::wrong_version || error == errc::wrong_placement ||
-                       error == errc::wrong_key || error == errc::name_in_use ||
-                       error == errc::too_many_members ||
-                       (error == errc::invalid_address && !how.detail.empty());
-  if (refusal) at.refused = error;
+  if (is_refusal(how) || (error == errc::wrong_cluster && contains(at.given, address)))
+    at.refused = error;
   try_more();
 }
 

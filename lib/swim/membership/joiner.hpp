@@ -94,6 +94,12 @@ class joiner {
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 
+  /// The error with which a seed of our own cluster has lately turned us away, such as wrong_key.
+  /// It outlasts a restart of that seed, but not its disappearance.
+  std::error_code recent_refusal() const noexcept {
+    return shared_.now < refusal_counts_until_ ? refusal_ : std::error_code();
+  }
+
   /// Whether the pending join has sent a view_compare to this address.
   bool awaits_answer_from(const endpoint& address) const noexcept;
 
@@ -159,6 +165,8 @@ class joiner {
   /// A failed member whose successor was alone when we asked. The next reconnect asks it again.
   record_ptr seen_alone_;
   std::vector<seed_report> reports_;
+  std::error_code refusal_;
+  base::time_point refusal_counts_until_{};
   /// The seeds whose addresses we contact when they become known. A lookup may take longer than a
   /// whole join, and than the pause between reconnects.
   std::set<std::string> lookups_pending_;

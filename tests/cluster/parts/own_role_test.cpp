@@ -41,6 +41,22 @@ TEST_CASE("only the first join, just after the start, holds up readiness", "[own
   CHECK_FALSE(ours.awaits_seeds());
 }
 
+TEST_CASE("a refusal makes a member unready only if it began with the first join", "[own_role]") {
+  own_role ours({.name = "a"});
+  ours.start(true, began);
+  const auto is_ready_after = [&](std::error_code refusal) {
+    ours.note_refusal(refusal);
+    return readiness_in(
+               {.is_running = true, .phase = member_phase::serving, .refusal = ours.refusal()}, {})
+        .ready;
+  };
+  CHECK_FALSE(is_ready_after(lifering::errc::wrong_key));
+  ours.end_join();
+  CHECK_FALSE(is_ready_after(lifering::errc::wrong_placement));
+  CHECK(is_ready_after({}));
+  CHECK(is_ready_after(lifering::errc::wrong_key));  // A newcomer among its seeds has another key.
+}
+
 TEST_CASE("a member that must not serve alone is joining, then serves, then drains", "[own_role]") {
   own_role ours({.name = "a", .serve_alone = false});
   ours.start(true, began);
