@@ -1,3 +1,7 @@
+file(READ help.txt help)
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS help.txt)
+configure_file(help.hpp.in help.hpp @ONLY)
+
 lifering_program(lifering-cli
   SOURCES
     changes.cpp
@@ -8,5 +12,6 @@ lifering_program(lifering-cli
     text.cpp
     views.cpp
   LINKS lifering_ring_tool lifering_programs_common PkgConfig::lifering_httplib)
+target_include_directories(lifering-cli PRIVATE ${CMAKE_CURRENT_BINARY_DIR})
 set_target_properties(lifering-cli PROPERTIES OUTPUT_NAME lifering)
 lifering_install_program(lifering-cli)

@@ -12,6 +12,7 @@
 #include "cli.hpp"
 #include "common/command_line.hpp"
 #include "common/escape.hpp"
+#include "help.hpp"
 #include "ring_tool.hpp"
 
 namespace cli {
@@ -25,57 +26,70 @@ struct command {
   std::size_t words_min;
   std::size_t words_max;
   int (*run)(const invocation&);
-  std::string_view help;
   int default_timeout = 10;  ///< Seconds.
 };
 
+/// help.txt has a section for each.
 constexpr command commands[] = {
-    {"members", "[--all]", 0, 0, run_members, "who is there or has just gone; --all: or long ago"},
-    {"status", "", 0, 0, run_status, "whether all members answer and agree"},
-    {"why", "NAME|HOST:PORT", 1, 1, run_why, "why it is missing, and what helps", 60},
-    {"keys", "list|rotate [--without-left]", 0, 1, run_keys,
-     "show or replace the keys of all members", 60},
-    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling,
-     "drain each, run COMMAND with {name} and {host}, await its return", 60},
-    {"owner", "KEY [--ring NAME]", 1, 1, run_owner, "the member that owns the key"},
-    {"held", "[--all]", 0, 0, run_held,
-     "the keys that it holds, stuck ones first; --all: past 100"},
-    {"pins", "[--ring NAME]", 0, 0, run_pins, "the pinned keys and the dedicated members"},
-    {"pin", "KEY MEMBER [--ring NAME]", 2, 2, run_pin, "give the key to that member"},
-    {"unpin", "KEY [--ring NAME]", 1, 1, run_unpin, "let the hash place the key again"},
-    {"dedicate", "MEMBER [--off]", 1, 1, run_dedicate, "let it take only the keys pinned to it"},
-    {"balancer", "pause|resume", 1, 1, run_balancer,
-     "stop or restart the moves of tenants, on all members"},
-    {"watch", "", 0, 0, run_watch, "events as they happen"},
-    {"drain", "[NAME] [--wait]", 0, 1, run_drain, "give its keys away; --wait: until all know"},
-    {"ready", "[NAME] [--wait]", 0, 1, run_ready, "let it take its keys back"},
-    {"leave", "", 0, 0, run_leave, "drain, then leave the cluster", 25},
-    {"join", "HOST[:PORT]...", 1, 32, run_join, "join through these seeds"},
-    {"forget", "NAME", 1, 1, run_forget, "stop waiting for a failed member"},
-    {"log", "LEVEL", 1, 1, run_log, "debug, info, warning, error or off"},
+    {"members", "[--all]", 0, 0, run_members},
+    {"status", "", 0, 0, run_status},
+    {"why", "NAME|HOST:PORT", 1, 1, run_why, 60},
+    {"keys", "list|rotate [--without-left]", 0, 1, run_keys, 60},
+    {"rolling", "[NAME...] -- COMMAND", 0, 100'000, run_rolling, 60},
+    {"owner", "KEY [--ring NAME]", 1, 1, run_owner},
+    {"held", "[--all]", 0, 0, run_held},
+    {"pins", "[--ring NAME]", 0, 0, run_pins},
+    {"pin", "KEY MEMBER [--ring NAME]", 2, 2, run_pin},
+    {"unpin", "KEY [--ring NAME]", 1, 1, run_unpin},
+    {"dedicate", "MEMBER [--off]", 1, 1, run_dedicate},
+    {"balancer", "pause|resume", 1, 1, run_balancer},
+    {"watch", "", 0, 0, run_watch},
+    {"drain", "[NAME] [--wait]", 0, 1, run_drain},
+    {"ready", "[NAME] [--wait]", 0, 1, run_ready},
+    {"leave", "", 0, 0, run_leave, 25},
+    {"join", "HOST[:PORT]...", 1, 32, run_join},
+    {"forget", "NAME", 1, 1, run_forget},
+    {"log", "LEVEL", 1, 1, run_log},
 };
 
 constexpr const char* help_after_flags = R"(
 $LIFERING_CONTROL_TOKEN may hold the token itself. $LIFERING_CONFIG is not read, because it names
 the member's file.
-
-Exit code: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong use.
 )";
+
+constexpr const char* exit_codes =
+    "\nExit codes: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong "
+    "use.\n";
 
 std::string usage_of(const command& of) {
   return std::string(of.name) + (of.synopsis.empty() ? "" : " ") + std::string(of.synopsis);
 }
 
-std::string help_before_flags() {
+std::string section_of(const command& of) {
+  const std::string heading = "\n== " + std::string(of.name) + '\n';
+  const auto rest = help_text.substr(help_text.find(heading) + heading.size());
+  return std::string(rest.substr(0, rest.find("\n== ")));
+}
+
+/// What --help prints: about the first command among the arguments, or else about all.
+std::string help_for(std::span<const char* const> arguments,
+                     std::span<const programs::flag> flags) {
+  for (const std::string_view word : arguments) {
+    const auto* meant = std::ranges::find(commands, word, &command::name);
+    if (meant == std::end(commands)) continue;
+    return "Usage: lifering " + usage_of(*meant) + "\n\n" + section_of(*meant) + exit_codes +
+           "lifering --help lists the options that all commands take.\n";
+  }
   std::ostringstream text;
   const auto row = [&](std::string_view usage, std::string_view help) {
-    text << "  " << std::left << std::setw(33) << usage << ' ' << help << '\n';
+    text << "  " << std::left << std::setw(34) << usage << help.substr(0, help.find('\n')) << '\n';
   };
-  text << "Usage: lifering COMMAND [option...]\n\nAsks or steers a running member.\n\n";
+  text << "Usage: lifering COMMAND [option...]\n\n"
+          "Asks or steers a running member. lifering COMMAND --help explains a command.\n\n";
   for (const auto& each : commands)
-    row(usage_of(each), each.help);
-  row("ring owner|report|diff ...", "compute rings without a member; see lifering ring --help");
-  return text.str() + '\n';
+    row(usage_of(each), section_of(each));
+  row("ring owner|report|diff ...", "Compute rings without a member.");
+  return text.str() + '\n' + programs::describe(flags) + help_after_flags + exit_codes;
 }
 
 std::chrono::milliseconds parse_timeout(const programs::flag_value& given) {
@@ -127,7 +141,6 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
     };
     syntax.flags.push_back({name, "", "", note});
   }
-  syntax.help = help_before_flags() + programs::describe(syntax.flags) + help_after_flags;
   return syntax;
 }
 
@@ -154,7 +167,8 @@ const command& take_command(invocation& call, const std::vector<std::string>& ty
 
 int run(std::span<const char* const> arguments, invocation& call) {
   other_flags other;
-  const auto syntax = syntax_for(call, other);
+  auto syntax = syntax_for(call, other);
+  syntax.help = help_for(arguments, syntax.flags);
   auto operands = programs::parse(syntax, arguments);
   if (!operands) return 0;
   call.words = std::move(operands->words);

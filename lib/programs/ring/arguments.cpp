@@ -47,7 +47,9 @@ placements are written NAME[:option=value,...]:
   redis_slots    tags=on|off ranges=0-8191@NODE;8192-16383@NODE
   kafka          partitions=N hash=murmur2|consistent|fnv1a assign=range|round_robin
 
-Exit code: 0, 2 for wrong use, 1 when the output can't be written.
+Exit codes: 0 done; 1 the output can't be written; 2 wrong use.
+
+Example: lifering ring owner --nodes a,b,c user:42
 )";
 
 }  // namespace

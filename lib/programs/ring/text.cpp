@@ -1,36 +1,18 @@
 // Escapes and hexadecimal digits.
 #include "text.hpp"
 
+#include <charconv>
+
 namespace ring_tool {
 
 namespace {
 
-constexpr std::string_view digits = "0123456789abcdef";
-
-std::optional<unsigned> digit(char c) {
-  if (c >= 'A' && c <= 'F') {
-    c = static_cast<char>(c - 'A' + 'a');
-  }
-  const std::size_t value = digits.find(c);
-  return value == digits.npos ? std::nullopt : std::optional{static_cast<unsigned>(value)};
-}
-
-std::optional<char> byte(std::string_view two) {
-  if (two.size() < 2) {
+/// The byte for which the first two characters of the text stand.
+std::optional<char> byte(std::string_view text) {
+  unsigned value = 0;
+  if (text.size() < 2 || std::from_chars(&text[0], &text[0] + 2, value, 16).ptr != &text[0] + 2)
     return std::nullopt;
-  }
-  const auto high = digit(two[0]);
-  const auto low = digit(two[1]);
-  if (!high || !low) {
-    return std::nullopt;
-  }
-  return static_cast<char>(*high * 16 + *low);
-}
-
-void append_hex(std::string& text, char c) {
-  const auto value = static_cast<unsigned char>(c);
-  text += digits[value / 16];
-  text += digits[value % 16];
+  return static_cast<char>(value);
 }
 
 }  // namespace
@@ -53,9 +35,11 @@ std::optional<std::string> unescape(std::string_view text) {
 }
 
 std::string to_hex(std::string_view bytes) {
+  constexpr std::string_view digits = "0123456789abcdef";
   std::string text;
   for (const char c : bytes) {
-    append_hex(text, c);
+    const auto value = static_cast<unsigned char>(c);
+    text += {digits[value / 16], digits[value % 16]};
   }
   return text;
 }
