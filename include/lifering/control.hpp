@@ -15,15 +15,13 @@
 // examples/guide/security.md says exactly who may ask what.
 //
 // Threads: the thread "lifering-http" serves all connections, and starts a short-lived thread for
-// each authorised request that may have to wait. The cluster's destructor cancels such requests and
-// waits for their threads.
+// each authorised request that may have to wait, and for each health check. The cluster's
+// destructor cancels such requests and waits for their threads.
 #pragma once
 
 #include <chrono>
 #include <functional>
 #include <lifering/callback.hpp>
-#include <lifering/cluster/event.hpp>
-#include <lifering/cluster/member.hpp>
 #include <lifering/detail/config.hpp>
 #include <lifering/error.hpp>
 #include <map>
@@ -34,11 +32,6 @@
 namespace lifering {
 
 class cluster;  // <lifering/cluster.hpp>
-
-/// Formats a member or an event as one JSON object on one line, as /members and /events do. Bytes
-/// that are not valid UTF-8 become U+FFFD.
-LIFERING_API std::string to_json(const member& subject);
-LIFERING_API std::string to_json(const event& change);
 
 /// The HTML of the status page. The text stays valid until the program ends. In the browser, the
 /// page fetches `overview`, `services`, `owner` and `events` relative to its own URL, so you can
@@ -90,7 +83,7 @@ class LIFERING_API handler {
   /// Answers one request, and reports errors in the response instead of throwing. May be called
   /// from any number of threads at once.
   ///
-  /// GET /ready and GET /metrics never block. The other routes may wait for the network. For those
+  /// GET /ready and GET /metrics never block. The other routes, and /metrics?wait, may. For those
   /// the callback form takes a thread, "lifering-http", and answers 503 if 64 are at work. A call
   /// that is canceled gets 503 too. The destructor waits for the requests that have begun.
   response operator()(const request& asked) const;

@@ -1,7 +1,7 @@
 # lifering::control, the HTTP interface of a member: a library of its own on top of lifering::lifering.
 
 # The files of page/ become one string: each replaces its @name@ in page.html.
-foreach(part page.html page.css text.js verdict.js ring.js lists.js main.js)
+foreach(part page.html page.css text.js ring.js lists.js main.js)
   file(READ page/${part} ${part})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page/${part})
 endforeach()
@@ -10,8 +10,8 @@ configure_file(page.cpp.in page.cpp @ONLY)
 
 lifering_layer(control
   SOURCES
-    balancing.cpp changes.cpp diagnosis.cpp exchange.cpp handler.cpp history.cpp json.cpp keys.cpp peer_service.cpp status.cpp
-    pins.cpp table_feed.cpp views.cpp why.cpp
+    balancing.cpp changes.cpp diagnosis.cpp exchange.cpp handler.cpp health_monitor.cpp history.cpp json.cpp keys.cpp
+    peer_service.cpp pins.cpp status.cpp survey.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
     server/access.cpp server/listener.cpp server/server.cpp
     settings/member_flags.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp

@@ -5,7 +5,6 @@
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
-#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
@@ -33,10 +32,8 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   }
   while (wait && lagging.empty() && !services_are_settled(of)) {
     if (std::chrono::steady_clock::now() >= deadline || !monitor(of).running()) {
-      std::string error = "the change is made, but this member's data has not all moved yet";
-      for (const auto& [name, report] : extension(of).service_reports())
-        if (!report.summary.empty()) error += "; " + name + ": " + report.summary;
-      answer["error"] = error;
+      answer["error"] = "the change is made, but this member's data has not all moved yet (" +
+                        own_condition(of).services + ')';
       return reply(answer, 503);
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));

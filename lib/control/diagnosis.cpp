@@ -1,10 +1,9 @@
 #include "control/diagnosis.hpp"
 
+#include <algorithm>
 #include <lifering/error.hpp>
 
 #include "base/text.hpp"
-#include "control/peer_service.hpp"
-#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
@@ -130,8 +129,8 @@ finding explain_silence(const case_file& evidence) {
                 " other members have failed too, look for a partition first."};
   return {"host_gone", "there",
           symptom +
-              ": its host is down or cut off; bring the host back, or give the member up with "
-              "lifering forget."};
+              ": its host is down or cut off; bring the host back, or force the member to leave "
+              "with lifering forget."};
 }
 
 /// Describes in which directions UDP or TCP fails, such as "from here to X". Empty if it works.
@@ -210,6 +209,21 @@ std::optional<finding> check_membership(const case_file& evidence) {
           (is_self ? "run lifering join with a member's address." : "run " + remedy + '.')};
 }
 
+bool has_share(const ring_table& ring, const std::string& name) {
+  const auto shares = ring.shares();
+  for (std::size_t i = 0; i < shares.size(); ++i)
+    if (ring.nodes()[i]->name == name) return shares[i] > 0;
+  return false;
+}
+
+std::string reason_for_no_keys(const member& serving, const std::string& ring) {
+  if (serving.weight.owns_nothing()) return "its weight is 0";
+  if (!serving.takes_keys(ring)) return "it is not on the ring " + base::quoted(ring);
+  const ring_claims claims = serving.claims_on(ring);
+  if (claims.dedicated || claims.claims_only) return "it is dedicated, and no key is pinned to it";
+  return "the ring has too few slots for a member of its weight";
+}
+
 }  // namespace
 
 std::vector<finding> diagnose(const case_file& evidence) {
@@ -226,19 +240,18 @@ std::vector<finding> diagnose(const case_file& evidence) {
   for (const auto& each : {check_protocol(evidence, &reach::udp),
                            check_protocol(evidence, &reach::tcp), check_membership(evidence)})
     if (each) all.push_back(*each);
-  if (evidence.name_holder && !evidence.is_founded &&
-      evidence.weighted_members < evidence.bootstrap_expect)
-    all.push_back({"bootstrap", "unknown",
-                   subject_of(evidence) +
-                       " takes no keys yet: " + std::to_string(evidence.weighted_members) +
-                       " of the " + std::to_string(evidence.bootstrap_expect) +
-                       " members that bootstrap_expect demands are present; start the others, or "
-                       "ask why about one of them."});
-  if (all.empty() && evidence.ignores_queries)
-    all.push_back({"no_queries", "there",
-                   subject_of(evidence) +
-                       " is a member, but answers no queries: a listener of its "
-                       "application is blocked; look at its threads, or restart it."});
+  const auto who = subject_of(evidence);
+  const char* side = evidence.found.name == evidence.self.name ? "here" : "there";
+  for (const fault& each : evidence.health.faults) {
+    if (std::ranges::count(each.members, evidence.found.name) == 0) continue;
+    if (each.cause == "silent" && all.empty()) {
+      all.push_back({"no_queries", side,
+                     who + " is a member, but answers no queries: a listener of its application "
+                           "is blocked; look at its threads, or restart it."});
+    } else {
+      all.push_back({each.cause, side, who + " is unhealthy: " + each.text + '.'});
+    }
+  }
   return all;
 }
 
@@ -254,11 +267,16 @@ reach reach_of(const inspection& found) {
   return {!found.udp, !found.tcp || found.tcp == errc::busy};
 }
 
-finding healthy(const case_file& evidence) {
-  const std::string phase(to_string(evidence.name_holder.value_or(evidence.self).phase));
-  return {"none", "",
-          subject_of(evidence) + " is a " + phase + " member; UDP and TCP work " +
-              (evidence.to_us ? "in both directions." : "from here to there.")};
+finding healthy(const case_file& evidence, const ring_table& ring) {
+  const member subject = evidence.name_holder.value_or(evidence.self);
+  std::string text = subject_of(evidence) + " is a healthy, " +
+                     std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
+                     (evidence.to_us ? "in both directions." : "from here to there.");
+  if (subject.phase == member_phase::serving && !has_share(ring, subject.name))
+    text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
+  if (!evidence.health.faults.empty())
+    text += " But the cluster is unhealthy: " + evidence.health.faults.front().text + '.';
+  return {"none", "", text};
 }
 
 finding unheard_of(const std::string& name) {
@@ -271,7 +289,7 @@ finding unheard_of(const std::string& name) {
 finding displaced(const member& known, const std::string& by) {
   return {"process_gone", "there",
           process_at(known.name, known.address) + " is not running, and " + base::quoted(by) +
-              " answers there: start it elsewhere, or give it up with lifering forget."};
+              " answers there: start it elsewhere, or force it to leave with lifering forget."};
 }
 
 }  // namespace lifering::control

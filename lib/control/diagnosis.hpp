@@ -5,10 +5,13 @@
 #include <chrono>
 #include <lifering/cluster/member.hpp>
 #include <lifering/detail/diagnostics.hpp>
+#include <lifering/ring.hpp>
 #include <map>
 #include <optional>
 #include <string>
 #include <vector>
+
+#include "control/verdict.hpp"
 
 namespace lifering::control {
 
@@ -50,25 +53,24 @@ struct case_file {
   reach_by_member witnesses_to_it{};  ///< Whether each witness can reach the process.
   reach_by_member witnesses_to_us{};  ///< Whether each witness can reach us.
   std::size_t other_failures = 0;     ///< How many other members have failed.
-  bool ignores_queries = false;
   /// For how much longer the process stays out of the ring, if it is held down.
   std::optional<std::chrono::milliseconds> hold_down{};
-  std::size_t bootstrap_expect = 0;  ///< Our own option, which all members should share.
-  std::size_t weighted_members = 0;  ///< How many present members count towards it.
-  bool is_founded = false;           ///< Whether any of them is past the phase `joining`.
+  verdict health{};  ///< Of the whole cluster, if `name_holder` is set.
 
   /// `found.udp` and `found.tcp` are error codes, so an empty one means an answer.
   bool has_answered() const { return !found.udp || !found.tcp; }
   bool is_silent() const { return !has_answered() && !found.tcp_connected; }
 };
 
-/// All faults that the evidence shows; none if the process is a healthy member.
+/// All faults that the evidence shows, and then those for which the verdict names the process. None
+/// if it is a healthy member.
 std::vector<finding> diagnose(const case_file& evidence);
 
 /// Explains a packet or join that the member `by` rejected `age` ago.
 finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age);
 
-finding healthy(const case_file& evidence);
+/// `ring` is the one that the verdict names.
+finding healthy(const case_file& evidence, const ring_table& ring);
 finding unheard_of(const std::string& name);
 
 /// The finding that `known` is not running, since a process with the name `by` answers at its

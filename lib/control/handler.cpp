@@ -132,7 +132,8 @@ pending_call handler::operator()(request asked, callback<response> done) const {
   constexpr int busy_workers_max = 64;
   context& on = *context_;
   const auto& thread = extension(on.cluster).callbacks();
-  if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics"))
+  if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics") &&
+      !asked.query.contains("wait"))
     return base::answer_now(thread, done, route_request(on, asked));
   if (on.is_closing)
     return base::answer_now(thread, done, error_reply(503, "this member is stopping"));

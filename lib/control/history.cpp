@@ -3,24 +3,53 @@
 #include <algorithm>
 #include <lifering/cluster/monitor.hpp>
 
+#include "control/json.hpp"
+
 namespace lifering::control {
+namespace {
+
+/// What a member can change about itself. Every event shows its address anyway.
+constexpr const char* changeable_fields[] = {"phase",    "weight", "service",
+                                             "services", "meta",   "claims"};
+
+std::vector<std::size_t> hash_fields(const member& subject) {
+  json fields = subject;
+  for (const auto& [ring, claims] : subject.claims)
+    fields["claims"].push_back({ring, claims.pins, claims.segments, claims.dedicated});
+  std::vector<std::size_t> hashes;
+  for (const char* name : changeable_fields)
+    hashes.push_back(std::hash<std::string>()(serialize(fields[name])));
+  return hashes;
+}
+
+}  // namespace
 
 history::history(cluster& member)
     : names_max_(monitor(member).settings().limits.members +
                  monitor(member).settings().limits.tombstones),
-      subscription_(member, [this](const event& change) { record(change); }) {}
+      subscription_(member, [this](const event& change) { record(change); }) {
+  const base::unique_lock lock(mutex_);
+  members_.try_emplace(member.name(), last_seen{{}, hash_fields(member.self())});
+  for (const auto& each : member.members())
+    members_.try_emplace(each.name, last_seen{{}, hash_fields(each)});
+}
 
 void history::record(const event& change) {
-  entry next{std::visit([](const auto& each) { return each.number; }, change),
-             "data: " + to_json(change) + "\n\n"};
+  json object = change;
   const base::unique_lock lock(mutex_);
-  events_.push_back(std::move(next));
+  if (const auto* about = std::get_if<member_event>(&change)) {
+    last_seen& seen = members_[about->subject.name];
+    const auto before = std::exchange(seen.field_hashes, hash_fields(about->subject));
+    if (about->kind != event_kind::updated || about->restarted) seen.since = about->time;
+    for (std::size_t i = 0; about->kind == event_kind::updated && i < before.size(); ++i)
+      if (before[i] != seen.field_hashes[i]) object["changed"].push_back(changeable_fields[i]);
+  }
+  if (members_.size() > names_max_) {
+    members_.erase(
+        std::ranges::min_element(members_, {}, [](const auto& each) { return each.second.since; }));
+  }
+  events_.push_back({object["number"].get<std::uint64_t>(), "data: " + serialize(object) + "\n\n"});
   if (events_.size() > events_max) events_.pop_front();
-  const auto* about = std::get_if<member_event>(&change);
-  if (about != nullptr && (about->kind != event_kind::updated || about->restarted))
-    since_[about->subject.name] = about->time;
-  if (since_.size() > names_max_)
-    since_.erase(std::ranges::min_element(since_, {}, &decltype(since_)::value_type::second));
   recorded_.notify_all();
 }
 
@@ -47,8 +76,8 @@ std::string history::read(std::uint64_t& position, std::chrono::milliseconds wai
 
 std::optional<history::time_point> history::since(const std::string& name) const {
   const base::unique_lock lock(mutex_);
-  const auto found = since_.find(name);
-  return found == since_.end() ? std::nullopt : std::optional(found->second);
+  const auto found = members_.find(name);
+  return found == members_.end() ? std::nullopt : found->second.since;
 }
 
 }  // namespace lifering::control

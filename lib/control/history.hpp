@@ -5,10 +5,11 @@
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
-#include <lifering/control.hpp>
+#include <lifering/cluster.hpp>
 #include <map>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "base/mutex.hpp"
 #include "control/subscription.hpp"
@@ -45,6 +46,11 @@ class history {
     std::string text;
   };
 
+  struct last_seen {
+    std::optional<time_point> since;
+    std::vector<std::size_t> field_hashes;  ///< They tell what the next `updated` has changed.
+  };
+
   void record(const event& change);
 
   const time_point started_ = std::chrono::system_clock::now();
@@ -52,7 +58,7 @@ class history {
   mutable base::mutex mutex_;
   mutable std::condition_variable recorded_;
   std::deque<entry> events_ LIFERING_GUARDED_BY(mutex_);
-  std::map<std::string, time_point> since_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, last_seen> members_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that its listener runs only while the other fields exist.
   const subscription subscription_;
 };

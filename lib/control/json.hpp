@@ -2,7 +2,6 @@
 #pragma once
 
 #include <chrono>
-#include <cstdint>
 #include <lifering/cluster/json.hpp>
 #include <lifering/control.hpp>
 #include <nlohmann/json.hpp>
@@ -19,8 +18,9 @@ json parse_answer(const std::string& text);
 /// Seconds since 1970, to the millisecond.
 double unix_seconds(std::chrono::system_clock::time_point time);
 
-/// 16 hexadecimal digits.
-std::string fingerprint_text(std::uint64_t fingerprint);
+/// The value on one line. Names and keys may contain bytes that are not UTF-8, for which dump()
+/// would throw by default; here they are replaced.
+std::string serialize(const json& value);
 
 response reply(const json& body, int status = 200);
 

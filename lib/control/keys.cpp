@@ -34,7 +34,6 @@
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
-#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {
@@ -195,21 +194,23 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
 /// come back, for as long as its failure is remembered: it may be running on the other side of a
 /// partition.
 void require_whole_cluster(cluster& asker, bool without_left) {
-  auto found = survey(asker, absence::any);
-  found.has_owners = true;  // A rotation is safe even if all members are drained.
-  // So it is while data moves, which a balancer may cause at any time. But a degraded service may
-  // know of a member that gossip doesn't reach.
-  found.unsettled.clear();
-  if (without_left) found.expected = 0;
-  std::string explanation;
-  for (const auto& problem : found.problems())
-    explanation += problem + "; ";
-  if (!explanation.empty()) {
+  const survey heard = take_survey(asker, {}, depth::any_absence);
+  verdict found = judge(asker, heard, heard.members, absence::any);
+  // A rotation is safe even if all members are drained. So it is while data moves, which a balancer
+  // may cause at any time. But a degraded service may know of a member that gossip doesn't reach.
+  std::erase_if(found.faults, [without_left](const fault& each) {
+    return each.cause == "no_owners" || each.cause == "unsettled" ||
+           (each.cause == "bootstrap" && without_left);
+  });
+  if (!found.faults.empty()) {
+    std::string explanation;
+    for (const fault& each : found.faults)
+      explanation += each.text + "; ";
     explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
-    if (!found.failed.empty()) {
-      explanation += "; wait, or give a member up with: lifering forget " +
-                     base::escaped(found.failed.front(), " ") + " (then rotate --without-left)";
-    } else if (std::exchange(found.expected, 0) > 0 && found.problems().empty()) {
+    if (const auto failed = found.with("failed"); !failed.empty()) {
+      explanation += "; wait, or force a member to leave with: lifering forget " +
+                     base::escaped(failed.front(), " ") + " (then rotate --without-left)";
+    } else if (found.faults.front().cause == "bootstrap") {
       explanation += "; if the cluster has shrunk on purpose, rotate --without-left";
     }
     throw http_error(503, explanation);
@@ -268,7 +269,7 @@ response post_rotate(context& on, const request& asked) {
     auto reports = ask_step(on.cluster, std::move(step), timeout);
     for (const auto& [name, report] : before)
       reports.try_emplace(name, key_report{.problem = "left during the rotation"});
-    require_no_problem(reports, 503, otherwise + "; rotate again when all members are well");
+    require_no_problem(reports, 503, otherwise + "; rotate again when the cluster is healthy");
   };
   const auto [id, new_key] = make_new_key(*monitor(on.cluster).settings().keys);
   try {

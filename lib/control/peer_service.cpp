@@ -25,9 +25,11 @@ peer_service::~peer_service() {
   extension(cluster_).detach(*this);
 }
 
-// Changes of keys are not among these, since they are refused without encryption.
+// Changes of keys are not among these, since they are refused without encryption. A confirmation
+// changes nothing, but makes us ping all peers, so a forged datagram must not cause one either.
 bool peer_service::changes_member(std::string_view asked, std::string_view payload) const {
-  return asked == topic::phase || (asked == topic::balancer && payload != "status");
+  return asked == topic::phase || asked == topic::confirmed ||
+         (asked == topic::balancer && payload != "status");
 }
 
 void peer_service::log_change(const incoming_query& query, const std::string& what) const {
@@ -49,6 +51,15 @@ std::chrono::milliseconds query_timeout(const cluster& asker, std::size_t member
 
 std::chrono::milliseconds query_timeout(const cluster& asker) {
   return query_timeout(asker, asker.members().size());
+}
+
+std::future<result<inspection>> begin_inspection(const cluster& asker, const endpoint& address) {
+  std::promise<result<inspection>> inspected;
+  auto pending = inspected.get_future();
+  extension(asker).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
+    inspected.set_value(std::move(found));
+  });
+  return pending;
 }
 
 const member& member_after(const member_list& members, const std::string& name) {

@@ -1,12 +1,15 @@
 // The queries that members send each other to answer /status, /keys, /why and /phase.
 #pragma once
 
+#include <atomic>
 #include <chrono>
 #include <functional>
+#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -21,6 +24,9 @@ inline constexpr char reach[] = "lifering.reach";
 inline constexpr char rejections[] = "lifering.rejections";
 inline constexpr char balancer[] = "lifering.balancer.operator";  ///< Balancers answer this one.
 }  // namespace topic
+
+/// The answer to topic::reach if both protocols work. A dash stands for one that doesn't.
+inline constexpr char reached_by_both[] = "udp tcp";
 
 /// Answers those queries for as long as it exists, on the thread that runs the cluster's listeners.
 /// Each answer_ function is defined in the source file of the route that sends the query.
@@ -46,6 +52,10 @@ class peer_service : part {
   cluster& cluster_;
   /// The id of the key that the most recent rotation has installed on this member.
   std::string rotating_to_;
+  /// Until when a routine survey need not try the path to the next member. An inspection that sets
+  /// it may end after this object.
+  const std::shared_ptr<std::atomic<std::chrono::steady_clock::time_point>> path_trusted_until_ =
+      std::make_shared<std::atomic<std::chrono::steady_clock::time_point>>();
   std::vector<lifering::listener> listeners_;
 };
 
@@ -56,6 +66,10 @@ std::chrono::milliseconds sweep_time(const cluster& asker, std::size_t members);
 /// resend it about twenty times to one that does not answer. That is 2 s with the default options.
 std::chrono::milliseconds query_timeout(const cluster& asker, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& asker);
+
+/// Asks over UDP and TCP who listens at that address. A blocked callback of the application delays
+/// the result, so wait for it with a timeout.
+std::future<result<inspection>> begin_inspection(const cluster& asker, const endpoint& address);
 
 /// The member that follows this name in a list that is not empty. The first follows the last.
 const member& member_after(const member_list& members, const std::string& name);

@@ -7,7 +7,6 @@
 
 #include "base/text.hpp"
 #include "control/routes.hpp"
-#include "control/status.hpp"
 
 namespace lifering::control {
 namespace {

@@ -16,6 +16,7 @@
 #include "base/fork.hpp"
 #include "base/mutex.hpp"
 #include "base/thread_pool.hpp"
+#include "control/health_monitor.hpp"
 #include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
@@ -32,6 +33,7 @@ struct context {
   history events;
   peer_service peers{cluster};
   table_feed tables{cluster};
+  health_monitor health{cluster};
 
   /// The ring that would result if all members were serving. It is kept, since changing a ring is
   /// much quicker than building one.
@@ -83,6 +85,15 @@ std::string ring_name_of(const context& on, const request& asked);
 /// Where a client sends its requests for a member of that ring. The named service of
 /// the cache is a port on which only members are understood, so `service` stands in for it.
 std::string address_for_clients(const member& of, const std::string& ring);
+
+/// Waits until the rings of all members have the last change of the named member's record. Returns
+/// the reason if that doesn't happen in time, and an empty text otherwise.
+std::string unconfirmed_change(cluster& asker, const std::string& name,
+                               std::chrono::milliseconds timeout);
+
+/// The fields that /status and /overview share: `well`, `headline`, `summary`, `problems` and
+/// `suspect`.
+json verdict_fields(const verdict& found);
 
 // table_feed.cpp
 response get_table(context& on, const request& asked);

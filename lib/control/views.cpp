@@ -38,29 +38,22 @@ class member_rows {
         missing_(extension(on.cluster).missing()) {}
 
   bool is_self(const member& of) const { return of.name == monitor(on_.cluster).settings().name; }
-  bool is_missing(const member& of) const {
-    return std::ranges::binary_search(missing_, of.name, {}, &member::name);
-  }
   const peer_status& contact(const member& of) const {
     static const peer_status none{};
     const auto peer = std::ranges::lower_bound(peers_, of.name, {}, &peer_status::name);
     return peer != peers_.end() && peer->name == of.name ? *peer : none;
   }
-  json ring(const member& of) const {
-    const auto agrees = contact(of).agrees;
-    return !agrees ? json() : json(*agrees ? "same" : "other");
-  }
 
   json row(const member& of) const {
     json made = of;
-    made["missing"] = is_missing(of);
+    made["missing"] = std::ranges::binary_search(missing_, of.name, {}, &member::name);
     const auto since = is_self(of) ? on_.events.started() : on_.events.since(of.name);
     const peer_status& peer = contact(of);
     made["since"] = since ? json(unix_seconds(*since)) : json();
     made["heard"] =
         peer.heard_ago ? json(std::chrono::duration<double>(*peer.heard_ago).count()) : json();
     made["rtt"] = peer.round_trip ? json(peer.round_trip->count()) : json();
-    made["ring"] = ring(of);
+    made["ring"] = !peer.agrees ? json() : json(*peer.agrees ? "same" : "other");
     return made;
   }
 
@@ -160,7 +153,16 @@ response get_ring(context& on, const request& asked) {
 
 response get_overview(context& on, const request& asked) {
   constexpr std::size_t rows_max = 200;
-  const ring_shares found = shares_of(on, ring_name_of(on, asked));
+  const std::string ring = ring_name_of(on, asked);
+  // That is long enough to find a silent member. Only the page's later polls don't wait.
+  const bool waits = !asked.query.contains("wait") || flag_of(asked, "wait");
+  const verdict health =
+      on.health.latest(health_monitor::scope::all, std::chrono::milliseconds(waits ? 3500 : 0));
+  const auto fault_of = [&health](const member& each) {
+    const auto cause = health.unhealthy.find(each.name);
+    return cause == health.unhealthy.end() ? "" : cause->second;
+  };
+  const ring_shares found = shares_of(on, ring);
   const member_rows format(on);
   const std::string sought = asked.query.contains("find") ? parameter(asked, "find") : "";
   std::size_t matches = 0;
@@ -171,8 +173,7 @@ response get_overview(context& on, const request& asked) {
     const bool is_match = !sought.empty() && (each.name.find(sought) != std::string::npos ||
                                               each.address.to_string().starts_with(sought));
     const bool is_sought = is_match && ++matches <= rows_max / 2;
-    const bool is_troubled = each.state == member_state::suspect || format.is_missing(each) ||
-                             format.contact(each).agrees == false;
+    const bool is_troubled = each.state == member_state::suspect || !fault_of(each).empty();
     const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
     const int urgency = format.is_self(each) || is_sought ? 0 : is_troubled ? 1 : serves ? 3 : 2;
     by_urgency.emplace_back(urgency, i);
@@ -185,33 +186,35 @@ response get_overview(context& on, const request& asked) {
     double share = 0;
     double full_share = 0;
   };
-  std::map<std::tuple<member_state, member_phase, std::string, bool, json>, group> groups;
+  std::map<std::tuple<member_state, member_phase, std::string, std::string>, group> groups;
   auto rows = json::array();
   for (const auto& [urgency, i] : by_urgency) {
     const member& each = found.members[i];
     if (rows.size() < rows_max) {
       rows.push_back(format.row(each));
-      rows.back().update({{"share", found.now[i]}, {"full_share", found.if_all_served[i]}});
+      rows.back().update({{"share", found.now[i]},
+                          {"full_share", found.if_all_served[i]},
+                          {"fault", fault_of(each)}});
       continue;
     }
-    group& alike =
-        groups[{each.state, each.phase, each.zone, format.is_missing(each), format.ring(each)}];
+    group& alike = groups[{each.state, each.phase, each.zone, fault_of(each)}];
     alike = {alike.count + 1, alike.share + found.now[i],
              alike.full_share + found.if_all_served[i]};
   }
   json answer = format.listing(std::move(rows));
-  answer.update({{"fingerprint", fingerprint_text(found.ring.fingerprint())},
+  answer.update(verdict_fields(health));
+  answer.update({{"ring", ring},
+                 {"fingerprint", fingerprint_text(found.ring.fingerprint())},
                  {"rings", offered_services(on.cluster)},
                  {"matches", matches},
                  {"others", json::array()}});
   for (const auto& [traits, alike] : groups) {
-    const auto& [state, phase, zone, is_missing, ring] = traits;
+    const auto& [state, phase, zone, cause] = traits;
     answer["others"].push_back({{"count", alike.count},
                                 {"state", to_string(state)},
                                 {"phase", to_string(phase)},
                                 {"zone", zone},
-                                {"missing", is_missing},
-                                {"ring", ring},
+                                {"fault", cause},
                                 {"share", alike.share},
                                 {"full_share", alike.full_share}});
   }
@@ -244,8 +247,18 @@ response get_events(context& on, const request& asked) {
           }};
 }
 
-response get_metrics(context& on, const request&) {
+response get_metrics(context& on, const request& asked) {
+  // A survey takes longer only if a member or a path is down, and must not delay the scrape then.
+  const std::chrono::milliseconds patience(flag_of(asked, "wait") ? 250 : 0);
+  const verdict health = on.health.latest(health_monitor::scope::sample, patience);
   std::vector<metric> all = monitor(on.cluster).stats();
+  const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
+    all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
+  };
+  add_gauge("cluster_healthy", "1 if lifering status at this member finds no fault.",
+            health.faults.empty());
+  add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
+            !health.unhealthy.contains(on.cluster.name()));
   // The gauge lifering_ring_fingerprint is a number, which is rounded to 53 bits. This label has
   // the exact value, in the form that the log and the JSON use.
   all.push_back({"ring_info",

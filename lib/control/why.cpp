@@ -7,6 +7,7 @@
 // rejected.
 #include <algorithm>
 #include <future>
+#include <lifering/cluster/routing.hpp>
 
 #include "base/socket_address.hpp"
 #include "base/text.hpp"
@@ -106,15 +107,28 @@ bool is_inspectable(const endpoint& address) {
   return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }
 
+/// A survey tries only the paths between neighbours. So it is told of the one that has failed here,
+/// and keeps trying that for as long as it is blocked.
+std::optional<blocked_path> failed_path(const case_file& evidence) {
+  if (diagnose(evidence).empty()) return std::nullopt;
+  reach_by_member paths = evidence.witnesses_to_it;
+  paths[evidence.self.name] = reach_of(evidence.found);
+  for (const auto& [from, reached] : paths)
+    if (!reached.udp || !reached.tcp) return {{from, evidence.found.name}};
+  return {{evidence.found.name, evidence.self.name}};
+}
+
 class investigation {
  public:
-  investigation(cluster& asker, const std::string& target)
-      : cluster_(asker), target_(target), rejections_(collect_rejections(asker, target)) {}
+  investigation(context& on, const std::string& target)
+      : cluster_(on.cluster),
+        health_(on.health),
+        target_(target),
+        rejections_(collect_rejections(on.cluster, target)) {}
 
   std::vector<finding> run();
 
  private:
-  std::future<result<inspection>> begin_inspection(const endpoint& address);
   inspection await(std::future<result<inspection>> pending);
   reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked);
   std::vector<std::string> choose_witnesses(const std::string& subject);
@@ -123,10 +137,14 @@ class investigation {
   template <class Predicate>
   bool add_first_report(Predicate is_relevant);
   void add_unknown_senders();
+  void add_healthy(const case_file& evidence) {
+    findings_.push_back(healthy(evidence, routing(cluster_, evidence.health.ring).snapshot()));
+  }
   void explain_member(const member& known);
   void explain_address(const endpoint& address);
 
   cluster& cluster_;
+  health_monitor& health_;
   const std::string target_;
   const std::vector<reported_rejection> rejections_;
   std::vector<endpoint> examined_;
@@ -135,15 +153,6 @@ class investigation {
   /// has confirmed.
   std::ptrdiff_t next_confirmed_ = 0;
 };
-
-std::future<result<inspection>> investigation::begin_inspection(const endpoint& address) {
-  std::promise<result<inspection>> inspected;
-  auto pending = inspected.get_future();
-  extension(cluster_).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
-    inspected.set_value(std::move(found));
-  });
-  return pending;
-}
 
 inspection investigation::await(std::future<result<inspection>> pending) {
   if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
@@ -182,7 +191,7 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   examined_.push_back(address);
   for (const auto& each : monitor(cluster_).tombstones())
     if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
-  auto pending = begin_inspection(address);
+  auto pending = begin_inspection(cluster_, address);
   if (expected) {
     auto asked = choose_witnesses(expected->name);
     if (expected->present()) asked.push_back(expected->name);
@@ -198,23 +207,17 @@ case_file investigation::examine(const endpoint& address, std::optional<member> 
   if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
     evidence.hold_down = hold_downs.at(found.name);
   const auto members = cluster_.members();
-  evidence.bootstrap_expect = monitor(cluster_).settings().bootstrap_expect;
-  for (const auto& each : members) {
-    if (each.weight.owns_nothing()) continue;
-    ++evidence.weighted_members;
-    if (each.phase != member_phase::joining) evidence.is_founded = true;
-  }
   if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
   if (found.advertised != address) {
-    evidence.answers_as_advertised = is_inspectable(found.advertised) &&
-                                     await(begin_inspection(found.advertised)).name == found.name;
+    evidence.answers_as_advertised =
+        is_inspectable(found.advertised) &&
+        await(begin_inspection(cluster_, found.advertised)).name == found.name;
   }
-  if (evidence.name_holder && !evidence.to_us)
-    evidence.ignores_queries = !messenger(cluster_)
-                                    .query({topic::view, "", {found.name}}, query_timeout(cluster_))
-                                    .or_throw()
-                                    .silent.empty();
   evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
+  if (evidence.name_holder) {
+    evidence.health =
+        health_.examine(health_monitor::scope::sample, found.name, failed_path(evidence)).found;
+  }
   return evidence;
 }
 
@@ -286,14 +289,14 @@ void investigation::explain_member(const member& known) {
       return each.what.name == known.name && each.what.reason == errc::name_in_use &&
              std::ranges::none_of(cluster_.members(), is_there);
     });
-    findings_.push_back(healthy(evidence));
+    add_healthy(evidence);
   }
 }
 
 void investigation::explain_address(const endpoint& address) {
   const auto evidence = examine(address, find_known(cluster_, &member::address, address));
   findings_ = diagnose(evidence);
-  if (findings_.empty()) findings_.push_back(healthy(evidence));
+  if (findings_.empty()) add_healthy(evidence);
   const auto report =
       std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
   if (!evidence.is_silent() || report == rejections_.end()) return;
@@ -365,7 +368,7 @@ response get_why(context& on, const request& asked) {
   if (target.empty() || target.size() > 255)
     throw http_error(400,
                      "the target is a member's name or HOST:PORT, not " + base::quoted(target));
-  const auto all = investigation(on.cluster, target).run();
+  const auto all = investigation(on, target).run();
   auto findings = json::array();
   for (const auto& each : all)
     findings.push_back(

@@ -132,7 +132,7 @@ class played_peers final : public transport {
     gossip(swim::update_kind::alive, add(), pause);
   }
 
-  /// The peers will answer GET /status as those of a cluster that is well.
+  /// The peers will answer GET /status as those of a healthy cluster.
   void prepare_survey(const member_list& members) {
     std::string all;
     for (const member& each : members)
@@ -319,7 +319,7 @@ int main(int argc, char** argv) {
     } else if (step == "status") {
       others->prepare_survey(member.members());
       const control::handler routes(member);
-      for (const char* path : {"/overview", "/status"}) {
+      for (const char* path : {"/status", "/overview"}) {
         const auto start = steady::now();
         const auto body = during([&] { return routes({"GET", path}).body; }, rest);
         std::printf("%s: %zu kB in %.2f s, %zu questions%s%s\n", path, body.size() / 1000,
@@ -328,6 +328,7 @@ int main(int argc, char** argv) {
                     body.find("Large clusters") != body.npos ? ", with advice" : "");
       }
     } else if (step.starts_with("serve:")) {
+      others->prepare_survey(member.members());
       const auto read_line = [] { return std::cin.ignore(1000, '\n').good(); };
       for (bool rolls = false; during(read_line, [&] { rolls ? roll() : rest(); });)
         rolls = !rolls;

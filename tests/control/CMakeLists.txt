@@ -22,6 +22,15 @@ if(TARGET lifering::ownership)
   target_compile_definitions(control_holders_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
 endif()
 
+# The broad cases of lib/control and lib/client for the short run, which cost next to nothing to compile.
+set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/verdict_test.py $<TARGET_FILE:lifering-agent>)
+lifering_add_test(control.verdicts COMMAND ${verdict_test} Verdicts LABELS process WAITS)
+lifering_add_test(control.all_routes COMMAND ${verdict_test} Routes LABELS process WAITS)
+lifering_add_test(control.commands COMMAND ${verdict_test} $<TARGET_FILE:lifering-cli> Commands LABELS process long WAITS)
+if(TARGET outside_client)
+  lifering_add_test(control.outside_client COMMAND outside_client LABELS process WAITS)
+endif()
+
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)
   set(files ${PROJECT_SOURCE_DIR}/examples/deploy)

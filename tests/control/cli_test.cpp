@@ -228,8 +228,8 @@ TEST_CASE("status names a member that is out of file descriptors, and blames no 
   CHECK(eventually([&] {
     return ask_at(at, {"status"})
         .out.starts_with(
-            "Not well, with 2 present: \"b\" is out of file descriptors, so raise its limit or "
-            "restart it.\n");
+            "Unhealthy, with 2 present: \"b\" is out of file descriptors, so raise its limit or "
+            "restart it. Try: lifering why b\n");
   }));
 
   REQUIRE(::prlimit(second.own().pid(), RLIMIT_NOFILE, &usual, nullptr) == 0);

@@ -336,7 +336,7 @@ TEST_CASE("a new address is a new table, which is sent as a few bytes of changes
   member.start();
   const auto first = parse_table(handle({"GET", "/ring/table"}).body, {}).or_throw();
   const auto ask = [&](const char* name, const char* value) {
-    const auto tag = lifering::control::fingerprint_text(first.tag);
+    const auto tag = lifering::fingerprint_text(first.tag);
     return handle({"GET", "/ring/table", {{name, value}, {"after", tag}, {"timeout_ms", "0"}}});
   };
   CHECK(ask("format", "1").status == 204);
@@ -382,7 +382,7 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
       }
       REQUIRE((found == expected));
       python.take_lines();
-      python.write(lifering::control::fingerprint_text(ring.fingerprint()) + '\n');
+      python.write(lifering::fingerprint_text(ring.fingerprint()) + '\n');
       const auto line = python.wait_for_line([](auto&) { return true; }, agent_patience);
       INFO(python.errors());
       REQUIRE((line == expected));
@@ -484,7 +484,7 @@ TEST_CASE("both clients turn from the smaller side of a partition to the larger"
     const auto ring = client.ring();
     return ring.members().size() == 3 && ring.members()[0].name == "c";
   }));
-  python.write(lifering::control::fingerprint_text(client.ring().fingerprint()) + '\n');
+  python.write(lifering::fingerprint_text(client.ring().fingerprint()) + '\n');
   CHECK(python.wait_for_line([](auto&) { return true; }, agent_patience));
   CHECK(eventually([&] { return of_minority.ring().members().size() == 2; }));
 }

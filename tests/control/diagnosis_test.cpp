@@ -68,8 +68,9 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
       {"held_down there", [](case_file& c) { c.hold_down = std::chrono::seconds{1}; }},
       {"not_joined there", [](case_file& c) { c.name_holder.reset(); }},
       {"not_joined here", [](case_file& c) { c.self.name = "b", c.is_joined = false; }},
-      {"", [](case_file& c) { c.bootstrap_expect = 3, c.is_founded = true; }},
-      {"no_queries there", [](case_file& c) { c.ignores_queries = true; }}};
+      {"", [](case_file& c) { c.health.faults = {{"degraded", {"c"}, ""}}; }},
+      {"degraded there", [](case_file& c) { c.health.faults = {{"degraded", {"c", "b"}, ""}}; }},
+      {"no_queries there", [](case_file& c) { c.health.faults = {{"silent", {"b"}, ""}}; }}};
   // clang-format on
   for (const auto& row : rows) {
     INFO("row " << &row - rows);

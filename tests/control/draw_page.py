@@ -12,6 +12,6 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.open(cluster.url + "?key=user:2")
     browser.await_text("h1", "All 5 members agree")
     agents[2].kill()
-    browser.await_text("h1", "cache-3 failed")
+    browser.await_text("h1", '"cache-3" has failed')
     time.sleep(2)  # The ring's animation.
     browser.screenshot(sys.argv[2])

@@ -106,10 +106,11 @@ TEST_CASE_METHOD(two_members, "status names the error of a member whose every ac
   REQUIRE(becomes_well());
   CHECK(on_a.keep_active("acme"));
   CHECK(fails_saying("fails for \"acme\": wrong password", {"status"}));
+  CHECK(fails_saying("is unhealthy*wrong password", {"why", "a"}));
 }
 
 TEST_CASE_METHOD(two_members,
-                 "an empty default ring is not well, though the main ring has owners") {
+                 "an empty default ring is unhealthy, though the main ring has owners") {
   for (lifering::cluster* each : {&a, &b})
     each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));

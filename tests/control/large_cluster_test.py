@@ -20,7 +20,7 @@ with Browser() as browser, Cluster(None) as cluster:
     cluster.callback(member.kill)
     member.stdout.readline()
     browser.open(cluster.url)
-    browser.await_text("h1", "All 10,000 members")
+    browser.await_text("h1", "All 10000 members agree")
     browser.await_text("#expand", "Show 200 of 10,000 members")
     browser.await_text("#ring", "others: 33")
 
@@ -34,7 +34,7 @@ with Browser() as browser, Cluster(None) as cluster:
     find("")
 
     print(file=member.stdin, flush=True)
-    browser.await_text("#detail", " left")
+    browser.await_text("#events", " left")
     sizes = eventually(lambda: browser.evaluate(
         "performance.getEntriesByType('resource').map(each => each.decodedBodySize)"))
     assert max(sizes) < 150_000, max(sizes)

@@ -83,14 +83,14 @@ struct operated_trio {
 
 }  // namespace
 
-TEST_CASE("a member that is alone is not well, and rotates no key", "[operations]") {
+TEST_CASE("a member that is alone is unhealthy, and rotates no key", "[operations]") {
   operated_member alone(operated_options("alone"));
   CHECK_THAT(alone.status(),
              ContainsSubstring(R"("well":false,"problems":["this member is alone"])"));
   CHECK(alone.rotate().status == 503);
 }
 
-TEST_CASE_METHOD(operated_trio, "status is well right after a change", "[operations]") {
+TEST_CASE_METHOD(operated_trio, "status is healthy right after a change", "[operations]") {
   b.routes.reset();  // A member without the control library counts by its ring.
   c.member.drain();
   CHECK_THAT(a.status(),

@@ -1,5 +1,6 @@
 """The status page in Chromium, with real agents: page_test.py AGENT"""
 import json
+import os
 import shutil
 import sys
 import tempfile
@@ -39,9 +40,10 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     browser.await_text("h1", "All 4 members agree")
     killed = time.monotonic()
     victim.kill()
-    browser.await_text("h1", "victim failed")
+    browser.await_text("h1", '"victim" has failed')
     print(f"the page showed a crash after {time.monotonic() - killed:.2f} s")
-    browser.await_text("#announcement", "victim failed; its 25\u00a0% of the keys moved")
+    browser.await_text("#detail", json.load(fetch(cluster.url + "status"))["summary"])
+    assert browser.evaluate("document.title.startsWith('\u2715')")
     eventually(lambda: browser.evaluate("document.querySelectorAll('.ribbon.alarm').length") == 3)
 
     # A web page can't drain the member, although its request arrives.
@@ -65,9 +67,11 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     victim = cluster.start("victim")
     browser.open(cluster.url)
     browser.await_text("h1", "All 3 members agree")
+    os.write(victim.stdin.fileno(), b"set-weight 2\n")
+    browser.await_text("#events", "victim changed to the weight 2")
     victim.kill()
     browser.await_text("h1", "Both members agree")
-    browser.await_text("#detail", "victim failed")
+    browser.await_text("#events", "victim failed")
     eventually(lambda: browser.evaluate("!document.querySelector('#ring .alarm, #members .alarm')"))
 
     # The metrics of services become tables. The agent has no such service, so the page's request is answered here.

@@ -1,9 +1,11 @@
 // What each route answers and changes, on members in memory. The fields are those of the guide's
 // page on HTTP, on which `lifering` and the status page rely.
+#include <deque>
 #include <lifering/control.hpp>
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
+#include "control/json.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
 
@@ -101,20 +103,23 @@ TEST_CASE("a member and each kind of event have their fields in JSON") {
   const member subject{"a", 2, 3, member_state::suspect, member_phase::draining,
                        endpoint::v4({10, 0, 0, 1}, 80), 1.5, "s", {{"db", "d"}}, "z", "m", {}, "v"};
   // clang-format on
-  CHECK(to_json(subject) ==
+  CHECK(control::serialize(subject) ==
         R"({"name":"a","epoch":2,"address":"10.0.0.1:80","incarnation":3,"state":"suspect",)"
         R"("weight":1.5,"zone":"z","meta":"m","service":"s","phase":"draining",)"
         R"("services":{"db":"d"},"version":"v"})");
   const std::chrono::system_clock::time_point time(1500ms);
   const std::pair<event, std::string> rows[] = {
       {member_event{event_kind::declared_failed, 7, time, 0, subject, true},
-       R"("evicted","name":"a","address":"10.0.0.1:80","phase":"draining","restarted":true})"},
+       R"("evicted","t":1.5,"member":)" + control::serialize(subject) + R"(,"restarted":true)"},
       {ring_event{7, time, 1, 0xab, 3, 0.25},
-       R"("ring","fingerprint":"00000000000000ab","members":3,"moved":0.25})"},
-      {readiness_event{7, time, {false, "why"}}, R"("readiness","ready":false,"reason":"why"})"},
-      {end_event{7, time, end_cause::superseded}, R"("end","cause":"superseded"})"}};
+       R"("ring","t":1.5,"version":1,"fingerprint":"00000000000000ab","members":3,"moved":0.25,)"
+       R"("before":")" +
+           fingerprint_text(ring_snapshot().fingerprint()) + '"'},
+      {readiness_event{7, time, {false, "why"}},
+       R"("readiness","t":1.5,"ready":false,"reason":"why")"},
+      {end_event{7, time, end_cause::superseded}, R"("end","t":1.5,"cause":"superseded")"}};
   for (const auto& row : rows)
-    CHECK(to_json(row.first) == R"({"number":7,"time":1.5,"kind":)" + row.second);
+    CHECK(control::serialize(row.first) == R"({"event":)" + row.second + R"(,"number":7})");
 }
 
 TEST_CASE("the routes that change this member say what they have achieved") {
@@ -134,7 +139,7 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   all.a.stop();
   CHECK(all.of_a({"POST", "/drain"}).status == 409);
   const auto stream = all.of_a({"GET", "/events", {{"last", "1"}}});
-  CHECK(json::parse(stream.more(0ms).substr(6))["cause"].text() == "stopped");
+  CHECK(json::parse(stream.more(0ms).substr(6))["reason"].text() == "this member is not running");
   CHECK(stream.more(0ms).empty());
 }
 
@@ -163,6 +168,46 @@ TEST_CASE("status and why name a member that is held down", "[long]") {
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
   }));
+}
+
+TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second", "[long]") {
+  struct watched {
+    explicit watched(const lifering::options& given) : member(given) {}
+    cluster member;
+    lifering::control::handler routes{member};
+  };
+  std::atomic<int> questions = 0;
+  lifering::part store;
+  lifering::testing::network network;
+  std::deque<watched> all;
+  for (int i = 10; i < 50; ++i) {
+    auto options = network.attach(never_failing_options(std::to_string(i)));
+    options.placement.segments = 12;
+    cluster& added = all.emplace_back(options).member;
+    messenger(added).on_query("lifering.view", [&](const lifering::incoming_query& asked) {
+      questions += asked.payload == "routine";
+    });
+    added.start();
+  }
+  for (watched& each : all)
+    REQUIRE(monitor(each.member).wait_for(all.size(), patience));
+  const auto began = std::chrono::steady_clock::now();
+  const auto scrape_comes_to_say = [&](const std::string& line) {
+    return eventually([&] {
+      return all[0].routes({"GET", "/metrics"}).body.find('\n' + line) != std::string::npos;
+    });
+  };
+  const lifering::extension last(all.back().member);  // It is not in the first sample.
+  last.attach(store, "store");
+  last.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
+  CHECK_THAT(all.back().routes({"GET", "/metrics"}).body,
+             ContainsSubstring("\nlifering_member_healthy 0"));
+  CHECK(scrape_comes_to_say("lifering_cluster_healthy 0"));
+  last.detach(store);
+  CHECK(scrape_comes_to_say("lifering_cluster_healthy 1"));
+  const int asked = questions;
+  CHECK(asked > 32);
+  CHECK(asked <= 32 * (2 + (std::chrono::steady_clock::now() - began) / 1s));
 }
 
 TEST_CASE("pins and dedications are made, listed and undone on the ring that is named") {

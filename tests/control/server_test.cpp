@@ -142,7 +142,7 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
   std::uint64_t tag = 0;
   for (const char byte : table.substr(4, 8))
     tag = tag << 8 | static_cast<unsigned char>(byte);
-  const auto route = "GET /ring/table?changes&after=" + control::fingerprint_text(tag);
+  const auto route = "GET /ring/table?changes&after=" + lifering::fingerprint_text(tag);
   CHECK(status_for(http(route + "&timeout_ms=1")) == 204);
   std::list<http_client> followers;
   for (int i = 0; i < 128; ++i)
@@ -324,7 +324,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK_THAT(readiness().body, ContainsSubstring("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, ContainsSubstring(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience),
-             ContainsSubstring(R"(data: {"number":1,)"));
+             ContainsSubstring(R"(data: {"event":"ring",)"));
   member.serve();
   member.stop();
   CHECK(readiness().status == 503);

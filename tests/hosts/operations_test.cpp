@@ -152,9 +152,19 @@ TEST_CASE("why finds a blocked protocol, and the host that blocks it", "[hosts][
   }
   at.net.filter_input(1, "udp dport 7946 drop");  // A witness.
   at.check_why("n3", "none", "");
+
+  // A survey tries only the paths between neighbours, and that which `why` has found blocked.
+  at.net.filter_input(1, "");
+  at.net.filter_input(2, "ip saddr " + at.net.ip(0) + " tcp dport 7946 drop");
+  at.check_why("n2", "tcp_blocked", "between");
+  CHECK(eventually([&] {
+    at.ask({"why", "n2"});
+    return at.ask({"status"})["blocked"].size() == 2;
+  }));
 }
 
-TEST_CASE("status is not well while a member's UDP or TCP is blocked", "[hosts][status-firewall]") {
+TEST_CASE("status is unhealthy while a member's UDP or TCP is blocked",
+          "[hosts][status-firewall]") {
   if (!can_make_hosts()) return;
   site at(4, 4);
   for (const std::string protocol : {"udp", "tcp"}) {

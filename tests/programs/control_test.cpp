@@ -153,7 +153,7 @@ TEST_CASE("a client of a proxy may change nothing, whichever header names it", "
     CHECK_THAT(a.ask("POST /drain", header), ContainsSubstring("HTTP/1.1 403"));
 }
 
-TEST_CASE("a cluster with fewer members than bootstrap_expect is not well", "[control]") {
+TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[control]") {
   const std::string key = new_key();
   controlled_agent a("a", key, {}, "--bootstrap-expect=3");
   controlled_agent b("b", key, {a.member.address()});

@@ -1,15 +1,25 @@
-// A member as JSON, for programs that use nlohmann-json:
+// Members and events as JSON, for programs that use nlohmann-json:
 //
 //     const nlohmann::json object = cluster.self();
-//     const nlohmann::json array = cluster.owners(key, 3);
+//     cluster.on_event([](const lifering::event& event) { std::cout << nlohmann::json(event); });
 //
-// The control address and lifering-agent print members in this form. This header doesn't include
-// nlohmann-json, and needs no library to be linked.
+// The control address and lifering-agent print them in this form. This header doesn't include
+// nlohmann-json.
 #pragma once
 
+#include <cinttypes>
+#include <cstdio>
+#include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 
 namespace lifering {
+
+/// A ring's fingerprint as 16 hexadecimal digits.
+inline std::string fingerprint_text(std::uint64_t fingerprint) {
+  char digits[17];
+  std::snprintf(digits, sizeof digits, "%016" PRIx64, fingerprint);
+  return digits;
+}
 
 /// nlohmann-json calls this function to convert a member. The fields have the names of those of
 /// `member`, except that `metadata` is "meta". Texts may hold bytes that are not UTF-8, so call
@@ -31,6 +41,41 @@ void to_json(Json& object, const member& subject) {
   object["phase"] = to_string(subject.phase);
   object["services"] = subject.services;
   object["version"] = subject.version;
+}
+
+/// The same for an event. "event" is its kind, and "t" its time in seconds since 1970.
+template <class Json>
+void to_json(Json& object, const event& change) {
+  using namespace std::chrono;
+  const auto begin = [&object](const auto& each, std::string_view kind) {
+    object["event"] = kind;
+    object["t"] = duration<double>(floor<microseconds>(each.time.time_since_epoch())).count();
+  };
+  if (const auto* about = std::get_if<member_event>(&change)) {
+    begin(*about, to_string(about->kind));
+    object["member"] = about->subject;
+    if (about->restarted) object["restarted"] = true;
+    if (about->merged > 0) object["merged"] = about->merged;
+  } else if (const auto* ring = std::get_if<ring_event>(&change)) {
+    begin(*ring, "ring");
+    object["version"] = ring->version;
+    object["fingerprint"] = fingerprint_text(ring->fingerprint);
+    object["members"] = ring->members;
+    object["moved"] = ring->moved;
+    object["before"] = fingerprint_text(ring->before.fingerprint());
+    if (ring->merged > 0) object["merged"] = ring->merged;
+  } else if (const auto* contact = std::get_if<connectivity_event>(&change)) {
+    begin(*contact, "connectivity");
+    object["connectivity"] = to_string(contact->connectivity);
+  } else if (const auto* state = std::get_if<readiness_event>(&change)) {
+    begin(*state, "readiness");
+    object["ready"] = state->readiness.ready;
+    if (!state->readiness) object["reason"] = state->readiness.reason;
+  } else if (const auto* end = std::get_if<end_event>(&change)) {
+    begin(*end, "end");
+    object["cause"] = to_string(end->cause);
+  }
+  object["number"] = std::visit([](const auto& each) { return each.number; }, change);
 }
 
 }  // namespace lifering

@@ -3,17 +3,18 @@
 const rowsFolded = 20;
 const eventLinesMax = 10;
 
-const isTroubled = member => isMissed(member) || member.state === 'suspect' || member.differs;
+// `fault` is the member's part of the verdict, which the page only shows.
+const isMissed = member => member.state === 'failed' && member.fault;
 
-function conditionOf({ state, phase, differs }) {
-  if (state === 'alive') return differs ? 'another ring' : phase;
+function conditionOf({ state, phase, fault }) {
+  if (state === 'alive') return fault ? fault.replaceAll('_', ' ') : phase;
   return state === 'suspect' ? 'no answer' : state;
 }
 
 // A column without any value is left out. If a column is marked `common` and has the same value in all rows, that value
 // is stated once instead.
 const columns = [
-  { title: 'State', value: m => isTroubled(m) ? styled('alarm', conditionOf(m)) : conditionOf(m) },
+  { title: 'State', value: m => m.fault ? styled('alarm', conditionOf(m)) : conditionOf(m) },
   { title: 'Keys', value: m => percent(m.share), style: 'number' },
   { title: 'Zone', value: m => m.zone, common: true },
   { title: 'Weight', value: m => String(m.weight), style: 'number', common: true },
@@ -24,8 +25,8 @@ const columns = [
   { title: 'Round trip', value: m => m.rtt && `${(m.rtt / 1000).toFixed(1)} ms`, style: 'number' },
 ];
 
-function showMembers({ listed, members, matches, now, fingerprint }, sought, expanded) {
-  const urgency = m => isTroubled(m) ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
+function showMembers({ listed, members, matches, now, ring, fingerprint }, sought, expanded) {
+  const urgency = m => m.fault ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
   const rows = listed.filter(m => m.name.includes(sought) || m.address.startsWith(sought))
     .sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
   const available = sought ? matches : members.length;
@@ -35,7 +36,7 @@ function showMembers({ listed, members, matches, now, fingerprint }, sought, exp
   show('common', sought && `${count(matches)} of ${count(members.length)} match. `,
     equal.length > 0 && words`All ${rows.length < members.length && 'that are listed '}have ${
       series(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
-    `The ring is ${fingerprint}.`);
+    words`The ring ${ring && ['of ', named(ring), ' ']}is ${fingerprint}.`);
   show('members',
     html('thead', {}, html('tr', {},
       [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
@@ -72,26 +73,28 @@ function showServices(metrics) {
     [...groupBy(all, m => Object.keys(m.labels).join()).values()].map(cells => tableOf(section, cells))]));
 }
 
-function verbOf({ kind, phase, restarted }, phaseBefore) {
+function verbOf({ event, member, restarted, changed = [] }) {
   if (restarted) return 'restarted';
-  if (kind === 'updated' && phase !== phaseBefore) return `began ${phase}`;
-  return { updated: 'changed', suspected: 'did not answer', recovered: 'answered again', isolated: 'was cut off',
-    evicted: 'was declared failed by the others', superseded: 'was replaced by another process' }[kind] ?? kind;
+  const changes = { phase: `began ${member.phase}`, weight: `changed to the weight ${member.weight}`,
+    service: 'changed the service address', services: 'changed the named services', meta: 'changed the metadata',
+    claims: 'changed the pins or assignments' };
+  return { updated: changed.map(field => changes[field]).join(' and ') || `is at ${member.address}`,
+    suspected: 'did not answer', recovered: 'answered again', isolated: 'was cut off',
+    evicted: 'was declared failed by the others', superseded: 'was replaced by another process' }[event] ?? event;
 }
 
 // Events of one kind that happen within three seconds are shown as one line. The line also shows the share of the keys
 // that moved, if no other event contributed to that.
 function groupEvents(events) {
-  const lines = [], phases = new Map(), causes = new Set();
+  const lines = [], causes = new Set();
   events.forEach((event, i) => {
-    const { kind, name, time } = event;
+    const { event: kind, t: time } = event, name = event.member?.name;
     if (kind === 'ring') {
       for (const line of causes) line.moves.push(causes.size === 1 ? event.moved : null);
       causes.clear();
     }
-    if (!name || (kind === 'suspected' && events.slice(i + 1).find(e => e.name === name)?.kind === 'failed')) return;
-    const verb = verbOf(event, phases.get(name) ?? 'serving');
-    phases.set(name, event.phase);
+    if (!name || (kind === 'suspected' && events.slice(i + 1).find(e => e.member?.name === name)?.event === 'failed')) return;
+    const verb = verbOf(event);
     if (lines.at(-1)?.verb !== verb || time - lines.at(-1).time > 3) lines.push({ verb, time, names: new Set(), moves: [] });
     lines.at(-1).names.add(name);
     if (kind !== 'suspected' && kind !== 'recovered') causes.add(lines.at(-1));

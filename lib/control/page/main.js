@@ -1,9 +1,8 @@
 // Fetching the member's view, and keeping it current.
 
 const pollMs = 2000;
-const answerTimeoutMs = 5000;
+const answerTimeoutMs = 6000;
 const eventsMax = 200;
-const settleSeconds = 3;  // Rings differ while an update travels. Only a difference that lasts is a fault.
 
 const state = { view: null, namedView: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
 
@@ -18,19 +17,14 @@ async function get(path) {
 
 // Takes an answer of /overview. It names only some members of a large cluster, and counts the others in groups. `listed`
 // are the former and `groups` the latter, while `members` has an element for every member, with or without a name.
-function makeView(overview, before, service) {
-  const earlier = new Map(before?.listed.map(m => [m.name, m.differsSince]));
-  const listed = overview.members.map(member => {
-    const differsSince = member.ring === 'other' ? earlier.get(member.name) ?? overview.now : null;
-    return { ...member, fullShare: member.full_share, service: service ? member.services[service] : member.service,
-      differsSince, differs: differsSince !== null && overview.now - differsSince > settleSeconds };
-  });
+function makeView(overview, service) {
+  const listed = overview.members.map(member =>
+    ({ ...member, fullShare: member.full_share, service: service ? member.services[service] : member.service }));
   const groups = overview.others.map(group => ({ ...group, fullShare: group.full_share, name: `${count(group.count)} others` }));
   const members = listed.concat(...groups.map(group => Array(group.count).fill(
     { ...group, name: null, share: group.share / group.count, fullShare: group.fullShare / group.count })));
   return { ...overview, service, listed, groups, members, self: listed.find(m => m.name === overview.self),
-    present: members.filter(isPresent), failed: members.filter(isMissed),
-    suspects: members.filter(m => m.state === 'suspect') };
+    failed: members.filter(isMissed), suspects: members.filter(m => m.state === 'suspect') };
 }
 
 function answerOf(lookup) {
@@ -48,7 +42,14 @@ function showRingNames(rings) {
   const names = ['', ...rings];
   menu.hidden = names.length === 1;
   if (JSON.stringify(names) === JSON.stringify([...menu.options].map(option => option.value))) return;
-  menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'main ring', name, false, name === chosen)));
+  menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'default ring', name, false, name === chosen)));
+}
+
+// The member has judged; see lib/control/verdict.hpp. The page has no rule of its own for what is healthy.
+function showVerdict({ well, headline, summary }) {
+  show('headline', styled(well ? '' : 'alarm', headline));
+  show('detail', summary);
+  document.title = (well ? '' : '✕ ') + byId('headline').textContent;
 }
 
 function render() {
@@ -56,13 +57,13 @@ function render() {
   document.body.classList.toggle('stale', stale);
   if (stale) {
     show('connection', styled('alarm', 'no answer'));
-    showVerdict({ alarm: words`${view ? named(view.self.name) : 'This member'} does not answer this page.`,
-      detail: view && `What you see is ${duration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
+    showVerdict({ well: false, headline: words`${view ? named(view.self.name) : 'This member'} does not answer this page.`,
+      summary: view && `What you see is ${duration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
   }
   if (!view) return;
   if (!stale) {
     show('connection', 'live');
-    showVerdict(verdictOn(view));
+    showVerdict(view);
   }
   show('viewpoint', words`${html('b', {}, named(view.cluster))} as ${named(view.self.name)} sees it`);
   const chosen = state.namedView ?? view;
@@ -84,13 +85,13 @@ async function load() {
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
   const find = byId('find').value;
   const [overview, { metrics }, lookup, namedRing] = await Promise.all(
-    [get(`overview?${new URLSearchParams({ find })}`), get('services'), key ? lookUp() : null,
-      service ? get(`overview?${new URLSearchParams({ find, ring: service })}`).catch(() => null) : null]);
+    [get(`overview?${new URLSearchParams({ find, wait: !state.view || state.stale })}`), get('services'), key ? lookUp() : null,
+      service ? get(`overview?${new URLSearchParams({ find, ring: service, wait: false })}`).catch(() => null) : null]);
   if (lookup && lookup.key === state.lookup?.key && lookup.ring === state.lookup.ring) {
     const { owner, previous } = state.lookup;
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: overview.now };
   }
-  const view = makeView(overview, state.view), namedView = namedRing && makeView(namedRing, state.view, service);
+  const view = makeView(overview), namedView = namedRing && makeView(namedRing, service);
   Object.assign(state, { view, namedView, lookup, metrics, answeredAt: Date.now() });
 }
 

@@ -32,7 +32,7 @@ function layOut(members) {
 
 function drawArc(arc, radiusAt, rimStyle) {
   const gapStyle = `gap ${isMissed(arc) ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
-  const style = arc.state === 'suspect' || arc.differs ? 'doubtful' : `zone${arc.shade}`;
+  const style = arc.state === 'suspect' ? 'doubtful' : `zone${arc.shade}`;
   return svg('g', {}, svg('title', {}, `${arc.name}: ${percent(arc.share)} of the keys`),
     arc.fill < 0.99 && sector(gapStyle, arc, radiusAt(0), radiusAt(1)),
     arc.fill > 0.01 && sector(style, arc, radiusAt(0), radiusAt(Math.min(1, arc.fill))),
@@ -82,8 +82,8 @@ function drawLabels(arcs, owners, radius, lettersMax) {
     const [x] = point(arc.middle, radius + half + 14), [, y] = point(arc.middle, radius + 30);
     if (taken.some(other => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < 32)) return null;
     taken.push({ x, y, half });
-    return svg('g', { class: isTroubled(arc) ? 'alarm' : '' },
-      svg('text', { x, y: y - 8 }, name), svg('text', { x, y: y + 8, class: isTroubled(arc) ? '' : 'quiet' }, note));
+    return svg('g', { class: arc.fault ? 'alarm' : '' },
+      svg('text', { x, y: y - 8 }, name), svg('text', { x, y: y + 8, class: arc.fault ? '' : 'quiet' }, note));
   });
 }
 

@@ -30,7 +30,6 @@ const show = (id, ...content) => patch(byId(id), [...html('div', {}, content).ch
 const words = (texts, ...values) => texts.map((text, i) => [text, values[i]]);
 const styled = (style, ...content) => html('span', { class: style }, content);
 const named = name => html('bdi', {}, name);
-const plural = (items, one, many) => items.length === 1 ? one : many;
 const compareNames = new Intl.Collator('en', { numeric: true }).compare;
 const total = (items, value) => items.reduce((sum, item) => sum + value(item), 0);
 const count = number => number.toLocaleString('en');

@@ -463,7 +463,7 @@ MHD_Result server::await_metrics(connection& client) {
                               true,
                               static_cast<double>(access_.wrong_tokens())};
     scrape_ = start_job([this, wrong_tokens] {
-      response answer = handler_({"GET", "/metrics"});
+      response answer = handler_({"GET", "/metrics", {{"wait", ""}}});
       if (answer.status == 200) answer.body += to_prometheus({&wrong_tokens, 1});
       return answer;
     });

@@ -45,7 +45,8 @@ json peer_json(const lifering::peer_status& peer) {
   return {{"name", peer.name},
           {"heard_ms", count_or_null(peer.heard_ago)},
           {"round_trip_us", count_or_null(peer.round_trip)},
-          {"fingerprint", peer.fingerprint ? json(hex(*peer.fingerprint)) : json()},
+          {"fingerprint",
+           peer.fingerprint ? json(lifering::fingerprint_text(*peer.fingerprint)) : json()},
           {"agrees", peer.agrees ? json(*peer.agrees) : json()}};
 }
 
@@ -64,7 +65,7 @@ json agreement_answer(const lifering::cluster& cluster) {
   auto peers = json::array();
   for (const auto& peer : seen.peers)
     peers.push_back(peer_json(peer));
-  const json agreement{{"fingerprint", hex(seen.fingerprint)},
+  const json agreement{{"fingerprint", lifering::fingerprint_text(seen.fingerprint)},
                        {"agreeing", seen.agreeing},
                        {"differing", seen.differing},
                        {"unheard", seen.unheard},
@@ -115,7 +116,7 @@ json stats_answer(const lifering::cluster& cluster) {
       row.name += '_' + label.second;
     all[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
   }
-  all["ring_fingerprint"] = hex(cluster.ring().fingerprint());
+  all["ring_fingerprint"] = lifering::fingerprint_text(cluster.ring().fingerprint());
   return {{"stats", all}};
 }
 
@@ -199,7 +200,7 @@ std::optional<json> answer_to(lifering::cluster& cluster, std::string_view comma
   if (command == "owner") return owner_answer(cluster, rest);
   if (command == "owners") return owners_answer(cluster, rest);
   if (command == "fingerprint") {
-    return json{{"fingerprint", hex(cluster.ring().fingerprint())}};
+    return json{{"fingerprint", lifering::fingerprint_text(cluster.ring().fingerprint())}};
   }
   if (command == "stats") return stats_answer(cluster);
   return run_change(cluster, command, rest);

@@ -2,8 +2,6 @@
 #pragma once
 
 #include <chrono>
-#include <cstdint>
-#include <lifering/cluster/event.hpp>
 #include <lifering/cluster/json.hpp>
 #include <lifering/cluster/message.hpp>
 #include <string>
@@ -15,14 +13,10 @@ using programs::json;
 using programs::json_line;
 using programs::json_text;
 
-/// A ring's fingerprint as 16 hexadecimal digits.
-std::string hex(std::uint64_t value);
-
 /// The two fields that every event begins with: "event", and "t" in seconds since 1970.
 json event_object(std::string_view kind, std::chrono::system_clock::time_point time);
 
-/// An event or a message as one line, including the newline.
-std::string event_line(const lifering::event& event);
+/// A message as one line, including the newline.
 std::string event_line(const lifering::message& message);
 
 /// The answers to a command that has failed, and to one that has nothing else to report.

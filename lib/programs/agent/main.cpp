@@ -151,7 +151,7 @@ void agent::on_event(const lifering::event& event) {
       notify_service_manager("READY=1");
   }
   ready_.wait();
-  out_.write(event_line(event));
+  out_.write(json_line(event));
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   if (const auto* end = std::get_if<lifering::end_event>(&event))
     wake(end->cause == lifering::end_cause::left ? wakeup::terminate : wakeup::quit);

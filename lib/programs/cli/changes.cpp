@@ -32,7 +32,7 @@ std::string unfinished_part(const invocation& call, const std::string& name,
   if (now != phase) return name + " is " + now;
   for (const char* list : {"silent", "unsettled"}) {
     for (const auto& each : status.at(list))
-      if (each == name) return problems_and_reports_of(status);
+      if (each == name) return problems_of(status);
   }
   return unconfirmed_change(call, name, phase);
 }

@@ -92,8 +92,6 @@ std::string why_command(const std::string& target);
 
 /// The problems in an answer of /status, as one text.
 std::string problems_of(const json& status);
-/// The same, followed by what the services of the unsettled members report.
-std::string problems_and_reports_of(const json& status);
 /// Waits until the rings of all members have the last change of that one, in which it must have
 /// this phase. Returns why they don't, or an empty text.
 std::string unconfirmed_change(const invocation& call, const std::string& name,

@@ -141,8 +141,7 @@ class rolling_restart {
 /// The members to restart, in order. Throws if the restart must not begin.
 words rolling_restart::plan() const {
   if (!is_healthy(initial_))
-    throw failure(exit_try_again,
-                  "nothing was restarted, since " + problems_and_reports_of(initial_));
+    throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_));
   words names = call_.words;
   if (names.empty()) {
     for (const auto& each : initial_.at("members")) {
@@ -172,7 +171,7 @@ words rolling_restart::plan() const {
 
 /// The reason why the next step can't begin yet. Empty if it can.
 std::string rolling_restart::obstacle(const json& old, bool is_restarted) const {
-  if (!is_healthy(latest_)) return problems_and_reports_of(latest_);
+  if (!is_healthy(latest_)) return problems_of(latest_);
   for (const auto& before : initial_.at("members")) {
     const auto name = before.value("name", "");
     const auto now = member_in(latest_, name);

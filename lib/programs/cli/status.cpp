@@ -8,21 +8,21 @@ int list_keys(const invocation& call) {
   const auto answer = call.member.get("/keys");
   std::vector<std::vector<std::string>> rows{
       {"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
-  bool well = true;
+  bool all_answer = true;
   for (const auto& each : answer.at("members")) {
     auto others = each.at("keys");
     const std::string primary = others.empty() ? "" : others.front().get<std::string>();
     if (!others.empty()) others.erase(0);
     rows.push_back({each.value("name", ""), each.value("encryption", ""), primary, joined(others),
                     each.value("problem", "")});
-    well = well && rows.back().back().empty();
+    all_answer = all_answer && rows.back().back().empty();
   }
   if (call.as_json) {
     print(call, answer, "");
   } else {
     print_table(rows);
   }
-  return well ? 0 : exit_try_again;
+  return all_answer ? 0 : exit_try_again;
 }
 
 int rotate_keys(const invocation& call) {
@@ -47,16 +47,6 @@ std::string problems_of(const json& status) {
   return text;
 }
 
-std::string problems_and_reports_of(const json& status) {
-  std::string text = problems_of(status);
-  const json unsettled = status.value("unsettled", json::array());
-  for (const auto& each : status.value("services", json::array())) {
-    if (std::find(unsettled.begin(), unsettled.end(), each.at("name")) != unsettled.end())
-      text += " (" + each.value("name", "") + " reports " + each.value("report", "") + ')';
-  }
-  return text;
-}
-
 std::string unconfirmed_change(const invocation& call, const std::string& name,
                                const std::string& phase) try {
   const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));
@@ -70,29 +60,8 @@ std::string unconfirmed_change(const invocation& call, const std::string& name,
 
 int run_status(const invocation& call) {
   const auto status = call.member.get("/status");
-  const bool well = status.value("well", false);
-  const auto present = std::to_string(status.at("members").size());
-  auto explanation = well ? "Well: all " + present + " members answer, and agree on the ring " +
-                                status.value("fingerprint", "") + '.'
-                          : "Not well, with " + present + " present: " + problems_of(status) + '.';
-  auto idle = json::array();
-  for (const auto& each : status.at("members"))
-    if (each.at("phase") != "serving")
-      idle.push_back(each.value("name", "") + " (" + each.value("phase", "") + ')');
-  if (!idle.empty()) explanation += " Not serving: " + joined(idle) + '.';
-  std::string suspect = status.at("members").size() < 2 ? "SEED:PORT" : status.value("self", "");
-  for (const char* list : {"blocked", "differing", "silent", "failed", "held_down"})
-    if (status.contains(list) && !status.at(list).empty()) suspect = status.at(list).front();
-  for (const char* list : {"balancer", "advice"}) {
-    for (const auto& sentence : status.value(list, json::array()))
-      explanation += ' ' + sentence.get<std::string>();
-  }
-  // `why` has nothing to add to these. For services, the table below gives the reason.
-  bool is_explained = false;
-  for (const char* list : {"unsettled", "degraded", "exhausted"})
-    is_explained = is_explained || !status.value(list, json::array()).empty();
-  const bool has_suspect = suspect != status.value("self", "") || !is_explained;
-  if (!well && has_suspect) explanation += " Try: " + why_command(suspect);
+  std::string explanation = status.at("summary");
+  if (!status.at("suspect").is_null()) explanation += " Try: " + why_command(status.at("suspect"));
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {
     std::vector<std::vector<std::string>> rows{{"NAME", "SERVICES"}};
@@ -100,7 +69,7 @@ int run_status(const invocation& call) {
       rows.push_back({each.value("name", ""), each.value("report", "")});
     print_table(rows);
   }
-  return well ? 0 : exit_try_again;
+  return status.at("well") ? 0 : exit_try_again;
 }
 
 int run_why(const invocation& call) {

@@ -23,19 +23,21 @@ std::string age_text(double seconds) {
 
 std::string event_text(const json& event) {
   const auto text = [&](const char* key) { return event.value(key, ""); };
-  const auto time = event.at("time").get<std::time_t>();
-  const auto kind = text("kind");
+  const auto time = event.at("t").get<std::time_t>();
+  const auto kind = text("event");
   std::ostringstream line;
-  line << std::put_time(std::gmtime(&time), "%FT%TZ  ") << std::left << std::setw(11) << kind;
+  line << std::put_time(std::gmtime(&time), "%FT%TZ  ") << std::left << std::setw(13) << kind;
   if (kind == "ring") {
     line << text("fingerprint") << ", " << decimal(100 * event.value("moved", 0.0), 1, "%")
          << " of the keys moved";
-  } else if (kind == "connectivity") {
-    line << text("connectivity");
-  } else {
-    line << text("name") << " at " << text("address");
+  } else if (const json member = event.value("member", json()); member.is_object()) {
+    line << member.value("name", "") << " at " << member.value("address", "");
     if (event.value("restarted", false)) line << ", restarted";
-    if (kind == "updated") line << ", " << text("phase");
+    for (const std::string& field : event.value("changed", std::vector<std::string>()))
+      line << ", " << field << ' '
+           << programs::json_text(member.contains(field) ? member.at(field) : "changed");
+  } else {  // The event has one of these three fields, unless it says that the member is ready.
+    line << event.value("connectivity", event.value("cause", event.value("reason", "ready")));
   }
   return line.str();
 }

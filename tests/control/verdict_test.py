@@ -1,0 +1,312 @@
+"""All displays give one verdict, and every route answers, on real agents: verdict_test.py AGENT [LIFERING] [CASE...]
+
+The class Commands needs the program LIFERING. Agents end by a leave where they can, so that they write their coverage.
+"""
+import http.client
+import json
+import os
+import pathlib
+import re
+import resource
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, PATIENCE, eventually, freeze
+
+AGENT = sys.argv.pop(1)
+LIFERING = sys.argv.pop(1) if "/" in sys.argv[1] else None
+
+
+class Agent:
+    def __init__(self, case, name, *options, seed=None):
+        self.name, self.socket = name, f"{case.folder}/{name}.sock"
+        self.output = pathlib.Path(case.folder, name + ".out")
+        with open(self.output, "w") as output:
+            self.process = subprocess.Popen(
+                [AGENT, "--name", name, "--cluster", "c", "--bind", f"{HOST}:0", "--profile", "local", "--log", "off",
+                 "--segments", "10", "--tolerated-outage", "60000", "--control", self.socket,
+                 *(["--join", seed.address] if seed else []), *options], stdin=subprocess.PIPE, stdout=output, text=True)
+        case.addCleanup(self.end)
+        self.address = eventually(self.printed)[0]["address"]
+
+    def end(self):
+        self.process.communicate("quit\n" if self.process.poll() is None else None, PATIENCE)
+
+    def printed(self):
+        return [json.loads(line) for line in self.output.read_text().split("\n")[:-1]]
+
+    def tell(self, command):
+        print(command, file=self.process.stdin, flush=True)
+
+    def request(self, method, path):
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(PATIENCE)
+        connection.sock.connect(self.socket)
+        connection.request(method, path, headers={"Connection": "close"})
+        return connection.getresponse()
+
+    def ask(self, method, path):
+        with self.request(method, path) as answer:
+            return answer.status, answer.read().decode(errors="replace")
+
+    def get(self, path):
+        return json.loads(self.ask("GET", path)[1])
+
+    def post(self, path):
+        """Asks until the answer is not "try again"."""
+        status, body = eventually(lambda: (answer := self.ask("POST", path))[0] != 503 and answer)
+        assert status == 200, body
+        return json.loads(body)
+
+    def metric(self, name):
+        return float(re.search(f"^lifering_{name} (.*)", self.ask("GET", "/metrics")[1], re.M)[1])
+
+    def why(self, target):
+        return self.get(f"/why?target={target}")
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = folder.name
+
+    def trio(self, *options, own=lambda name: ()):
+        a = Agent(self, "a", *options, *own("a"))
+        others = [Agent(self, name, *options, *own(name), seed=a) for name in "bc"]
+        eventually(lambda: "all 3 members" in a.get("/status")["summary"])
+        return a, *others
+
+    def key_file(self, name, digit):
+        path = f"{self.folder}/{name}.key"
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "w") as file:
+            file.write(digit * 64)
+        return "--key-file", path
+
+    def check_verdict(self, at, reason=None, unhealthy=()):
+        """Each display must find the fault by itself, so the one that asks least comes first."""
+        gauges = lambda: (at.metric("cluster_healthy"), at.metric("member_healthy"))
+        eventually(lambda: gauges() == (reason is None, at.name not in unhealthy), gauges)
+        shown = {}
+
+        def all_agree():
+            page, status = at.get("/overview"), at.get("/status")
+            shown.update(page=page, status=status)
+            return (all(page[field] == status[field] for field in ("well", "headline", "summary", "problems", "fingerprint"))
+                    and {row["name"] for row in page["members"] if row["fault"]} == set(unhealthy)
+                    and (reason in status["summary"] if reason else status["well"]))
+        eventually(all_agree, lambda: shown)
+        for name in (row["name"] for row in shown["page"]["members"] if row["state"] != "left"):
+            eventually(lambda: at.why(name)["well"] == (name not in unhealthy), lambda: at.why(name))
+
+
+class Verdicts(Case):
+    def test_fewer_members_than_expected(self):
+        a, b, c = self.trio("--bootstrap-expect", "3")
+        self.check_verdict(a)
+        c.post("/leave")
+        self.check_verdict(a, "only 2 of the 3 members")
+        self.assertIn("But the cluster is unhealthy", eventually(lambda: a.why("b")["findings"][0]["explanation"]))
+
+    @unittest.skipIf(b"__ubsan" in pathlib.Path(AGENT).read_bytes(), "that sanitizer needs descriptors to check a type")
+    def test_a_fault_that_only_a_peer_knows_of(self):
+        a, b, c = self.trio()
+        usual = resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE, (3, usual[1]))
+        try:
+            eventually(lambda: a.metric("cluster_healthy") == 0)
+            eventually(lambda: a.get("/overview")["headline"].startswith('"c" is out of file descriptors'))
+        finally:
+            resource.prlimit(c.process.pid, resource.RLIMIT_NOFILE, usual)
+        self.check_verdict(a)
+
+    def test_a_member_that_has_failed(self):
+        a, b, c = self.trio()
+        c.process.kill()
+        self.check_verdict(a, '"c" has failed', ["c"])
+        self.assertEqual(a.why("c")["findings"][0]["cause"], "process_gone")
+        a.post("/forget?name=c")
+        eventually(lambda: a.get("/status")["well"])
+
+    def test_no_member_owns_keys(self):
+        agents = self.trio()
+        for each in agents:
+            agents[0].post(f"/phase?name={each.name}&phase=draining")
+        self.check_verdict(agents[0], "no member owns keys")
+
+    def test_the_ring_is_the_default_ring_and_why_says_who_owns_nothing(self):
+        own = {"a": ("--named-service", "db=a:1"), "b": ("--weight", "0"), "c": ()}
+        a, b, c = self.trio("--named-service", "lifering.default-ring=db", own=own.get)
+        self.check_verdict(a)
+        self.assertEqual(a.get("/status")["fingerprint"], a.get("/ring?ring=db")["fingerprint"])
+        for name, reason in {"a": None, "b": "its weight is 0", "c": 'it is not on the ring "db"'}.items():
+            said = eventually(lambda: (why := a.why(name))["well"] and why)["findings"][0]["explanation"]
+            self.assertEqual(re.findall(r"It owns no keys, because (.*)\.", said), [reason] if reason else [])
+
+    def test_a_member_with_another_key_is_not_ready_and_its_seed_stays_ready(self):
+        a = Agent(self, "a", *self.key_file("a", "a"))
+        late = Agent(self, "late", *self.key_file("late", "b"), seed=a)
+        self.check_verdict(late, "turned away by its seeds: the peer holds no key of ours", ["late"])
+        self.assertEqual(late.ask("GET", "/ready")[0], 503)
+        self.assertEqual(a.why(late.address)["findings"][0]["cause"], "wrong_key")
+        self.assertEqual(a.why("nobody")["well"], False)
+        self.assertEqual(a.ask("GET", "/ready")[0], 200)
+        a.end()  # Now the newcomer may be the first member of a new cluster.
+        eventually(lambda: late.ask("GET", "/ready")[0] == 200)
+
+
+class Routes(Case):
+    def test_events_are_those_of_the_agent_and_say_what_has_changed(self):
+        a, b, c = self.trio()
+        with a.request("GET", "/events?last=0") as stream:
+            events = (json.loads(line[6:]) for line in stream if line.startswith(b"data: "))
+            for who, change, field in [(b, "set-weight 2", "weight"), (a, "set-meta m", "meta"), (c, "drain", "phase"),
+                                       (b, "set-service b:1", "service"), (b, None, "claims")]:
+                who.tell(change) if change else a.post("/pin?key=k&member=b")
+                event = next(each for each in events if each["event"] == "updated")
+                self.assertEqual((event["member"]["name"], event.pop("changed")), (who.name, [field]))
+                eventually(lambda: event in a.printed())
+
+    def test_every_route_answers(self):
+        a, b, c = self.trio("--named-service", "db=h:1", own=lambda name: self.key_file(name, "a"))
+        self.assertIn("<title>", a.ask("GET", "/")[1])
+        self.assertEqual([row["name"] for row in a.get("/members?all")["members"]], list("abc"))
+        self.assertAlmostEqual(sum(now for now, _ in a.get("/ring")["shares"].values()), 1)
+        self.assertEqual(a.get("/overview?find=c&ring=db")["matches"], 1)
+        self.assertEqual(a.get("/held")["groups"], [])
+        self.assertEqual(a.ask("GET", "/ring/table")[0], 200)
+
+        self.assertEqual(a.post("/pin?key=k&member=c&ring=db")["owner"], "c")
+        self.assertEqual(b.get("/owner?key=k&ring=db")["owner"], "c")
+        a.post("/dedicate?member=b")
+        self.assertEqual((a.get("/pins")["pins"][0]["key"], a.get("/pins")["dedicated"]), ("k", ["b"]))
+        self.assertIn("routing_pin", [each["name"] for each in a.get("/services")["metrics"]])
+        self.assertTrue(a.post("/unpin?key=k&ring=db")["was_pinned"])
+
+        self.assertEqual(c.post("/drain?wait")["phase"], "draining")
+        self.assertEqual(a.get("/ring")["shares"]["c"][0], 0)
+        a.post("/phase?name=c&phase=serving")
+        eventually(lambda: a.get("/confirmed?name=c").get("phase") == "serving")
+        self.assertEqual(a.post(f"/join?seed={b.address}")["members"], 3)
+        self.assertEqual(a.post("/log?level=error")["level"], "error")
+
+        key = a.post("/keys/rotate")["key"]
+        eventually(lambda: [each["keys"] for each in b.get("/keys")["members"]] == [[key]] * 3)
+        for method, path, status in [("GET", "/nothing", 404), ("GET", "/drain", 405), ("GET", "/owner?key=k&n=x", 400),
+                                     ("POST", "/leave?name=b", 400), ("GET", "/ring?ring=none", 404),
+                                     ("POST", "/forget?name=b", 404), ("POST", "/balancer/pause", 409)]:
+            eventually(lambda: a.ask(method, path)[0] == status, lambda: (path, a.ask(method, path)))
+
+    def test_a_forged_datagram_makes_no_member_confirm_its_record(self):
+        a, b, c = self.trio()
+        target = (HOST, int(c.address.split(":")[1]))
+        with socket.create_connection((HOST, int(a.address.split(":")[1]))) as stream:
+            stream.sendall(packet({1: {1: b"x", 2: 1}, 23: {1: 1}}))  # A member tells anybody who it is.
+            sender = fields_of(fields_of(stream.recv(4096)[HEADER_SIZE:])[1])
+        query = lambda number, topic: packet(
+            {1: {1: b"a", 2: sender[2], 4: sender[4]}, 21: {1: number, 2: hashed(b"c"), 3: topic, 4: b"5000"}})
+        dropped = lambda: c.metric('dropped_total{reason="bad_sender"}')
+        with socket.socket(type=socket.SOCK_DGRAM) as stranger:
+            stranger.sendto(query(1, b"lifering.rejections"), target)  # This one is harmless, and is accepted.
+            stranger.sendto(query(2, b"lifering.confirmed"), target)
+        # Only a query that was parsed, and found to be from a member and for this one, is counted so.
+        self.assertEqual(eventually(dropped), 1)
+        # The control: on a stream, which can't be forged, the same bytes are answered.
+        with socket.create_connection(target, PATIENCE) as stream:
+            stream.sendall(query(2, b"lifering.confirmed"))
+            self.assertIn(22, fields_of(stream.recv(4096)[HEADER_SIZE:]))
+        self.assertEqual(dropped(), 1)
+
+
+class Commands(Case):
+    def run_lifering(self, *words):
+        ended = subprocess.run([LIFERING, *words], capture_output=True, text=True)
+        return ended.returncode, ended.stdout + ended.stderr
+
+    def test_every_command_has_its_own_help_with_an_example_that_is_accepted(self):
+        commands = re.findall(r"^  ([a-z]+) ", self.run_lifering("--help")[1], re.M)
+        self.assertGreaterEqual(len(commands), 20)
+        for command in commands:
+            code, text = self.run_lifering(command, "--help")
+            self.assertEqual((code, "Exit codes: 0" in text), (0, True), command)
+            self.assertLessEqual(max(map(len, text.splitlines())), 120, command)
+            words = re.search(f"^Example: lifering ({command} .*)", text, re.M)[1].split()
+            if command == "ring":
+                self.assertEqual(self.run_lifering(*words)[0], 0)
+                continue
+            self.assertEqual(self.run_lifering("help", command)[1], text)
+            words = [f"{self.folder}/none.sock" if word.endswith(":7947") else word for word in words]
+            self.assertEqual(self.run_lifering("--at", f"{self.folder}/none.sock", *words)[0], 75, words)
+
+    def test_status_prints_the_verdict_about_a_member_that_hangs(self):
+        a, b, c = self.trio()
+        self.assertEqual(eventually(lambda: (ended := self.run_lifering("--at", a.socket, "status"))[0] == 0 and ended)[1],
+                         a.get("/status")["summary"] + "\n")
+        freeze(c.process, True)
+        self.addCleanup(freeze, c.process, False)
+        self.check_verdict(a, '"c" does not answer', ["c"])
+        eventually(lambda: self.run_lifering("--at", a.socket, "status") ==
+                   (75, 'Unhealthy, with 3 present: "c" does not answer. Try: lifering why c\n'))
+
+
+# Just enough of lib/wire. A message is a dict of fields: an int is a varint, and a Fixed has 8 bytes.
+
+HEADER_SIZE = 11
+
+
+class Fixed(int):
+    pass
+
+
+def varint(value):
+    return bytes([value]) if value < 128 else bytes([value & 127 | 128]) + varint(value >> 7)
+
+
+def encoded(fields):
+    out = b""
+    for number, value in fields.items():
+        value = encoded(value) if isinstance(value, dict) else value
+        if isinstance(value, Fixed):
+            out += varint(number << 3 | 1) + struct.pack("<Q", value)
+        elif isinstance(value, int):
+            out += varint(number << 3) + varint(value)
+        else:
+            out += varint(number << 3 | 2) + varint(len(value)) + value
+    return out
+
+
+def packet(fields):
+    return b"lr\1\1\0\1" + struct.pack(">I", len(encoded(fields))) + b"c" + encoded(fields)
+
+
+def fields_of(message):
+    rest, fields = iter(message), {}
+    take = lambda size: bytes(next(rest) for _ in range(size))
+
+    def number(first):
+        return first if first < 128 else first & 127 | number(next(rest)) << 7
+    for first in rest:
+        field, kind = divmod(number(first), 8)
+        fields[field] = (number(next(rest)) if kind == 0 else Fixed(int.from_bytes(take(8), "little")) if kind == 1
+                         else take(4 if kind == 5 else number(next(rest))))
+    return fields
+
+
+def hashed(name):
+    """As swim::hash_bytes()."""
+    value, mask = 0xcbf29ce484222325, (1 << 64) - 1
+    for byte in name:
+        value = (value ^ byte) * 0x100000001b3 & mask
+    for factor in (0xff51afd7ed558ccd, 0xc4ceb9fe1a85ec53):
+        value = (value ^ value >> 33) * factor & mask
+    return Fixed(value ^ value >> 33)
+
+
+if __name__ == "__main__":
+    unittest.main()
