@@ -51,6 +51,7 @@ struct holding {
   /// The term is read first. If that is a new one, `is_live` has been cleared before.
   bool is_valid(base::time_point now) const noexcept { return lease->includes(now) && is_live; }
 
+  bool has_valid_guards() const noexcept { return guards > 0 && are_guards_valid; }
   void add_guards(std::size_t count, bool are_late) noexcept {
     guards += count;
     if (are_late) late_guards += count;

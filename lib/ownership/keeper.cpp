@@ -12,29 +12,32 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr duration retry_pause_min = 50ms;
-constexpr duration retry_pause_max = 2s;
-constexpr duration failure_shown_for = 10s;
+constexpr duration start_pause_min = 50ms;
+constexpr duration start_pause_max = 2s;
+constexpr duration start_trouble_shown_for = 5s;
 
-/// A move that nobody needs is put off when this many calls of `release` for one key have failed,
-/// or when one has, and the shard's requests have been waiting for this long.
-constexpr unsigned release_attempts_max = 3;
-constexpr duration failing_move_max = 1s;
-constexpr duration move_pause_min = 1s;
-constexpr duration move_pause_max = 20s;
+/// A key whose `release` has failed is served for this long before the next attempt.
+constexpr duration served_pause_min = 1s;
+constexpr duration served_pause_max = 20s;
+/// In a leave it is not served, and must not miss the return of its database.
+constexpr duration unserved_pause_min = 20ms;
+constexpr duration unserved_pause_max = 500ms;
+
+/// A `release` that fails quickly may just have met a stale connection. So it is repeated once
+/// before it defers the move of a whole shard.
+constexpr duration quick_failure_max = 300ms;
 
 /// For about how long a draining shard keeps new requests out at first; see keeper::turn_gate().
 constexpr duration first_gate_period = 80ms;
 
-/// Beyond this many, stuck handlers count against the limit of calls, since each may have a thread.
-constexpr std::size_t stuck_calls_max = 1024;
-
-constexpr std::array<const char*, 5> handler_names{"acquire", "release", "lose", "pause", "resume"};
-constexpr std::array<const char*, 5> stage_names{"acquiring", "releasing", "losing", "pausing",
-                                                 "resuming"};
+/// No call is taken for hung sooner than this; see keeper::hangs_at().
+constexpr duration hung_after_min = 250ms;
+/// For each lane, how many calls can be hung. Each may have a thread, so further ones keep their
+/// places. Only those of `acquire` can outnumber the keys that we hold.
+constexpr std::array<std::size_t, 3> hung_calls_max{8192, 8192, 1024};
 
 std::string name_of(handler_kind kind) {
-  return handler_names.at(static_cast<std::size_t>(kind));
+  return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
 }
 
 /// Guards end without telling us, so we look for that, less often the longer it takes.
@@ -50,6 +53,11 @@ keeper::keeper(const settings& given, leases& shards, base::rng random)
       random_(random),
       shards_(std::size_t{1} << given.shard_bits),
       worn_out_(given.shard_bits) {}
+
+void keeper::backoff::fail(time_point now, duration least, duration most) {
+  pause = std::min(std::max(2 * pause, least), most);
+  until = now + pause;
+}
 
 // --- Inputs ---
 
@@ -79,64 +87,59 @@ void keeper::keep_active(std::string_view key, time_point now) {
 void keeper::deactivate(std::string_view key, time_point now) {
   key_state& state = find_or_add(key);
   state.is_kept = false;
-  if (state.tenure) state.tenure->is_idle = false;
-  if (state.tenure && !state.tenure->going_since) {
-    state.tenure->going_since = now;
-    if (state.tenure->is_acquired) out_.stops.push_back(state.tenure->held->stop());
-  }
+  if (state.tenure) state.tenure->is_deactivated = true;
   step(state, now);
 }
 
 void keeper::finished(const holding& held, const result<>& outcome, time_point now) {
   follow_lease(now);
   key_state& key = find_or_add(held.key);
-  LIFERING_CHECK(key.tenure && key.tenure->held.get() == &held && key.tenure->running);
-  auto& tenure = *key.tenure;
-  const handler_kind kind = *std::exchange(tenure.running, std::nullopt);
-  if (kind == handler_kind::release && !tenure.is_stuck) pace_.end(tenure.changed_at);
-  const duration took = now - std::exchange(tenure.changed_at, now);
-  tenure.used_at = now;
-  if (std::exchange(tenure.is_stuck, false)) {
-    stuck_.erase(held.key);
-    --lanes_[lane_of(kind)].stuck;
-  } else {
-    --lanes_[lane_of(kind)].running;
-  }
+  LIFERING_CHECK(key.tenure && key.tenure->held.get() == &held && handler_in(key.tenure->stage));
+  tenure_state& tenure = *key.tenure;
+  --running_calls_;
+  stuck_.erase(held.key);
   if (!outcome) {
     ++counters_.failed;
     out_.notices.push_back(
-        {notice::kind::handler_failed, "The handler " + name_of(kind) + " has failed for " +
-                                           base::quoted(held.key) + ": " + outcome.message});
+        {notice::kind::handler_failed, "The handler " + name_of(*handler_in(tenure.stage)) +
+                                           " has failed for " + base::quoted(held.key) + ": " +
+                                           outcome.message});
   }
 
-  if (kind == handler_kind::acquire && outcome) {
-    ++counters_.acquired;
-    if (tenure.lost_at) ++counters_.lost;
-    tenure.is_acquired = true;
-    key.retry_pause = {};
-    // The requests that have waited for it get in, even if the key has to go again by now.
-    if (held.is_live && !tenure.may_release) admit_all(key);
-    if (tenure.going_since) out_.stops.push_back(tenure.held->stop());
-  } else if (kind == handler_kind::acquire) {
-    // If we have told the handler to stop, its error is not the key's, and the requests wait on.
-    const bool was_disturbed = !held.is_live || held.stop().stop_requested();
-    key.acquire_error = was_disturbed ? std::nullopt : std::optional(outcome);
-    if (!was_disturbed) failed_acquire_ = {base::quoted(held.key) + ": " + outcome.message, now};
-    note_failure(key, now);
-    end_tenure(key);
-  } else if (kind == handler_kind::release && outcome && held.is_live) {
-    ++counters_.released;
-    pace_.note(took, tenure.is_alone, now);
-    if (gives_up_at_) gives_up_at_ = now + patience();
-    key.retry_pause = {};
-    end_tenure(key);
-  } else if (kind == handler_kind::release) {
-    if (outcome) tenure.may_be_torn_down = true;
-    note_failure(key, now);
-  } else if (kind == handler_kind::lose) {
-    end_tenure(key);
-  } else if (!outcome) {
-    mark_lost(key, now);
+  switch (tenure.stage) {
+    case stage::acquiring:
+      if (!outcome) {
+        note_start_failure(key, outcome, now);
+        end_turn(tenure, stage::paused, now);
+        end_tenure(key);
+        break;
+      }
+      if (++counters_.acquired == 1) start_trouble_ = {};
+      if (tenure.standing == standing::lost) ++counters_.lost;
+      held.is_live ? call(key, stage::starting, now) : end_turn(tenure, stage::paused, now);
+      break;
+    case stage::starting:
+      if (!outcome) {
+        note_start_failure(key, outcome, now);
+        call(key, stage::pausing, now);
+        break;
+      }
+      end_turn(tenure, stage::active, now);
+      tenure.used_at = now;
+      key.start_backoff = {};
+      // The requests that have waited for it get in, even if the key has to go again by now.
+      if (held.is_live && shards_[key.shard].phase != shard_phase::closing) admit_all(key);
+      break;
+    case stage::stopping:
+      held.is_live&& has_to_go(key, now) ? call(key, stage::releasing, now)
+                                         : end_turn(tenure, stage::paused, now);
+      break;
+    case stage::releasing:
+      if (outcome) return release_succeeded(key, now);
+      release_failed(key, now);
+      break;
+    default:
+      end_turn(tenure, stage::paused, now);
   }
   step(key, now);
 }
@@ -145,47 +148,52 @@ time_point keeper::advance(time_point now) {
   follow_lease(now);
   if (std::exchange(followed_revision_, leases_.revision()) != leases_.revision())
     follow_shards(now);
+  if (now >= gives_up_at()) give_up(now);
   while (!timers_.empty() && timers_.begin()->first <= now)
     step(*timers_.begin()->second, now);
-  give_up_if_stuck(now);
-  put_off_moves(now);
-  finish_moves(now);
+  for (const lane_id id : {job_lane, release_lane, acquire_lane}) {
+    for (lane& its = lanes_[id]; now >= hangs_at(id); ++its.hung)
+      its.places.extract(its.places.begin()).mapped()->tenure->place.reset();
+  }
   begin_moves(now);
-  start_calls(now);
+
+  time_point next = base::never;
+  const auto wake_at = [&](time_point when) {
+    if (when > now) next = std::min(next, when);
+  };
+  const shard_set going = leases_.to_give(now) | worn_out_;
+  for (auto each = moving_.begin(); each != moving_.end();)
+    wake_at(advance_move(*each++, going, now));  // That may erase the shard from the set.
+  for (const lane_id id : {job_lane, release_lane, acquire_lane}) {
+    fill_places(id, now);
+    wake_at(hangs_at(id));
+  }
   // This comes last, so that even a request that doesn't wait starts `acquire`.
   while (!request_deadlines_.empty() && request_deadlines_.begin()->first <= now) {
     const request_id id = request_deadlines_.begin()->second;
     refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
   }
 
-  time_point next = has_lease_ ? term_end() : base::never;
-  if (!timers_.empty()) next = std::min(next, timers_.begin()->first);
-  if (!request_deadlines_.empty()) next = std::min(next, request_deadlines_.begin()->first);
-  if (leases_.gives_all_at() > now) next = std::min(next, leases_.gives_all_at());
-  next = std::min(next, gives_up_at_.value_or(base::never));
-  // Calls begin to hang without telling us.
-  if (leases_.is_leaving() && lanes_[release_lane].running > 0) next = std::min(next, now + 100ms);
-  for (const shard_id id : moving_) {
-    if (shards_[id].phase == shard_phase::draining) next = std::min(next, shards_[id].check_at);
-  }
-  for (const auto& [id, move] : put_off_) {
-    if (move.until > now) next = std::min(next, move.until);
-  }
+  if (has_lease_) wake_at(term_end());
+  if (!timers_.empty()) wake_at(timers_.begin()->first);
+  if (!request_deadlines_.empty()) wake_at(request_deadlines_.begin()->first);
+  wake_at(leases_.gives_all_at());
+  wake_at(gives_up_at());
   return next;
 }
 
 // --- The lease and the shards ---
 
-/// Calls `change` with each key of the shard, and then does what follows for that key.
+/// Calls `change` with each key of the shard that has a tenure, and steps all keys.
 void keeper::visit_keys(shard& home, time_point now, auto change) {
   for (auto each = home.keys.begin(); each != home.keys.end();) {
     key_state& key = (each++)->second;  // step() may erase it.
-    change(key);
+    if (key.tenure) change(key);
     step(key, now);
   }
 }
 
-// We stop a little before the lease does, so that `lose` has time to run.
+// We stop a little before the lease does, so that `stop` has time to run.
 time_point keeper::term_end() const {
   return leases_.lease_end() - settings_.lease / 16;
 }
@@ -195,15 +203,14 @@ void keeper::follow_lease(time_point now) {
   if (std::exchange(has_lease_, false)) {
     followed_revision_.reset();  // The routes depend on whether we have a lease.
     if (counters_.active > 0 && !leases_.held().empty()) {
-      out_.notices.push_back({notice::kind::lease_ran_out,
-                              "Our lease has run out, so " + std::to_string(counters_.active) +
-                                  (settings_.can_pause ? " keys are paused." : " keys are lost.")});
+      out_.notices.push_back(
+          {notice::kind::lease_ran_out,
+           "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused."});
     }
     for (shard& home : shards_) {
-      visit_keys(home, now, [&](key_state& key) {
-        if (!key.tenure) return;
+      visit_keys(home, now, [this](key_state& key) {
         key.tenure->held->is_live = false;
-        if (!settings_.can_pause) mark_lost(key, now);
+        tell_to_stop(*key.tenure);
       });
     }
   }
@@ -212,10 +219,8 @@ void keeper::follow_lease(time_point now) {
   has_lease_ = true;
   followed_revision_.reset();
   for (shard& home : shards_) {
-    // A release has had no chance meanwhile, so its time begins again.
-    visit_keys(home, now, [](key_state& key) {
-      if (key.tenure) key.tenure->release_by.reset();
-    });
+    if (home.phase == shard_phase::closing) home.since = now;  // No release could run meanwhile.
+    visit_keys(home, now, [](key_state&) {});
   }
 }
 
@@ -229,12 +234,9 @@ void keeper::follow_shards(time_point now) {
     }
     const std::uint64_t epoch = leases_.epoch(id);
     if (std::exchange(home.epoch, epoch) == epoch) continue;
-    home.phase = epoch != 0 ? shard_phase::open : shard_phase::away;
     home.tenures = 0;
-    set_shut(home, epoch == 0);
-    moving_.erase(id);
-    put_off_.erase(id);
     worn_out_.erase(id);
+    set_phase(id, epoch != 0 ? shard_phase::open : shard_phase::away, now);
     visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
   }
   for (auto each = requests_.begin(); each != requests_.end();) {
@@ -244,110 +246,161 @@ void keeper::follow_shards(time_point now) {
   }
 }
 
-/// A leave can't wait for calls that hang. Each frees its place and adds one, so that the keys with
-/// a healthy database get their turn within seconds, however many others there are.
-std::size_t keeper::hanging_in_leave(time_point now) const {
-  return leases_.is_leaving() ? std::min(pace_.hanging(now), stuck_calls_max) : 0;
+void keeper::set_phase(shard_id id, shard_phase phase, time_point now) {
+  shard& home = shards_[id];
+  home.phase = phase;
+  home.since = now;
+  home.blocker = nullptr;
+  if (phase == shard_phase::away || phase == shard_phase::open) {
+    moving_.erase(id);
+    home.slowest_release = {};
+  } else {
+    moving_.insert(id);
+  }
+  set_shut(home, phase == shard_phase::away || phase == shard_phase::closing);
+}
+
+void keeper::set_shut(shard& home, bool is_shut) {
+  const base::unique_lock lock(home.mutex);
+  home.is_shut = is_shut;
+  home.is_draining = home.phase == shard_phase::draining;
+}
+
+// --- Moves ---
+
+// A member whose keys may have a second holder in another store leaves too, within one lease.
+time_point keeper::gives_up_at() const {
+  const auto conflict_since = leases_.conflict_since();
+  return std::min(leases_.leave_deadline(),
+                  conflict_since ? *conflict_since + settings_.lease : base::never);
+}
+
+void keeper::give_up(time_point now) {
+  const std::uint64_t lost_before = counters_.lost;
+  leases_.held().for_each([&](shard_id id) {
+    shard& home = shards_[id];
+    if (home.phase == shard_phase::closing && home.holdings == 0) return;
+    set_phase(id, shard_phase::closing, now);
+    visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
+  });
+  if (counters_.lost == lost_before) return;
+  out_.notices.push_back({notice::kind::release_gave_up,
+                          std::to_string(counters_.lost - lost_before) +
+                              " keys were not released before the deadline, so they are lost."});
 }
 
 // Only as many shards move at a time as keep the calls of `release` busy. The others stay open.
 void keeper::begin_moves(time_point now) {
-  std::size_t closing = 0;  // These count keys.
-  std::size_t draining = 0;
+  std::size_t draining = 0;  // Keys.
   const auto count = [&](const shard& home) {
-    if (home.phase == shard_phase::closing) closing += home.holdings;
     // A shard whose guards take long must not keep the others waiting.
     if (home.phase == shard_phase::draining && home.gate_turns <= 1) draining += home.holdings;
   };
-  const release_pace::limits limit = pace_.limit(must_give_all(), now);
-  // Nothing can be measured while guards last, and a leave has no time to wait for that.
-  const std::size_t drain_limit =
-      leases_.is_leaving() ? std::max(limit.keys, settings_.calls_max) : limit.keys;
-  // Otherwise a database that hangs would take one key after the other out of service.
-  const std::size_t stuck = leases_.is_leaving() ? 0 : lanes_[release_lane].stuck;
-  const std::size_t hanging = hanging_in_leave(now);
+  const lane& releases = lanes_[release_lane];
+  // Outside a leave, a database that hangs must not take one key after the other out of service.
+  const std::size_t hung = is_leaving() ? 0 : releases.hung;
+  const std::size_t places = free_places(release_lane, now);
+  const std::size_t keys_max =
+      std::max(pace_.limit(now).keys, is_leaving() ? settings_.calls_max : 0);
   const auto is_full = [&] {
-    const std::size_t calls = lanes_[release_lane].running + lanes_[release_lane].queued() + stuck;
-    return !leases_.has_conflict() &&
-           (closing >= settings_.calls_max + hanging || calls >= limit.calls + 2 * hanging ||
-            calls + draining >= drain_limit + hanging);
+    const std::size_t waiting =
+        releases.queues[awaited].size() + releases.queues[ordinary].size() + hung;
+    return !leases_.conflict_since() &&
+           (waiting >= places || releases.places.size() + waiting + draining >= keys_max);
   };
   for (const shard_id id : moving_)
     count(shards_[id]);
   if (is_full()) return;
 
   (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
-    shard& home = shards_[id];
-    if (home.phase != shard_phase::open) return;
-    if (home.holdings > 0 && (is_full() || !has_lease_)) return;
-    if (const auto move = put_off_.find(id); move != put_off_.end() && !must_give_all()) {
-      if (now < move->second.until || stuck_.contains(move->second.key)) return;
-    }
-    home.phase = shard_phase::draining;
-    home.going_since = home.gate_turns_at = now;
-    home.gate_turns = 0;
-    moving_.insert(id);
-    drain(home, now);
+    const shard& home = shards_[id];
+    const bool may_begin = is_leaving() ? home.is_served() : home.phase == shard_phase::open;
+    if (!may_begin || (home.holdings > 0 && (is_full() || !has_lease_))) return;
+    begin_move(id, now);
     count(home);
   });
-  finish_moves(now);
 }
 
-void keeper::put_off_moves(time_point now) {
-  for (auto& [id, key] : std::exchange(failing_, {})) {
-    shard& home = shards_[id];
-    if (home.phase != shard_phase::closing || must_give_all()) continue;
-    out_.notices.push_back({notice::kind::move_is_put_off,
-                            base::quoted(key) + " can't be released, so its move is put off."});
-    put_off_move& move = put_off_[id];
-    move.key = std::move(key);
-    move.pause = std::clamp(2 * move.pause, move_pause_min, move_pause_max);
-    move.until = now + move.pause;
-    home.phase = shard_phase::open;
-    set_shut(home, false);
-    moving_.erase(id);
-    visit_keys(home, now, [](key_state&) {});
+void keeper::begin_move(shard_id id, time_point now) {
+  set_phase(id, shard_phase::draining, now);
+  shards_[id].gate_turns_at = now;
+  shards_[id].gate_turns = 0;
+  drain(id, now);
+}
+
+/// Does what is due for a shard of `moving_`, and returns when it needs another look.
+time_point keeper::advance_move(shard_id id, const shard_set& going, time_point now) {
+  shard& home = shards_[id];
+  if (home.phase == shard_phase::deferred) {
+    if (!going.contains(id)) set_phase(id, shard_phase::open, now);
+    return base::never;
   }
-  if (put_off_.empty()) return;
-  const shard_set going = leases_.to_give(now) | worn_out_;
-  std::erase_if(put_off_, [&](const auto& each) { return !going.contains(each.first); });
-}
-
-void keeper::finish_moves(time_point now) {
-  std::erase_if(moving_, [&](shard_id id) {
-    shard& home = shards_[id];
-    if (home.phase == shard_phase::draining && now >= home.check_at) drain(home, now);
-    if (home.phase != shard_phase::closing || home.holdings > 0) return false;
-    home.phase = shard_phase::away;
+  if (home.phase == shard_phase::draining) {
+    const time_point next = drain(id, now);
+    if (home.phase == shard_phase::draining) return next;
+  }
+  if (home.holdings == 0) {
+    if (now < home.kept_until) return home.kept_until;
+    set_phase(id, shard_phase::away, now);
     home.epoch = 0;
-    put_off_.erase(id);
     worn_out_.erase(id);
     leases_.released(id);
-    return true;
+    return base::never;
+  }
+  if (is_leaving() || !has_lease_) return base::never;
+
+  // The limit grows by the slowest release, so a shard moves in the end however slow its keys are.
+  const time_point deadline = home.since + settings_.release_timeout + home.slowest_release;
+  if (now < deadline) return deadline;
+  const auto oldest_call = std::ranges::min_element(home.keys, {}, [](const auto& each) {
+    const auto& tenure = each.second.tenure;
+    if (!tenure || tenure->standing == standing::lost) return std::tuple(2, time_point{});
+    return std::tuple(handler_in(tenure->stage) ? 0 : 1, tenure->since);
   });
+  defer_move(oldest_call->second, now);
+  return base::never;
 }
 
-void keeper::drain(shard& home, time_point now) {
-  const auto is_busy = [](const auto& each) {
+// A guard gets at most half of the time that a leave has left, so that its key is still stored.
+duration keeper::patience_with_guards(time_point since) const {
+  if (leases_.conflict_since()) return {};
+  return std::min(settings_.release_timeout, (gives_up_at() - since) / 2);
+}
+
+/// Closes the shard if no request works on its keys any more, or if those have had their time.
+/// Otherwise returns when to look again.
+time_point keeper::drain(shard_id id, time_point now) {
+  shard& home = shards_[id];
+  const auto is_busy = [this](const auto& each) {
     const auto& tenure = each.second.tenure;
-    return tenure && !tenure->lost_at && !tenure->may_release &&
-           (!tenure->is_acquired || tenure->held->guards > 0);
+    if (!tenure || tenure->standing == standing::lost) return false;
+    if (tenure->stage <= stage::starting) return !is_stuck(each.second);
+    return tenure->held->has_valid_guards();
   };
   const auto has_late_guards = [](const auto& each) {
     return each.second.tenure && each.second.tenure->held->late_guards > 0;
   };
   base::unique_lock lock(home.mutex);
-  // The gate lets guards in for half the timeout, and those too get the whole of it.
-  time_point deadline = home.going_since + settings_.release_timeout;
-  if (now >= deadline && std::ranges::any_of(home.keys, has_late_guards))
-    deadline += settings_.release_timeout / 2;
-  const bool is_drained =
-      now >= deadline || leases_.has_conflict() || std::ranges::none_of(home.keys, is_busy);
+  // The gate lets guards in for half the time, and those too get the whole of it.
+  const duration patience = patience_with_guards(home.since);
+  time_point deadline = home.since + patience;
+  if (now >= deadline && std::ranges::any_of(home.keys, has_late_guards)) deadline += patience / 2;
+  const bool is_drained = now >= deadline || std::ranges::none_of(home.keys, is_busy);
   if (is_drained) home.is_shut = true;
   lock.unlock();
-  if (is_drained) return close(home, now);
-  if (now >= home.gate_turns_at) turn_gate(home, now);
-  home.check_at = std::min({next_check(home.going_since, now), home.gate_turns_at, deadline});
+  if (!is_drained) {
+    if (now >= home.gate_turns_at) turn_gate(home, now);
+    return std::min({next_check(home.since, now), home.gate_turns_at, deadline});
+  }
+
+  set_phase(id, shard_phase::closing, now);
+  visit_keys(home, now, [&](key_state& key) {
+    key.tenure->release_backoff = {};
+    if (key.tenure->stage != stage::acquiring) return end_guards(key);
+    mark_stuck(key, now);
+    mark_lost(key, now);  // It has no state yet that would be worth waiting for.
+  });
+  return base::never;
 }
 
 // A guard may be waiting for a request to another key that is draining too, whose guards may be
@@ -356,59 +409,26 @@ void keeper::drain(shard& home, time_point now) {
 // shut while the other is open. It stays shut in the second half of its time, for requests that are
 // long.
 void keeper::turn_gate(shard& home, time_point now) {
-  const time_point half_time = home.going_since + settings_.release_timeout / 2;
+  const time_point half_time = home.since + patience_with_guards(home.since) / 2;
   const duration period = first_gate_period * (1U << std::min(home.gate_turns / 2, 4U));
   const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
-  const bool shuts = !home.is_shut || now >= half_time;
   home.gate_turns_at =
       now >= half_time
           ? base::never
           : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
   ++home.gate_turns;
-  set_shut(home, shuts);
-  visit_keys(home, now, [&](key_state& key) {
-    if (shuts && key.tenure && !key.tenure->held->stop().stop_requested())
-      out_.stops.push_back(key.tenure->held->stop());
-  });
+  set_shut(home, !home.is_shut || now >= half_time);
+  visit_keys(home, now, [](key_state&) {});
 }
 
-void keeper::close(shard& home, time_point now) {
-  home.phase = shard_phase::closing;
-  visit_keys(home, now, [&](key_state& key) {
-    if (key.tenure) end_guards(key, now);
-  });
-}
-
-/// For how long no release may succeed before we give up all keys that have to go. In a conflict
-/// they have two holders meanwhile, and the other's fencing tokens may be what fails our releases.
-duration keeper::patience() const {
-  return leases_.has_conflict() ? settings_.lease / 2 : 2 * settings_.release_timeout;
-}
-
-// Without this, a leave during an outage of the application's database would wait for the deadline
-// of one shard after the other.
-void keeper::give_up_if_stuck(time_point now) {
-  if (!must_give_all()) return gives_up_at_.reset();
-  if (!gives_up_at_ && !leases_.to_give(now).empty()) gives_up_at_ = now + patience();
-  if (now < gives_up_at_.value_or(base::never)) return;
-  gives_up_at_ = base::never;
-  if (counters_.active > 0) {
-    out_.notices.push_back({notice::kind::release_gave_up,
-                            "No release succeeds any more, so the remaining keys are lost."});
-  }
-  leases_.held().for_each([&](shard_id id) {
-    shard& home = shards_[id];
-    home.phase = shard_phase::closing;
-    set_shut(home, true);
-    moving_.insert(id);
-    visit_keys(home, now, [&](key_state& key) { mark_lost(key, now); });
-  });
-}
-
-void keeper::set_shut(shard& home, bool is_shut) {
-  const base::unique_lock lock(home.mutex);
-  home.is_shut = is_shut;
-  home.is_draining = home.phase == shard_phase::draining;
+void keeper::defer_move(key_state& blocker, time_point now) {
+  out_.notices.push_back(
+      {notice::kind::move_is_deferred,
+       base::quoted(*blocker.name) + " can't be released, so its move is deferred."});
+  shard& home = shards_[blocker.shard];
+  set_phase(blocker.shard, shard_phase::deferred, now);
+  home.blocker = &blocker;
+  visit_keys(home, now, [](key_state&) {});
 }
 
 // --- One key ---
@@ -431,10 +451,9 @@ void keeper::step(key_state& key, time_point now) {
   shard& home = shards_[key.shard];
   if (key.tenure) step_tenure(key, now);
   answer_requests(key, now);
-  if (const auto kind = due_handler(key, now)) {
-    const priority rank = key.requests.empty() ? ordinary : awaited;
-    if (!std::exchange(key.is_queued[lane_of(*kind)][rank], true))
-      lanes_[lane_of(*kind)].queues[rank].push_back(&key);
+  if (const auto due = due_queue(key, now)) {
+    const auto [id, rank] = *due;
+    if (!std::exchange(key.is_queued[id][rank], true)) lanes_[id].queues[rank].push_back(&key);
   }
 
   const time_point next = next_step_of(key, now);
@@ -452,96 +471,67 @@ void keeper::step(key_state& key, time_point now) {
 }
 
 void keeper::step_tenure(key_state& key, time_point now) {
-  auto& tenure = *key.tenure;
-  shard& home = shards_[key.shard];
-  if (tenure.running && !tenure.is_stuck && now >= tenure.call_deadline) mark_stuck(key, now);
-  if (tenure.may_release && !tenure.lost_at) settle_release(key, now);
-  if (settings_.idle_timeout != duration{} && key.open && !key.is_kept) check_idleness(key, now);
-  set_open(key, tenure.is_acquired && !tenure.running && !tenure.is_paused &&
-                    tenure.held->is_live && !tenure.going_since && !tenure.may_release);
-
-  if (tenure.going_since && !tenure.may_release && !tenure.lost_at) {
-    const bool is_busy = !tenure.is_acquired || tenure.held->guards > 0;
-    if (!is_busy || now >= *tenure.going_since + settings_.release_timeout) end_guards(key, now);
-  }
-  // A lost key holds up its shard until `lose` has finished, but not for longer than it would have
-  // had after the end of the lease.
-  if (tenure.lost_at && now >= *tenure.lost_at + settings_.lease / 8 &&
-      std::exchange(tenure.holds_up_shard, false))
-    --home.holdings;
-}
-
-/// Decides what becomes of a key that has not been released yet. Only a leave and deactivate() give
-/// it up. Otherwise its state is worth more than its going.
-void keeper::settle_release(key_state& key, time_point now) {
-  auto& tenure = *key.tenure;
+  tenure_state& tenure = *key.tenure;
   const shard& home = shards_[key.shard];
-  const bool is_deactivated = tenure.going_since && !tenure.is_idle;
-  if (is_deactivated || (leases_.is_leaving() && home.phase != shard_phase::open)) {
-    // While no release succeeds, the fault is not this key's, and give_up_if_stuck() decides.
-    const bool is_outage = !is_deactivated && pace_.succeeded_at() < home.going_since;
-    if (tenure.release_attempts > 0 && (!tenure.release_by || is_outage))
-      tenure.release_by = now + settings_.release_timeout;
-    // While other calls succeed, this one may only be waiting for its turn at the database.
-    if (tenure.release_by && tenure.running && !is_deactivated)
-      tenure.release_by =
-          std::max(*tenure.release_by, pace_.succeeded_at() + settings_.release_timeout);
-    if (!tenure.release_by || now < *tenure.release_by || !has_lease_) return;
-    out_.notices.push_back(
-        {notice::kind::release_gave_up,
-         base::quoted(*key.name) + " was not released within release_timeout, so it is lost."});
-    return mark_lost(key, now);
+  if (tenure.stage == stage::paused && tenure.standing == standing::lost) {
+    out_.dropped.push_back(tenure.held);
+    return end_tenure(key);
   }
-  if (home.phase == shard_phase::closing) {
-    const unsigned attempts_max =
-        now < home.going_since + failing_move_max ? release_attempts_max : 1;
-    const bool keeps_failing =
-        tenure.running ? tenure.is_stuck : tenure.release_attempts >= attempts_max;
-    if (keeps_failing && has_lease_) failing_.emplace(key.shard, *key.name);
-    return;
-  }
-  const bool is_needed = !tenure.is_idle || key.is_kept || !key.requests.empty();
-  if (home.phase != shard_phase::open || tenure.running || !is_needed) return;
-  if (tenure.may_be_torn_down) return;
+  if (now >= handler_deadline(tenure)) mark_stuck(key, now);
+  note_use(key, now);
 
-  // It is served again. Its job may have stopped or not, so `pause` comes before `resume`.
-  tenure = {.held = tenure.held,
-            .changed_at = now,
-            .used_at = now,
-            .is_acquired = true,
-            .is_paused = tenure.is_paused};
-  key.retry_pause = {};
-  key.retry_at = {};
-  tenure.held->renew_stop();
-  tenure.held->are_guards_valid = true;
-  if (settings_.can_pause) tenure.held->is_live = false;
+  const bool is_active = tenure.stage == stage::active && tenure.held->is_live;
+  const bool is_draining = home.phase == shard_phase::draining;
+  const bool is_deactivating = tenure.is_deactivated && !tenure.release_backoff.has_failed();
+  if (is_active && (is_deactivating || (is_draining && home.is_shut))) tell_to_stop(tenure);
+  set_open(key, is_active && !is_deactivating &&
+                    (is_draining || (home.is_served() && tenure.standing == standing::good)));
+
+  if (tenure.stage != stage::draining) return;
+  if (tenure.held->has_valid_guards() && tenure.held->is_live &&
+      now < tenure.since + patience_with_guards(tenure.since))
+    return tell_to_stop(tenure);
+  end_guards(key);
+  call(key, stage::stopping, now);
 }
 
-void keeper::check_idleness(key_state& key, time_point now) {
-  auto& tenure = *key.tenure;
+void keeper::note_use(key_state& key, time_point now) {
+  if (settings_.idle_timeout == duration{} || !key.tenure) return;
   const base::unique_lock lock(shards_[key.shard].mutex);
   // A guard that lives now may end just after this check, so it counts for the next one too.
-  if (std::exchange(key.was_used, tenure.held->guards != 0) || key.was_used) tenure.used_at = now;
-  if (now < tenure.used_at + settings_.idle_timeout) return;
-  key.open = nullptr;
-  tenure.going_since = now;
-  tenure.is_idle = true;
+  const bool is_in_use = key.tenure->held->guards != 0 || !key.requests.empty();
+  if (std::exchange(key.was_used, is_in_use) || is_in_use) key.tenure->used_at = now;
+}
+
+bool keeper::has_to_go(const key_state& key, time_point now) const {
+  const tenure_state& tenure = *key.tenure;
+  const shard& home = shards_[key.shard];
+  const bool is_idle = settings_.idle_timeout != duration{} && !key.is_kept &&
+                       now >= tenure.used_at + settings_.idle_timeout;
+  return now >= tenure.release_backoff.until &&
+         (home.phase == shard_phase::closing || home.blocker == &key || tenure.is_deactivated ||
+          is_idle);
 }
 
 void keeper::set_open(key_state& key, bool is_open) {
   if (is_open == (key.open != nullptr)) return;
+  if (is_open) key.tenure->held->are_guards_valid = true;
   const base::unique_lock lock(shards_[key.shard].mutex);
   key.open = is_open ? key.tenure->held : nullptr;
 }
 
-/// The key has waited long enough for its guards and its `acquire`, or they have all ended.
-void keeper::end_guards(key_state& key, time_point now) {
-  auto& tenure = *key.tenure;
-  if (tenure.lost_at || std::exchange(tenure.may_release, true)) return;
-  set_open(key, false);
-  tenure.held->are_guards_valid = false;
-  if (!tenure.is_acquired) return mark_stuck(key, now);
-  if (tenure.held->guards == 0 || leases_.has_conflict()) return;
+void keeper::tell_to_stop(tenure_state& tenure) {
+  if (tenure.standing != standing::good) return;
+  tenure.standing = standing::told_to_stop;
+  out_.stops.push_back(tenure.held->stop());
+}
+
+/// The key has waited long enough for its guards, or they have all ended.
+void keeper::end_guards(key_state& key) {
+  holding& held = *key.tenure->held;
+  if (!held.are_guards_valid.exchange(false) || held.guards == 0) return;
+  tell_to_stop(*key.tenure);
+  if (!held.is_live || leases_.conflict_since()) return;
   out_.notices.push_back({notice::kind::guards_overdue,
                           "A guard of " + base::quoted(*key.name) +
                               " has outlasted release_timeout, and is now invalid. Let long "
@@ -549,46 +539,39 @@ void keeper::end_guards(key_state& key, time_point now) {
 }
 
 void keeper::mark_stuck(key_state& key, time_point now) {
-  auto& tenure = *key.tenure;
-  tenure.is_stuck = true;
-  stuck_.insert(*key.name);
-  --lanes_[lane_of(*tenure.running)].running;
-  ++lanes_[lane_of(*tenure.running)].stuck;
+  if (!stuck_.insert(*key.name).second) return;
+  tell_to_stop(*key.tenure);
   out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
-  // A release may hang only because the database is down; see settle_release().
-  if (tenure.running == handler_kind::release) return pace_.end(tenure.changed_at);
-  mark_lost(key, now);
 }
 
 std::string keeper::describe_stuck(const key_state& key, time_point now) const {
-  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->changed_at);
+  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->since);
   return "The key " + base::quoted(*key.name) + " is stuck: its handler " +
-         name_of(*key.tenure->running) + " has been running for " + std::to_string(age.count()) +
-         " ms";
+         name_of(*handler_in(key.tenure->stage)) + " has been running for " +
+         std::to_string(age.count()) + " ms";
 }
 
 void keeper::mark_lost(key_state& key, time_point now) {
-  if (!key.tenure || key.tenure->lost_at) return;
-  auto& tenure = *key.tenure;
-  tenure.lost_at = now;
+  tenure_state& tenure = *key.tenure;
+  if (tenure.standing == standing::lost) return;
+  tell_to_stop(tenure);
+  tenure.standing = standing::lost;
   tenure.held->is_live = false;
-  set_open(key, false);
-  if (tenure.running) out_.stops.push_back(tenure.held->stop());
-  if (!tenure.is_acquired) return;
+  shard& home = shards_[key.shard];
+  --home.holdings;
+  // Its job gets as much time to stop as it would have had at the end of the lease.
+  if (tenure.stage != stage::paused) home.kept_until = now + settings_.lease / 8;
+  if (tenure.stage == stage::acquiring) return;
   ++counters_.lost;
   if (leases_.is_leaving()) ++counters_.lost_in_leave;
 }
 
 void keeper::end_tenure(key_state& key) {
   key.tenure->held->is_live = false;
-  if (key.tenure->holds_up_shard) --shards_[key.shard].holdings;
+  tell_to_stop(*key.tenure);
+  if (key.tenure->standing != standing::lost) --shards_[key.shard].holdings;
   key.tenure.reset();
   --counters_.active;
-}
-
-void keeper::note_failure(key_state& key, time_point now) {
-  key.retry_pause = std::clamp(2 * key.retry_pause, retry_pause_min, retry_pause_max);
-  key.retry_at = now + key.retry_pause;
 }
 
 time_point keeper::next_step_of(const key_state& key, time_point now) const {
@@ -596,20 +579,16 @@ time_point keeper::next_step_of(const key_state& key, time_point now) const {
   const auto at = [&](time_point when) {
     if (when > now) next = std::min(next, when);
   };
-  at(key.retry_at);
+  at(key.start_backoff.until);
   if (!key.tenure) {
     // The pause grows only if the next attempt still finds it.
-    if (key.retry_pause != duration{}) at(key.retry_at + 2 * retry_pause_max);
+    if (key.start_backoff.has_failed()) at(key.start_backoff.until + 2 * start_pause_max);
     return next;
   }
-  const auto& tenure = *key.tenure;
-  if (tenure.running && !tenure.is_stuck) at(tenure.call_deadline);
-  if (tenure.lost_at) {
-    if (tenure.holds_up_shard) at(*tenure.lost_at + settings_.lease / 8);
-    return next;
-  }
-  if (tenure.release_by) at(*tenure.release_by);
-  if (tenure.going_since && !tenure.may_release) at(next_check(*tenure.going_since, now));
+  const tenure_state& tenure = *key.tenure;
+  at(handler_deadline(tenure));
+  at(tenure.release_backoff.until);
+  if (tenure.stage == stage::draining) at(next_check(tenure.since, now));
   if (settings_.idle_timeout != duration{} && key.open && !key.is_kept)
     at(now + settings_.idle_timeout / 6);
   return next;
@@ -617,90 +596,185 @@ time_point keeper::next_step_of(const key_state& key, time_point now) const {
 
 // --- Its handlers ---
 
-keeper::lane_id keeper::lane_of(handler_kind kind) {
-  if (kind == handler_kind::acquire) return acquire_lane;
-  return kind == handler_kind::release ? release_lane : other_lane;
+std::optional<handler_kind> keeper::handler_in(stage current) {
+  using enum handler_kind;
+  constexpr std::array<std::optional<handler_kind>, 8> by_stage{
+      acquire, start, std::nullopt, std::nullopt, stop, release, stop, std::nullopt};
+  return by_stage.at(static_cast<std::size_t>(current));
 }
 
-std::optional<handler_kind> keeper::due_handler(const key_state& key, time_point now) const {
-  const bool may_try = has_lease_ && now >= key.retry_at;
+time_point keeper::handler_deadline(const tenure_state& tenure) const {
+  if (tenure.stage == stage::releasing) return tenure.since + settings_.release_timeout;
+  return handler_in(tenure.stage) ? tenure.since + settings_.handler_timeout : base::never;
+}
+
+/// Enters a stage in which a handler runs.
+void keeper::call(key_state& key, stage next, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  const handler_kind kind = *handler_in(next);
+  if (kind == handler_kind::start && tenure.standing == standing::told_to_stop) {
+    tenure.held->renew_stop();
+    tenure.standing = standing::good;
+  }
+  if (kind == handler_kind::stop)
+    tenure.standing = std::max(tenure.standing, standing::told_to_stop);
+  tenure.stage = next;
+  tenure.since = now;
+  ++running_calls_;
+  out_.calls.emplace_back(kind, tenure.held);
+}
+
+/// `acquire` or `start` has failed.
+void keeper::note_start_failure(key_state& key, const result<>& error, time_point now) {
+  key.start_backoff.fail(now, start_pause_min, start_pause_max);
+  // If we have told the handler to stop, its error is not the key's, and the requests wait on.
+  key.start_error = key.tenure->standing == standing::good ? error : result<>{};
+  // Once `acquire` has succeeded, a failure may be the key's own, and clients choose most keys.
+  if (key.start_error || (counters_.acquired > 0 && !key.is_kept)) return;
+  const char* const what = key.is_kept ? "the job doesn't start for "
+                                       : "acquire has never succeeded here, and fails for ";
+  start_trouble_ = {what + base::quoted(*key.name) + ": " + error.message,
+                    now + start_trouble_shown_for};
+}
+
+void keeper::release_failed(key_state& key, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  const duration took = now - tenure.since;
+  end_turn(tenure, stage::paused, now);
+  if (!tenure.held->is_live) return;  // The end of the lease may have been the cause.
+  const bool is_closing = shards_[key.shard].phase == shard_phase::closing;
+  const bool is_mishap = took < quick_failure_max && !tenure.release_backoff.has_failed();
+  if (is_closing && (is_leaving() || is_mishap))
+    return tenure.release_backoff.fail(now, unserved_pause_min, unserved_pause_max);
+  tenure.release_backoff.fail(now, std::max(took, served_pause_min), served_pause_max);
+  if (is_closing) defer_move(key, now);
+}
+
+void keeper::release_succeeded(key_state& key, time_point now) {
+  const shard_id id = key.shard;
+  shard& home = shards_[id];
+  const duration took = now - key.tenure->turn_began_at;
+  pace_.note(took, now);
+  if (key.tenure->standing != standing::lost) ++counters_.released;
+  if (home.phase == shard_phase::closing) home.since = now;
+  if (home.phase != shard_phase::open) home.slowest_release = std::max(home.slowest_release, took);
+  // The move goes on before a request can load this key again.
+  const bool resumes = home.phase == shard_phase::deferred &&
+                       (home.blocker == &key || took >= settings_.release_timeout);
+  end_turn(*key.tenure, stage::paused, now);
+  end_tenure(key);
+  step(key, now);
+  if (resumes) begin_move(id, now);
+}
+
+// --- The lanes ---
+
+/// The queue in which the key should wait now, if any.
+auto keeper::due_queue(const key_state& key, time_point now) const
+    -> std::optional<std::pair<lane_id, priority>> {
+  const shard& home = shards_[key.shard];
+  const priority rank = key.requests.empty() ? ordinary : awaited;
+  const bool may_start = has_lease_ && !home.is_shut && now >= key.start_backoff.until;
   if (!key.tenure) {
-    const shard& home = shards_[key.shard];
     const bool is_wanted = key.is_kept || !key.requests.empty();
-    if (is_wanted && may_try && !home.is_shut && !worn_out_.contains(key.shard))
-      return handler_kind::acquire;
+    if (is_wanted && may_start && !worn_out_.contains(key.shard)) return {{acquire_lane, rank}};
     return std::nullopt;
   }
-  const auto& tenure = *key.tenure;
-  if (tenure.running) return std::nullopt;
-  if (tenure.lost_at) return handler_kind::lose;
-  if (tenure.is_paused) return has_lease_ ? std::optional(handler_kind::resume) : std::nullopt;
-  if (!tenure.held->is_live) return handler_kind::pause;
-  return tenure.may_release && may_try ? std::optional(handler_kind::release) : std::nullopt;
+  const tenure_state& tenure = *key.tenure;
+  if (tenure.stage != stage::active && tenure.stage != stage::paused) return std::nullopt;
+  const bool is_paused = tenure.stage == stage::paused;
+  if (is_paused ? may_start : !tenure.held->is_live) return {{job_lane, rank}};
+  if (has_lease_ && has_to_go(key, now) && !(is_paused && tenure.held->has_valid_guards())) {
+    const bool goes_last =
+        tenure.release_backoff.has_failed() && (is_leaving() || home.is_served());
+    return {{release_lane, goes_last ? repeated : rank}};
+  }
+  if (!is_paused && tenure.standing != standing::good && home.is_served())
+    return {{job_lane, rank}};
+  return std::nullopt;
 }
 
-void keeper::start_calls(time_point now) {
-  for (const lane_id id : {other_lane, release_lane, acquire_lane}) {
-    lane& its = lanes_[id];
-    // The other lanes can't have more stuck calls than we hold keys, and must never be blocked.
-    const std::size_t too_many_stuck =
-        id == acquire_lane ? std::max(stuck_.size(), stuck_calls_max) - stuck_calls_max : 0;
-    std::size_t limit = settings_.calls_max;
-    if (id == release_lane) {
-      const std::size_t hanging = hanging_in_leave(now);
-      limit = std::min(limit, pace_.limit(must_give_all(), now).calls + hanging) + hanging;
-    }
-    while (its.queued() > 0) {
-      const priority rank = its.queues[awaited].empty() ? ordinary : awaited;
-      key_state& key = *its.queues[rank].front();
-      // Much may have happened while it was waiting for its turn. Keys whose requests have given up
-      // leave the queue even if no call can start, so that they don't pile up.
-      const auto kind = due_handler(key, now);
-      const bool is_due =
-          kind && lane_of(*kind) == id && (rank == ordinary || !key.requests.empty());
-      if (is_due && its.running + too_many_stuck >= limit) break;
-      its.queues[rank].pop_front();
+std::size_t keeper::free_places(lane_id id, time_point now) {
+  std::size_t limit = settings_.calls_max;
+  if (id == release_lane && !is_leaving()) limit = std::min(limit, pace_.limit(now).calls);
+  const lane& its = lanes_[id];
+  const std::size_t taken = its.places.size() + its.hung - std::min(its.hung, hung_calls_max[id]);
+  return limit - std::min(limit, taken);
+}
+
+/// When the oldest call of the lane counts as hung, and makes way for another.
+time_point keeper::hangs_at(lane_id id) const {
+  if (lanes_[id].places.empty()) return base::never;
+  const time_point began_at = lanes_[id].places.begin()->first;
+  if (id != release_lane) return began_at + settings_.handler_timeout;
+  // A leave can't wait long for that. If other calls have succeeded meanwhile, and all of them much
+  // sooner, then this one is in no queue, but its database is silent.
+  const bool is_overtaken = is_leaving() && pace_.succeeded_at() > began_at;
+  return began_at +
+         std::max(3 * pace_.slowest(), is_overtaken ? hung_after_min : settings_.release_timeout);
+}
+
+void keeper::fill_places(lane_id id, time_point now) {
+  for (const priority rank : {awaited, ordinary, repeated}) {
+    // Repeats may hang, and must leave places for the keys whose guards haven't ended yet.
+    const std::size_t reserved = rank == repeated && is_leaving() ? settings_.calls_max / 4 : 0;
+    for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
+      key_state& key = *queue.front();
+      // Much may have happened while it was waiting. Keys whose requests have given up leave the
+      // queue even if no call can start, so that they don't pile up.
+      note_use(key, now);
+      const bool is_due = due_queue(key, now) == std::pair(id, rank);
+      if (is_due && free_places(id, now) <= reserved) break;
+      queue.pop_front();
       key.is_queued[id][rank] = false;
-      if (is_due) start(*kind, key, now);
+      if (is_due) begin_turn(key, id, now);
       step(key, now);
     }
   }
 }
 
-void keeper::start(handler_kind kind, key_state& key, time_point now) {
-  if (kind == handler_kind::acquire) {
+void keeper::begin_turn(key_state& key, lane_id id, time_point now) {
+  if (id == acquire_lane) {
     shard& home = shards_[key.shard];
     if (++home.tenures == settings_.tenures_per_epoch) worn_out_.insert(key.shard);
     const std::uint64_t token = home.epoch << tenure_bits | home.tenures;
-    key.tenure = {.held = std::make_shared<holding>(*key.name, token, term_)};
-    key.acquire_error.reset();
+    key.tenure = {.held = std::make_shared<holding>(*key.name, token, term_), .used_at = now};
     ++home.holdings;
     ++counters_.active;
   }
-  auto& tenure = *key.tenure;
-  tenure.running = kind;
-  tenure.changed_at = now;
-  tenure.call_deadline = now + settings_.handler_timeout;
-  if (kind == handler_kind::release) {
-    ++tenure.release_attempts;
-    pace_.begin(now);
-    tenure.call_deadline = tenure.release_by.value_or(now + settings_.release_timeout);
-  }
-  if (kind == handler_kind::pause) tenure.is_paused = true;
-  if (kind == handler_kind::resume) {
-    tenure.is_paused = false;
+  tenure_state& tenure = *key.tenure;
+  if (id == release_lane && lanes_[id].places.empty()) pace_.note_lull();
+  tenure.lane = id;
+  tenure.turn_began_at = now;
+  tenure.place = lanes_[id].places.emplace(now, &key);
+
+  if (id == acquire_lane) return call(key, stage::acquiring, now);
+  if (tenure.stage == stage::paused) {
     tenure.held->is_live = true;
+    return call(key, id == job_lane ? stage::starting : stage::releasing, now);
   }
-  tenure.is_alone = ++lanes_[lane_of(kind)].running == 1;
-  out_.calls.emplace_back(kind, tenure.held);
+  if (id == job_lane) return call(key, stage::pausing, now);
+  tenure.stage = stage::draining;
+  tenure.since = now;
+}
+
+void keeper::end_turn(tenure_state& tenure, stage next, time_point now) {
+  lane& its = lanes_[tenure.lane];
+  if (tenure.place) {
+    its.places.erase(*std::exchange(tenure.place, std::nullopt));
+  } else {
+    --its.hung;
+  }
+  tenure.stage = next;
+  tenure.since = now;
 }
 
 bool keeper::has_calls() const {
-  return std::ranges::any_of(lanes_,
-                             [](const lane& each) { return each.running + each.queued() > 0; });
+  const auto has_queue = [](const lane& each) { return each.queues != decltype(each.queues){}; };
+  return running_calls_ > stuck_.size() || std::ranges::any_of(lanes_, has_queue);
 }
 
-// --- Its requests ---
+// --- Requests ---
 
 void keeper::answer_requests(key_state& key, time_point now) {
   if (key.requests.empty()) return;
@@ -716,10 +790,10 @@ void keeper::answer_requests(key_state& key, time_point now) {
   if (way.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
     answer_all(key, {errc::stopped, has_left_text});
-  } else if (home.phase == shard_phase::open && key.tenure && key.tenure->is_stuck) {
+  } else if (home.is_served() && is_stuck(key)) {
     answer_all(key, {errc::timed_out, describe_stuck(key, now)});
-  } else if (home.phase == shard_phase::open && key.acquire_error && now < key.retry_at) {
-    answer_all(key, *key.acquire_error);
+  } else if (home.is_served() && !key.start_error && now < key.start_backoff.until) {
+    answer_all(key, key.start_error);
   }
 }
 
@@ -742,18 +816,18 @@ void keeper::admit_all(key_state& key) {
     key.was_used = true;
   }
   const bool is_late = shards_[key.shard].is_draining;
+  key.tenure->held->are_guards_valid = true;
   key.tenure->held->add_guards(key.requests.size(), is_late);
   while (!key.requests.empty())
     answer(*key.requests.begin(), {{}, {.held = key.tenure->held, .is_late = is_late}});
 }
 
 result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {
-  const shard& home = shards_[key.shard];
   const std::string trouble = leases_.trouble(now);
   const std::string because = trouble.empty() ? "" : "; " + trouble;
   if (!has_lease_) return {errc::unreachable, "this member has no lease" + because};
-  if (home.phase == shard_phase::open)
-    return {errc::timed_out, "the key has not been acquired yet"};
+  if (shards_[key.shard].is_served())
+    return {errc::timed_out, "the key is still being acquired or released"};
   if (leases_.sessions().place_of(key.shard).target == nullptr)
     return {errc::timed_out, "no member takes keys at the moment" + because};
   return {errc::timed_out, "the key is moving, or its holder doesn't answer"};
@@ -763,16 +837,14 @@ result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {
 
 std::vector<std::string> keeper::unreleased_keys() const {
   std::vector<std::string> keys;
-  for (const auto& [id, move] : put_off_)
-    keys.push_back(move.key);
+  for (const shard_id id : moving_) {
+    if (const key_state* blocker = shards_[id].blocker) keys.push_back(*blocker->name);
+  }
   return keys;
 }
 
-// Once a call has succeeded, a failure may be the key's own, and clients choose the keys.
-std::string keeper::acquire_trouble(time_point now) const {
-  const auto& [text, failed_at] = failed_acquire_;
-  if (counters_.acquired > 0 || text.empty() || now >= failed_at + failure_shown_for) return {};
-  return "acquire has never succeeded here, and fails for " + text;
+std::string keeper::start_trouble(time_point now) const {
+  return now < start_trouble_.second ? start_trouble_.first : "";
 }
 
 std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const {
@@ -783,32 +855,31 @@ std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const
     }
   }
   const auto is_active = [this](const key_state& key) {
-    return key.open && shards_[key.shard].phase == shard_phase::open;
+    return key.open && shards_[key.shard].is_served();
   };
   const auto is_unreleased = [this](const key_state& key) {
-    const auto found = put_off_.find(key.shard);
-    return found != put_off_.end() && found->second.key == *key.name;
+    return shards_[key.shard].blocker == &key ||
+           (key.tenure->is_deactivated && key.tenure->release_backoff.has_failed());
   };
   const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
   std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
-    return std::tuple(!key->tenure->is_stuck, !is_unreleased(*key), is_active(*key),
-                      key->tenure->changed_at);
+    return std::tuple(!is_stuck(*key), !is_unreleased(*key), is_active(*key), key->tenure->since);
   });
   keys.erase(shown, keys.end());
 
+  constexpr std::array stage_names{"acquiring", "starting",  "active",  "draining",
+                                   "stopping",  "releasing", "pausing", "paused"};
   std::vector<held_key> rows;
   for (const key_state* key : keys) {
-    const auto& tenure = *key->tenure;
-    const char* stage = is_active(*key) ? "active" : "draining";
-    if (is_unreleased(*key)) stage = "unreleased";
-    if (tenure.may_release) stage = "releasing";
-    if (!tenure.held->is_live) stage = tenure.lost_at ? "losing" : "paused";
-    if (tenure.running) stage = stage_names.at(static_cast<std::size_t>(*tenure.running));
+    const tenure_state& tenure = *key->tenure;
+    const char* shown_as = stage_names.at(static_cast<std::size_t>(tenure.stage));
+    if (tenure.stage == stage::active && !is_active(*key)) shown_as = "draining";
+    if (tenure.stage == stage::active && is_unreleased(*key)) shown_as = "unreleased";
     rows.push_back({.key = *key->name,
-                    .stage = stage,
-                    .age = std::chrono::duration_cast<milliseconds>(now - tenure.changed_at),
+                    .stage = shown_as,
+                    .age = std::chrono::duration_cast<milliseconds>(now - tenure.since),
                     .guards = tenure.held->guards,
-                    .is_stuck = tenure.is_stuck});
+                    .is_stuck = is_stuck(*key)});
   }
   return rows;
 }

@@ -1,5 +1,18 @@
-// Decides when each key is acquired, paused, released and lost, and answers the requests for it.
-// Like `leases`, which says what shards we hold, it knows no socket, clock or thread.
+// The state machine of the keys. It decides when each is acquired, started, stopped, released and
+// lost, and answers the requests for it. Like `leases`, which says what shards we hold, it knows no
+// socket, clock or thread.
+//
+// A tenure goes through these stages. A handler runs in those that are marked with a star.
+//
+//     acquiring* --> starting* --> active --> draining --> stopping* --> releasing* --> (ended)
+//                      ^   | fails   | told to stop                        | fails
+//                      |   v         v                                     |
+//                      |   pausing* <-                                     |
+//                      |   v                                               |
+//                      +-- paused <----------------------------------------+
+//
+// Both `stopping` and `pausing` call the handler `stop`. A paused key goes to `releasing` directly
+// when it has to go. A lost key is paused like any other, and then ends.
 //
 // Invariant: a holding is valid only while `leases` holds its shard with the same epoch, and the
 // lease has not ended. It holds because a shard is reported as released only when none of its keys
@@ -32,7 +45,7 @@
 
 namespace lifering::ownership_detail {
 
-enum class handler_kind : std::uint8_t { acquire, release, lose, pause, resume };
+enum class handler_kind : std::uint8_t { acquire, release, start, stop };
 
 using request_id = std::uint64_t;
 
@@ -55,16 +68,16 @@ class keeper {
     duration handler_timeout{};
     duration idle_timeout{};  ///< 0 for never.
     std::size_t calls_max = 0;
-    bool can_pause = false;
     /// After this many tenures a shard is released and taken again, to get a new epoch.
     std::uint32_t tenures_per_epoch = (1U << tenure_bits) - 1;
   };
 
   /// The caller carries these out, after it has released its lock, and empties them.
   struct effects {
-    /// Each must be followed by finished(). Before `release` and `lose`, request the stop.
+    /// Each must be followed by finished(). Before `stop`, request the stop of the holding.
     std::vector<std::pair<handler_kind, holding_ptr>> calls;
     std::vector<std::stop_source> stops;  ///< Request the stop of these.
+    std::vector<holding_ptr> dropped;     ///< Destroy these where the application's code may run.
     std::vector<std::pair<request_id, result<enter_result>>> answers;
     std::vector<notice> notices;
   };
@@ -106,29 +119,65 @@ class keeper {
   bool has_calls() const;
   /// The keys whose handlers are running past their deadlines.
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_; }
-  /// For each shard whose move has been put off, the key that could not be released.
+  /// For each shard whose move is deferred, the key that could not be released.
   std::vector<std::string> unreleased_keys() const;
-  /// Says so if `acquire` fails and has never succeeded, as with a wrong password. Else empty.
-  std::string acquire_trouble(time_point now) const;
+  /// Names a job that doesn't start, or says that `acquire` has never succeeded. Else empty.
+  std::string start_trouble(time_point now) const;
   /// At most `limit` keys: the stuck and unreleased ones first, then others in a change, each the
   /// oldest first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
 
  private:
   struct key_state;
-  using timer_map = std::multimap<time_point, key_state*>;
+  using keys_by_time = std::multimap<time_point, key_state*>;
 
-  /// Calls of each lane have a limit of their own, so that hung calls of `acquire` don't hold up
-  /// those of `release`, and neither holds up `lose`.
-  enum lane_id : std::uint8_t { acquire_lane, release_lane, other_lane, lane_count };
-  /// A key for which a request waits goes before the others, of which there may be thousands.
-  enum priority : std::uint8_t { awaited, ordinary, priority_count };
+  /// See the picture above. A `draining` key takes no requests, and waits for its guards. A
+  /// `paused` one has its state in memory, and its job is stopped.
+  enum class stage { acquiring, starting, active, draining, stopping, releasing, pausing, paused };
+
+  /// A key that was told to stop is served again only after `stop` and `start`, with a new token.
+  enum class standing : std::uint8_t { good, told_to_stop, lost };
+
+  /// A key waits for a place in a lane, and keeps it for a *turn*, which ends when it is `active`
+  /// or `paused`. Each lane has its own places, so calls that hang in one don't hold up the others.
+  enum lane_id : std::uint8_t {
+    job_lane,      ///< Pauses a key, or starts a paused one.
+    release_lane,  ///< Waits for the guards, and calls `stop` and `release`.
+    acquire_lane,  ///< Calls `acquire` and `start`.
+    lane_count
+  };
+  /// A key for which a request waits goes before the others, of which there may be thousands. One
+  /// whose `release` has failed goes last.
+  enum priority : std::uint8_t { awaited, ordinary, repeated, priority_count };
   struct lane {
-    std::size_t queued() const { return queues[awaited].size() + queues[ordinary].size(); }
-
     std::array<std::deque<key_state*>, priority_count> queues;
-    std::size_t running = 0;  ///< Without those that are stuck.
-    std::size_t stuck = 0;
+    keys_by_time places;   ///< The keys that have a place, by the time at which they took it.
+    std::size_t hung = 0;  ///< The keys that have lost their places by taking too long.
+  };
+
+  /// The pauses between the calls of a handler that keeps failing.
+  struct backoff {
+    bool has_failed() const { return pause != duration{}; }
+    void fail(time_point now, duration least, duration most);
+
+    duration pause{};
+    time_point until{};
+  };
+
+  /// From the start of `acquire` to the end of the last handler.
+  struct tenure_state {
+    holding_ptr held;
+    keeper::stage stage = keeper::stage::acquiring;
+    keeper::standing standing = keeper::standing::good;
+    bool is_deactivated = false;
+    time_point since{};  ///< When the stage began.
+    time_point used_at{};
+    backoff release_backoff{};
+
+    // Its last turn.
+    lane_id lane = acquire_lane;
+    time_point turn_began_at{};
+    std::optional<keys_by_time::iterator> place{};
   };
 
   /// What we know about a key beyond its tenure. It exists while any of this matters.
@@ -141,43 +190,23 @@ class keeper {
     bool is_kept = false;
     std::array<std::array<bool, priority_count>, lane_count> is_queued{};
     std::set<request_id> requests;
-    std::optional<timer_map::iterator> timer;
+    std::optional<keys_by_time::iterator> timer;
 
-    // After a failed call.
-    duration retry_pause{};
-    time_point retry_at{};
-    std::optional<result<>> acquire_error;
-
-    /// From the start of `acquire` to the end of the last handler.
-    struct tenure_state {
-      holding_ptr held;
-      std::optional<handler_kind> running{};
-      time_point call_deadline{};
-      time_point changed_at{};  ///< When a handler last began or ended.
-      time_point used_at{};
-      bool is_acquired = false;
-      bool is_paused = false;  ///< `pause` has been called, and `resume` has not.
-      bool is_stuck = false;
-      bool is_alone = false;  ///< The running handler began when no other of its lane ran.
-      bool holds_up_shard = true;
-      std::optional<time_point> lost_at{};
-      std::optional<time_point> going_since{};  ///< It has to go, although its shard stays.
-      bool may_release = false;                 ///< Its guards have ended or become invalid.
-      bool is_idle = false;                     ///< It goes only because nobody uses it.
-      unsigned release_attempts = 0;            ///< Since it was last served.
-      /// A `release` has succeeded after the lease had run out. It must be repeated, and the state
-      /// is not fit to be served.
-      bool may_be_torn_down = false;
-      std::optional<time_point> release_by{};
-    };
+    backoff start_backoff;  ///< After `acquire` or `start` has failed.
+    result<> start_error;   ///< What requests get meanwhile. If it is no error, they wait.
     std::optional<tenure_state> tenure;
   };
 
-  /// A shard that has to go is *draining* until none of its keys has a guard, and then *closing*
-  /// until all of them have been released. If one can't be, and we need not leave, the move is *put
-  /// off*: the shard is open again for a while.
-  enum class shard_phase : std::uint8_t { away, open, draining, closing };
+  enum class shard_phase : std::uint8_t {
+    away,
+    open,
+    deferred,  ///< It is served as if it were open, until its blocker has been released.
+    draining,  ///< It has to go, and waits until none of its keys has a guard.
+    closing,   ///< Its keys are being released.
+  };
   struct shard {
+    bool is_served() const { return phase == shard_phase::open || phase == shard_phase::deferred; }
+
     /// Held to change the next five and the guarded fields of the keys. Only try_enter() needs it
     /// for reading, since all else is serialized, so Clang's annotations can't express this.
     base::mutex mutex;
@@ -190,19 +219,15 @@ class keeper {
     bool is_draining = false;
 
     shard_phase phase = shard_phase::away;
-    std::uint64_t epoch = 0;
-    std::uint32_t tenures = 0;  ///< Begun in this epoch.
-    std::size_t holdings = 0;   ///< Keys that hold the shard up.
-    time_point going_since{};
-    time_point check_at{};
-    time_point gate_turns_at{};
     unsigned gate_turns = 0;
-  };
-
-  struct put_off_move {
-    std::string key;  ///< Whose release has failed.
-    duration pause{};
-    time_point until{};
+    std::uint32_t tenures = 0;  ///< Begun in this epoch.
+    std::uint64_t epoch = 0;
+    std::size_t holdings = 0;  ///< Its tenures that are not lost.
+    time_point since{};        ///< When its phase began, or its move has last made progress.
+    time_point gate_turns_at{};
+    time_point kept_until{};     ///< It doesn't move before then, so that lost keys can be stopped.
+    duration slowest_release{};  ///< Of those that have succeeded in this move.
+    key_state* blocker = nullptr;  ///< While it is deferred, the key that was not released.
   };
 
   struct waiting_request {
@@ -215,42 +240,56 @@ class keeper {
   time_point term_end() const;
   void follow_lease(time_point now);
   void follow_shards(time_point now);
-  std::size_t hanging_in_leave(time_point now) const;
-  void begin_moves(time_point now);
-  void drain(shard& home, time_point now);
-  void turn_gate(shard& home, time_point now);
-  void close(shard& home, time_point now);
-  void put_off_moves(time_point now);
-  void finish_moves(time_point now);
-  /// Whether our shards have to go even if their keys can't be released.
-  bool must_give_all() const { return leases_.is_leaving() || leases_.has_conflict(); }
-  duration patience() const;
-  void give_up_if_stuck(time_point now);
+  void set_phase(shard_id id, shard_phase phase, time_point now);
   void set_shut(shard& home, bool is_shut);
   void visit_keys(shard& home, time_point now, auto change);
+
+  // Moves.
+  time_point gives_up_at() const;
+  /// Whether our shards have to go even if their keys can't be released.
+  bool is_leaving() const { return gives_up_at() != base::never; }
+  void give_up(time_point now);
+  void begin_moves(time_point now);
+  void begin_move(shard_id id, time_point now);
+  time_point advance_move(shard_id id, const shard_set& going, time_point now);
+  duration patience_with_guards(time_point since) const;
+  time_point drain(shard_id id, time_point now);
+  void turn_gate(shard& home, time_point now);
+  void defer_move(key_state& blocker, time_point now);
 
   // One key.
   key_state& find_or_add(std::string_view key);
   void step(key_state& key, time_point now);
   void step_tenure(key_state& key, time_point now);
-  void settle_release(key_state& key, time_point now);
-  void check_idleness(key_state& key, time_point now);
+  void note_use(key_state& key, time_point now);
+  bool has_to_go(const key_state& key, time_point now) const;
   void set_open(key_state& key, bool is_open);
-  void end_guards(key_state& key, time_point now);
+  void tell_to_stop(tenure_state& tenure);
+  void end_guards(key_state& key);
+  bool is_stuck(const key_state& key) const { return stuck_.contains(*key.name); }
   void mark_stuck(key_state& key, time_point now);
   std::string describe_stuck(const key_state& key, time_point now) const;
   void mark_lost(key_state& key, time_point now);
   void end_tenure(key_state& key);
-  void note_failure(key_state& key, time_point now);
   time_point next_step_of(const key_state& key, time_point now) const;
 
   // Its handlers.
-  static lane_id lane_of(handler_kind kind);
-  std::optional<handler_kind> due_handler(const key_state& key, time_point now) const;
-  void start_calls(time_point now);
-  void start(handler_kind kind, key_state& key, time_point now);
+  static std::optional<handler_kind> handler_in(stage current);
+  time_point handler_deadline(const tenure_state& tenure) const;
+  void call(key_state& key, stage next, time_point now);
+  void note_start_failure(key_state& key, const result<>& error, time_point now);
+  void release_failed(key_state& key, time_point now);
+  void release_succeeded(key_state& key, time_point now);
 
-  // Its requests.
+  // The lanes.
+  std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
+  std::size_t free_places(lane_id id, time_point now);
+  time_point hangs_at(lane_id id) const;
+  void fill_places(lane_id id, time_point now);
+  void begin_turn(key_state& key, lane_id id, time_point now);
+  void end_turn(tenure_state& tenure, stage next, time_point now);
+
+  // Requests.
   void answer_requests(key_state& key, time_point now);
   void answer(request_id id, result<enter_result> given);
   void answer_all(key_state& key, const result<>& reason);
@@ -265,21 +304,19 @@ class keeper {
 
   const std::shared_ptr<term> term_ = std::make_shared<term>();
   bool has_lease_ = false;
-  std::optional<std::uint64_t>
-      followed_revision_;  ///< Of `leases_`, as follow_shards() last saw it.
+  /// Of `leases_`, as follow_shards() last saw it.
+  std::optional<std::uint64_t> followed_revision_;
 
   std::vector<shard> shards_;
-  std::set<shard_id> moving_;                 ///< Draining or closing.
-  std::map<shard_id, put_off_move> put_off_;  ///< Until the shard has gone, or may stay.
-  std::map<shard_id, std::string> failing_;   ///< Closing shards to put off, and for which key.
-  shard_set worn_out_;                        ///< Those that have used up their epoch.
-  std::optional<time_point> gives_up_at_;     ///< Each release puts it off.
+  std::set<shard_id> moving_;  ///< Deferred, draining or closing.
+  shard_set worn_out_;         ///< Those that have used up their epoch.
 
-  timer_map timers_;
+  keys_by_time timers_;
   std::array<lane, lane_count> lanes_;
   release_pace pace_;
-  std::pair<std::string, time_point> failed_acquire_;  ///< The last one's key and error, and when.
+  std::size_t running_calls_ = 0;
   std::set<std::string, std::less<>> stuck_;
+  std::pair<std::string, time_point> start_trouble_;  ///< The last one, and until when to show it.
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;
 };

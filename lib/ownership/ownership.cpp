@@ -101,6 +101,11 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
                      "kubernetes_lease_store(), etcd_lease_store(), file_lease_store() or a store "
                      "of your own"});
   }
+  using ownership_detail::access;
+  if (access::function_of(handlers.start) && !access::function_of(handlers.stop)) {
+    throw_if(problem{errc::invalid_option,
+                     "the handler `start` is given without `stop`, so a job would run twice"});
+  }
   shell_ = std::make_shared<ownership_detail::shell>(members, std::move(store), std::move(handlers),
                                                      settings);
   shell_->start();

@@ -1,14 +1,12 @@
-// How many keys may be on their way out at once. It follows the measured rate of `release`, so that
-// the application's database is kept busy, but a key doesn't wait there for long.
+// What the calls of `release` have shown about the application's database: how many keep it busy
+// without a long queue, and how long a call can take that doesn't hang.
 #pragma once
 
 #include <algorithm>
 #include <chrono>
 #include <cstddef>
 #include <deque>
-#include <iterator>
 #include <optional>
-#include <set>
 
 #include "base/time.hpp"
 
@@ -16,34 +14,24 @@ namespace lifering::ownership_detail {
 
 class release_pace {
  public:
-  /// A call begins.
-  void begin(base::time_point now) { running_.insert(now); }
-  /// The call that began then has ended, or has missed its deadline.
-  void end(base::time_point began_at) { running_.erase(running_.find(began_at)); }
+  /// No call is under way, so the next ones will show how long a call takes without a queue.
+  void note_lull() { quickest_.reset(); }
 
-  /// A call has succeeded. If it `was_alone`, no other was under way when it began.
-  void note(base::duration took, bool was_alone, base::time_point now) {
-    if (was_alone) quickest_.reset();
+  /// A call has succeeded.
+  void note(base::duration took, base::time_point now) {
     if (took >= trivial_max) quickest_ = std::min(took, quickest_.value_or(took));
     // A call counts by its length, or those that had nothing to store would let the others queue.
     ended_.push_back({now, std::min(took, period())});
     work_ += ended_.back().work;
     forget_old(now);
+    slowest_ = std::max(took, slowest_ - (now - succeeded_at_) / 2);
     succeeded_at_ = now;
-    if (took >= slowest_.work || now > slowest_.ended_at + 2 * slowest_.work)
-      slowest_ = {now, took};
   }
 
   /// When a call has last succeeded.
   base::time_point succeeded_at() const { return succeeded_at_; }
-
-  /// How many calls hang, as when one of several databases is silent. They wait in no queue, since
-  /// others have succeeded meanwhile, and none of those has taken half as long.
-  std::size_t hanging(base::time_point now) const {
-    const auto began_by = std::min(succeeded_at_, now - 2 * std::max(period_min, slowest_.work));
-    const auto count = std::distance(running_.begin(), running_.upper_bound(began_by));
-    return static_cast<std::size_t>(count);
-  }
+  /// The time of the slowest recent call that has succeeded.
+  base::duration slowest() const { return slowest_; }
 
   struct limits {
     std::size_t calls = 0;  ///< That are under way.
@@ -51,13 +39,11 @@ class release_pace {
   };
 
   /// By Little's law, twice the work of one period takes two periods. So the limits grow while the
-  /// database keeps up, and a key waits for about a second once it doesn't. A leave has a deadline,
-  /// and takes twice as many.
-  limits limit(bool is_leaving, base::time_point now) {
+  /// database keeps up, and a key waits for about a second once it doesn't.
+  limits limit(base::time_point now) {
     forget_old(now);
-    const std::size_t haste = is_leaving ? 2 : 1;
-    return {.calls = haste * (limit_min + static_cast<std::size_t>(2 * work_ / period())),
-            .keys = haste * (limit_min + 2 * ended_.size())};
+    return {.calls = limit_min + static_cast<std::size_t>(2 * work_ / period()),
+            .keys = limit_min + 2 * ended_.size()};
   }
 
  private:
@@ -68,7 +54,7 @@ class release_pace {
 
   struct call {
     base::time_point ended_at;
-    base::duration work;  ///< Its length; in `ended_`, at most one period.
+    base::duration work;  ///< Its length, but at most one period.
   };
 
   /// A call that takes long without a queue needs a period that is as long.
@@ -82,9 +68,8 @@ class release_pace {
   std::optional<base::duration> quickest_;  ///< Of the calls that were not trivial.
   std::deque<call> ended_;                  ///< Those that have succeeded in the last period.
   base::duration work_{};                   ///< Their sum.
-  call slowest_{};                          ///< Of those that have succeeded lately.
+  base::duration slowest_{};
   base::time_point succeeded_at_{};
-  std::multiset<base::time_point> running_;  ///< When the calls that are under way began.
 };
 
 }  // namespace lifering::ownership_detail

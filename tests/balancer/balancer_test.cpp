@@ -254,8 +254,7 @@ TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants a
   const auto store = std::make_shared<testing::memory_lease_store>();
   const balancer_options settings{.max_width = 2, .interval = 200ms};
   balancer loads_of_a(a, settings), loads_of_b(b, settings);
-  const auto pause = [](const tenure&) {};
-  ownership keys_of_a(a, store, {.pause = pause}), keys_of_b(b, store, {.pause = pause});
+  ownership keys_of_a(a, store, {}), keys_of_b(b, store, {});
   REQUIRE(testing::eventually([&] { return a.ring("ownership").size() == 2; }, 120s));
   std::vector<std::string> tenants;  // The hash gives all of them to a.
   for (int i = 0; tenants.size() < 6; ++i) {

@@ -79,7 +79,6 @@ class jobs {
   void stop(const lifering::tenure& held) {
     const std::lock_guard lock(mutex_);
     const auto found = running_.find(held.key());
-    if (found == running_.end()) return;  // `lose` may follow `release` or `pause`.
     found->second.work();
     print("worked", held.key(), found->second.last_valid);
     running_.erase(found);
@@ -125,32 +124,26 @@ int main(int argc, char** argv) {
   cluster.start();
 
   jobs work;
-  const auto acquire = [&](const lifering::tenure& held) {
+  const auto acquire = [](const lifering::tenure& held) {
     print("acquiring", held.key());
     std::this_thread::sleep_for(warm_up);
-    work.start(held);
-    print("acquired", held.key());
   };
-  const auto release = [&](const lifering::tenure& held) {
-    work.stop(held);
+  const auto release = [](const lifering::tenure& held) {
     std::this_thread::sleep_for(time_to_store);
     print("released", held.key());
   };
-  const auto lose = [&](const lifering::tenure& held) {
-    work.stop(held);
-    print("lost", held.key());
-  };
-  const auto pause = [&](const lifering::tenure& held) {
-    work.stop(held);
-    print("paused", held.key());
-  };
-  const auto resume = [&](const lifering::tenure& held) {
-    print("acquiring", held.key());
+  const auto start = [&](const lifering::tenure& held) {
+    if (held.state().has_value()) print("acquiring", held.key());  // It was paused.
+    held.state() = true;
     work.start(held);
     print("acquired", held.key());
   };
+  const auto stop = [&](const lifering::tenure& held) {
+    work.stop(held);
+    if (!held.valid()) print("paused", held.key());
+  };
   lifering::ownership tenants(cluster, std::make_shared<watched_store>(argv[3]),
-                              {acquire, release, lose, pause, resume});
+                              {acquire, release, start, stop});
   for (int number = 0; number < std::stoi(argv[4]); ++number)
     tenants.keep_active("tenant-" + std::to_string(number)).or_throw();
   tenants.wait_balanced(2min).or_throw();

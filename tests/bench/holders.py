@@ -7,7 +7,7 @@ The store is a PostgreSQL server on that bridge, or a kube-apiserver. Needs root
 net.ipv4.neigh.default.gc_thresh3 must be above 10000. It takes about four minutes, and fails if a key had two holders
 or if a scenario didn't end with every key held.
 
-An instance counts as a holder from the start of `acquire` or `resume` to the end of `release`, `lose` or `pause`. A
+An instance counts as a holder from `acquire` or a later `start` to the end of `release`, or of a `stop` without a lease. A
 frozen process can't run those in time, so it counts until its tenure was last valid, which it checks again when it wakes.
 
 A key counts as without a holder from the last work on it to the end of the next `acquire`. If its holder was killed,
@@ -57,8 +57,7 @@ class Tenure:
     acquired: float = math.inf
     worked: float = math.inf
     ended: float = math.inf
-    was_cut_short: bool = False  # It ended with `lose` or `pause`.
-    is_lost: bool = False
+    was_cut_short: bool = False  # It ended with a `stop` without a lease.
 
 
 class Instance:
@@ -91,7 +90,7 @@ class Instance:
             else:
                 tenure = latest[tenant]
                 tenure.ended = min(tenure.ended, float(at))
-                tenure.was_cut_short, tenure.is_lost = event != "released", event == "lost"
+                tenure.was_cut_short = event != "released"
 
     def active_tenants(self):
         return [each.tenant for each in self.tenures if each.acquired < each.worked == math.inf]
@@ -167,7 +166,7 @@ class Cluster:
             time.sleep(seconds)
 
     def report(self):
-        """The times with two holders and without one, for the worst tenant, and the number of lost tenures."""
+        """The times with two holders and without one, for the worst tenant, and the number of tenures that were cut short."""
         end, two_holders, no_holder = now(), 0, 0
         for tenant in {tenure.tenant for each in self.all for tenure in each.tenures}:
             tenures = [(each, tenure) for each in self.all for tenure in each.tenures if tenure.tenant == tenant]
@@ -177,7 +176,7 @@ class Cluster:
             for first, last in sorted(each.serving(tenure) for each, tenure in tenures) + [(end, end)]:
                 no_holder = max(no_holder, min(first, end) - served_until)
                 served_until = max(served_until, min(last, end))
-        return two_holders, no_holder, sum(tenure.is_lost for each in self.all for tenure in each.tenures)
+        return two_holders, no_holder, sum(tenure.was_cut_short for each in self.all for tenure in each.tenures)
 
 
 def replace(cluster, hosts, names=None):
@@ -215,7 +214,7 @@ def kill(cluster, hosts, seconds=12, back_at=None):
         instance.reader.join()
         for tenure in instance.tenures:
             if tenure.ended == math.inf:
-                tenure.ended, tenure.was_cut_short, tenure.is_lost = now(), True, True
+                tenure.ended, tenure.was_cut_short = now(), True
     time.sleep(seconds)
     cluster.start(back_at or hosts, [f"m{host}" for host in hosts])
 
@@ -303,8 +302,8 @@ def play(name):
         cluster.set_up(cleanup)
         remark = scenario(cluster)
         cluster.settle()
-        two_holders, no_holder, lost = cluster.report()
-        print(f"{name:20} two holders {two_holders:.3f} s, no holder {no_holder:.2f} s, {lost:2} lost", remark or "", sep="  ")
+        two_holders, no_holder, cut_short = cluster.report()
+        print(f"{name:20} two holders {two_holders:.3f} s, no holder {no_holder:.2f} s, {cut_short:2} cut short", remark or "", sep="  ")
         return two_holders == 0
     except (TimeoutError, RuntimeError) as error:
         print(f"{name:20} FAILED: {error}")

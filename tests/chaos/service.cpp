@@ -220,11 +220,9 @@ lifering::ownership_handlers handlers() {
                     });
     };
   };
-  return {.acquire = later(acquire),
-          .release = later(release),
-          .lose = [](const tenure& held) { note(loss_noted_at, "state is lost: " + held.key()); },
-          .pause = [](const tenure& held) { note(pause_noted_at, "pauses " + held.key()); },
-          .resume = [](const tenure&) {}};
+  return {.acquire = later(acquire), .release = later(release), .stop = [](const tenure& held) {
+            if (!held.valid()) note(pause_noted_at, "pauses " + held.key());
+          }};
 }
 
 void load_item(lifering::pending_load item) {

@@ -57,8 +57,7 @@ TEST_CASE_METHOD(two_members, "status, drain and rolling name a key that can't b
   const auto release = [&](const lifering::tenure&) {
     if (is_database_down) throw std::runtime_error("the database is down");
   };
-  const lifering::ownership_handlers handlers{.release = release,
-                                              .pause = [](const lifering::tenure&) {}};
+  const lifering::ownership_handlers handlers{.release = release};
   // The lease outlasts any likely stall, after which the other member would take the key.
   const lifering::ownership_options settings{.lease = 8s};
   const auto store = std::make_shared<lifering::testing::memory_lease_store>();

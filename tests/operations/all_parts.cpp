@@ -22,15 +22,10 @@ namespace {
 
 using namespace std::chrono_literals;
 
-lifering::ownership_handlers idle_handlers() {
-  const auto nothing = [](const lifering::tenure&) {};
-  return {.acquire = nothing, .release = nothing, .pause = nothing, .resume = nothing};
-}
-
 struct instance {
   instance(const lifering::options& options, std::shared_ptr<lifering::lease_store> leases)
       : cluster(options),
-        tenants((cluster.start(), cluster), std::move(leases), idle_handlers(), {.lease = 15s}),
+        tenants((cluster.start(), cluster), std::move(leases), {}, {.lease = 15s}),
         balancer(cluster, {.interval = 200ms}),
         caches(cluster),
         users(caches, "users", [](const std::string& id) { return "the profile of " + id; }) {}

@@ -1,7 +1,7 @@
 // Members with lifering::ownership, on a network and a store in memory.
 //
-// A busy machine can stall a member for longer than its lease. So all members have `pause` and
-// `resume`, and a lease that outlasts any likely stall where another member could take over.
+// A busy machine can stall a member for longer than its lease. So where another member could take
+// over, the lease outlasts any likely stall.
 #pragma once
 
 #include <lifering/detail/extension.hpp>
@@ -29,7 +29,7 @@ struct world {
     const auto noting = [&](const char* what) {
       return [line = name + ' ' + what, this](const tenure&) { journal.sink()(0, line); };
     };
-    return {noting("acquire"), noting("release"), noting("lose")};
+    return {noting("acquire"), noting("release")};
   }
 
   lifering::testing::network network;
@@ -43,7 +43,7 @@ struct world {
 
 struct instance {
   instance(world& in, const std::string& name, lifering::ownership_handlers handlers,
-           lifering::ownership_options settings = {.lease = 500ms}, bool can_pause = true)
+           lifering::ownership_options settings = {.lease = 500ms})
       : member([&] {
           auto options = in.network.options(name);
           options.protocol = in.protocol;
@@ -54,7 +54,6 @@ struct instance {
           return options;
         }()) {
     member.start();
-    if (can_pause) handlers.pause = [](const tenure&) {};
     keys.emplace(member, in.store_of_next, std::move(handlers), settings);
   }
 

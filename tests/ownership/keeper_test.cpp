@@ -1,6 +1,7 @@
 // What the application and its clients see while keys move, in the simulator.
 #include <algorithm>
 
+#include "seeds.hpp"
 #include "simulator.hpp"
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
@@ -13,7 +14,8 @@ const std::vector<std::string> no_errors;
 /// Makes one handler of one key behave differently.
 void misbehave(simulator& world, handler_kind kind, const std::string& key,
                handler_behaviour does) {
-  world.application = [=](handler_kind called, const std::string& with) {
+  const bool is_of_job = kind == handler_kind::start || kind == handler_kind::stop;
+  (is_of_job ? world.job_control : world.application) = [=](handler_kind called, const auto& with) {
     return called == kind && with == key ? does : handler_behaviour{};
   };
 }
@@ -32,8 +34,16 @@ void store_through_pool(simulator& world, std::size_t connections, duration each
   };
 }
 
-duration time_to_leave(simulator& world, simulator::process& leaver) {
-  world.leave(leaver);
+/// The `release` of each key does what `of` says for the key's number.
+void release_as(simulator& world, std::function<handler_behaviour(int)> of) {
+  world.application = [of](handler_kind kind, const std::string& key) {
+    return kind == handler_kind::release ? of(std::stoi(key.substr(4))) : handler_behaviour{};
+  };
+}
+
+duration time_to_leave(simulator& world, simulator::process& leaver,
+                       duration patience = simulator::default_patience) {
+  world.leave(leaver, patience);
   return world.run_until([&] { return leaver.shards.has_left(); });
 }
 
@@ -57,10 +67,11 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   CAPTURE(leaves, changed_percent);
   simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
-  simulator::process& giver = *world.start_group(1, {.shard_bits = 8}).front();
+  simulator::process& giver =
+      *world.start_group(1, {.shard_bits = 8, .calls_max = leaves ? 32U : 256U}).front();
   store_through_pool(world, 8, 300ms, static_cast<unsigned>(changed_percent));
   world.start_clients(simulator::numbered("job-", 100), 500ms);
-  if (leaves) world.after(4400ms, [&] { world.leave(giver); });
+  if (leaves) world.after(4400ms, [&] { world.leave(giver, 1min); });
   world.start("taker", {.shard_bits = 8});
   world.run_for(4500ms);
   const duration took = world.run_until(
@@ -68,7 +79,7 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   const int stored = static_cast<int>(giver.keys.count().released) * changed_percent / 100;
   CHECK(took < stored * 300ms / 8 + (changed_percent == 100 ? 1s : 3s));
   CHECK(stored > 400);
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < (leaves ? 4s : 2500ms));
 }
@@ -77,7 +88,7 @@ TEST_CASE("a leave loses no key whose release waits for its turn for longer than
   simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   store_through_pool(world, 1, 1s);
-  CHECK(time_to_leave(world, only) < 25s);
+  CHECK(time_to_leave(world, only, 25s) < 25s);
   CHECK(only.keys.count().released == world.jobs.size());
 }
 
@@ -90,19 +101,56 @@ TEST_CASE("a leave makes many calls at once if each takes long, but none waits f
   CHECK(time_to_leave(world, only) < 13s);
 }
 
-TEST_CASE("releases that hang don't keep a leave from storing the other keys") {
-  const auto [keys, one_in] = GENERATE(std::pair(500, 4U), std::pair(8000, 10U));
+TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
   simulator world(1);
-  world.jobs = simulator::numbered("job-", is_sanitized ? keys / 2 : keys);
-  simulator::process& only = *world.start_group(1, {.shard_bits = 9}).front();
-  std::size_t hanging = 0;
-  world.application = [&, one_in = one_in](handler_kind kind, const std::string&) {
-    const bool hangs = kind == handler_kind::release && world.random.chance(1, one_in);
-    hanging += hangs;
-    return hangs ? handler_behaviour{1h} : handler_behaviour{};
-  };
-  CHECK(time_to_leave(world, only) < 17s);
-  CHECK(only.keys.count().released == world.jobs.size() - hanging);
+  world.jobs = simulator::numbered("job-", 1000);
+  simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
+  release_as(world, [](int key) { return handler_behaviour{30ms * (2 + key * 7919 % 197)}; });
+  std::size_t most = 0;
+  world.leave(only);
+  world.run_until([&] {
+    most = std::max(most, only.running_handlers.size());
+    return only.shards.has_left();
+  });
+  CHECK(most == 256);
+  CHECK(only.keys.count().released == world.jobs.size());
+}
+
+TEST_CASE("a leave stores every key whose database has the time for it, whatever the others do") {
+  with_seeds(12, [](simulator& world) {
+    const auto any_of = [&](auto... choices) {
+      return std::array{choices...}.at(world.random.below(sizeof...(choices)));
+    };
+    const int keys = any_of(40, 400, is_sanitized ? 1000 : 4000);
+    const int one_in = any_of(2, 4, 50);
+    const handler_behaviour sick =
+        any_of(handler_behaviour{2ms, false}, handler_behaviour{3s, false}, handler_behaviour{1h});
+    const duration healthy = any_of(1ms, 20ms, 100ms);
+    const std::size_t calls_max = any_of(64U, 256U);
+    world.jobs = simulator::numbered("job-", keys);
+    auto& only = *world.start_group(1, {.shard_bits = 8, .calls_max = calls_max}).front();
+    release_as(world, [=](int key) { return key % one_in ? handler_behaviour{healthy} : sick; });
+    // Some keys can be tried only when the repeats of the sick ones are under way.
+    for (int key = 1; key < 40; key += 8) {
+      world.request(only, "job-" + std::to_string(key),
+                    [&](auto&, auto&, auto end) { world.after(6s, end); });
+    }
+    world.run_for(10ms);
+    const duration took = time_to_leave(world, only);
+    CHECK((took >= simulator::default_patience && took < simulator::default_patience + 600ms));
+    CHECK(only.keys.count().lost_in_leave ==
+          static_cast<unsigned>(keys / one_in + (keys < one_in)));
+  });
+}
+
+TEST_CASE("a guard that goes on takes at most half of a short leave, so its key is still stored") {
+  simulator world(1);
+  simulator::process& only = *world.start_group(1).front();
+  world.request(only, "job-0", [](auto&, auto&, auto) {});
+  world.run_for(10ms);
+  const duration took = time_to_leave(world, only, 3s);
+  CHECK((took >= 1500ms && took < 1600ms));
+  CHECK(world.lost() == 0);
 }
 
 TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard") {
@@ -153,7 +201,7 @@ TEST_CASE("a stream is told that its key has to go, and one that ignores that be
     CHECK(holder.shards.has_left());
     CHECK(holder.has_noticed(notice::kind::guards_overdue));
   }
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
 }
 
 TEST_CASE("tenants that call each other without a break don't wait for a timeout in a move") {
@@ -188,28 +236,102 @@ TEST_CASE("a request that gets in while its shard drains has the whole release_t
 }
 
 TEST_CASE("a member that joins while the database is down makes nobody lose a key") {
-  const bool can_pause = GENERATE(true, false);
   simulator world(1);
-  world.start_group(3, {.can_pause = can_pause});
+  world.start_group(3);
   world.application = [](handler_kind kind, const std::string&) {
     return handler_behaviour{.succeeds = kind != handler_kind::release};
   };
   world.start_clients(world.jobs, 100ms);
+  const auto released_before = world.calls(handler_kind::release);
   simulator::process& late = world.start("late");
   world.run_for(120s);
   CHECK(late.keys.count().acquired == 0);
-  // Each of about six keys has had ten rounds of three attempts.
-  CHECK(world.calls(handler_kind::release) < 400);
-  CHECK((world.calls(handler_kind::resume) > 0) == can_pause);
+  // Each of about six keys has had eleven attempts.
+  CHECK(world.calls(handler_kind::release) - released_before < 120);
+  CHECK(world.restarts() > 0);
   world.application = {};
   CHECK(world.settle() < 21s);
-  CHECK(world.calls(handler_kind::pause) == world.calls(handler_kind::resume));
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
   CHECK(world.clients.errors == no_errors);
-  CHECK(world.clients.longest_wait < 300ms);
+  CHECK(world.clients.longest_wait < 400ms);
 }
 
-TEST_CASE("a move is put off at once if each release takes long to fail") {
+TEST_CASE("the jobs of a move that was deferred and undone run again") {
+  with_seeds(6, [](simulator& world) {
+    world.jobs = simulator::numbered("job-", 200);
+    world.start_group(3, {.shard_bits = 4});
+    // A guard makes its shard tell all jobs to stop, also those whose release is never tried.
+    world.start_clients(simulator::numbered("job-", 40), 10ms, [&](const std::string&) {
+      return [&](auto&, auto&, auto end) { world.after(20ms, end); };
+    });
+    release_as(world, [](int) { return handler_behaviour{.succeeds = false}; });
+    simulator::process& late = world.start("late", {.shard_bits = 4});
+    world.run_for(5s + duration(world.random.below(10'000'000'000)));
+    world.leave(late);
+    CHECK(world.settle() < 2s);
+    CHECK(world.restarts() > 0);
+    CHECK(world.lost() == 0);
+  });
+}
+
+TEST_CASE("a deferred move makes at most three times the usual calls of the store") {
+  const bool drains = GENERATE(true, false);
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 100);
+  const auto group = world.start_group(3);
+  world.start_clients(world.jobs, 50ms);
+  const auto most_calls_in_20_s = [&] {
+    std::vector<std::uint64_t> calls;
+    for (const simulator::process* each : world.running())
+      calls.push_back(each->shards.count().requests);
+    world.run_for(20s);
+    for (std::size_t i = 0; i < calls.size(); ++i)
+      calls[i] = world.running()[i]->shards.count().requests - calls[i];
+    return std::ranges::max(calls);
+  };
+  const std::uint64_t usual = most_calls_in_20_s();
+  release_as(world, [](int) { return handler_behaviour{.succeeds = false}; });
+  if (drains) group[0]->phase = lifering::member_phase::draining;
+  if (!drains) world.start("late");
+  world.gossip_soon();
+  world.run_for(7s);
+  CHECK(most_calls_in_20_s() <= 3 * usual);
+  CHECK(!group[0]->keys.unreleased_keys().empty());
+  CHECK(world.clients.errors == no_errors);
+}
+
+TEST_CASE("a release that is slower than release_timeout counts, and its shard moves") {
+  const auto [keys, is_even] = GENERATE(table<int, bool>({{4, true}, {60, true}, {24, false}}));
+  CAPTURE(keys, is_even);
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", keys);
+  simulator::process& giver = *world.start_group(1, {.shard_bits = 3}).front();
+  release_as(world, [is_even = is_even](int key) {
+    return handler_behaviour{8500ms + (is_even ? 1us * key : 3s * (key % 5))};
+  });
+  world.start_clients(world.jobs, 200ms);
+  giver.phase = lifering::member_phase::draining;
+  world.start("taker", {.shard_bits = 3});
+  world.run_until([&] { return giver.shards.held().empty(); }, 200s);
+  CHECK(world.lost() == 0);
+  if (is_even) CHECK(giver.keys.count().acquired == world.jobs.size());
+}
+
+TEST_CASE("a key that can't be released doesn't make its neighbours move again and again") {
+  simulator world(1);
+  world.start_group(2, {.shard_bits = 1});
+  simulator::process& giver = *world.holder_of("job-0");
+  misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
+  giver.phase = lifering::member_phase::draining;
+  world.gossip_soon();
+  world.run_for(2s);
+  const std::uint64_t released = giver.keys.count().released;
+  world.run_for(120s);
+  CHECK(giver.keys.count().released == released);
+  CHECK(std::ranges::all_of(world.jobs, [&](const auto& job) { return world.holder_of(job); }));
+}
+
+TEST_CASE("a move is deferred at once if each release takes long to fail") {
   simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   world.start_group(1, {.shard_bits = 3});
@@ -223,7 +345,7 @@ TEST_CASE("a move is put off at once if each release takes long to fail") {
   CHECK(world.clients.longest_wait < 3500ms);
   world.application = {};
   world.settle();
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
 }
 
 TEST_CASE("a database that hangs during a move holds up a few keys, and not more and more") {
@@ -238,7 +360,7 @@ TEST_CASE("a database that hangs during a move holds up a few keys, and not more
   CHECK(giver.keys.stuck_keys().size() <= 16);
   world.application = {};
   world.settle();
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
 }
 
 TEST_CASE("a drain names a key that it can't release, and serves it with a new stop token") {
@@ -270,17 +392,68 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
     world.gossip_soon();
     world.run_for(1s);
     CHECK(holder.keys.unreleased_keys().empty());
-    CHECK(world.calls(handler_kind::lose) == 0);
+    CHECK(world.lost() == 0);
   }
   SECTION("a leave gives the key up") {
-    CHECK(time_to_leave(world, holder) < 16200ms);
+    time_to_leave(world, holder);
     CHECK(holder.has_noticed(notice::kind::release_gave_up));
     CHECK(holder.keys.count().lost_in_leave == 1);
   }
-  SECTION("so does deactivate()") {
-    world.act(holder, [&](time_point now) { holder.keys.deactivate("job-0", now); });
-    CHECK(world.run_until([&] { return holder.keys.count().lost == 1; }) < 8200ms);
+}
+
+TEST_CASE("a key that is deactivated is served until its release succeeds, and is not lost") {
+  simulator world(1);
+  simulator::process& only = *world.start_group(1).front();
+  misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
+  world.act(only, [&](time_point now) { only.keys.deactivate("job-0", now); });
+  CHECK(!only.keys.try_enter("job-0", [&] { return world.clock_of(only); }).held);
+  world.start_clients({"job-0"}, 100ms);
+  world.run_for(100s);
+  CHECK(only.keys.list_keys(1, world.clock_of(only)).at(0).stage == "unreleased");
+  world.application = {};
+  world.run_for(21s);
+  CHECK(only.keys.count().released == 1);
+  CHECK(only.keys.count().acquired == world.jobs.size() + 1);
+  CHECK(world.lost() == 0);
+  CHECK(world.clients.errors == no_errors);
+  CHECK(world.clients.longest_wait < 20ms);
+}
+
+TEST_CASE("a job whose start fails is stopped, named and started again, and keeps its state") {
+  simulator world(1);
+  simulator::process& only = *world.start_group(1).front();
+  misbehave(world, handler_kind::start, "job-0", {.succeeds = false});
+  world.stores[0].is_down = true;
+  world.run_for(5s);
+  world.stores[0].is_down = false;
+  world.run_for(30s);
+  CHECK(only.keys.start_trouble(world.clock_of(only)) ==
+        "the job doesn't start for \"job-0\": the database is down");
+  world.request(only, "job-0");
+  world.run_for(20ms);
+  CHECK(world.clients.errors == std::vector<std::string>{"the database is down"});
+  SECTION("it starts in the end") {
+    world.job_control = {};
+    CHECK(world.settle() <= 2100ms);
+    CHECK(only.keys.count().acquired == world.jobs.size());
   }
+  SECTION("a leave stores it") {
+    CHECK(time_to_leave(world, only) < 1s);
+    CHECK(only.keys.count().released == world.jobs.size());
+  }
+}
+
+TEST_CASE("a stop that hangs defers the move, and costs no state") {
+  simulator world(1);
+  simulator::process& giver = *world.start_group(1).front();
+  misbehave(world, handler_kind::stop, "job-0", {100s});
+  giver.phase = lifering::member_phase::draining;
+  world.start("taker");
+  world.run_for(60s);
+  CHECK(giver.keys.stuck_keys().contains("job-0"));
+  CHECK(giver.keys.unreleased_keys() == std::vector<std::string>{"job-0"});
+  world.settle();
+  CHECK(world.lost() == 0);
 }
 
 TEST_CASE("a release that hangs in a drain is waited for, and the rest of its shard is served") {
@@ -296,9 +469,9 @@ TEST_CASE("a release that hangs in a drain is waited for, and the rest of its sh
   CHECK(holder.keys.stuck_keys().contains("job-0"));
   world.start_clients({world.jobs.begin() + 1, world.jobs.end()}, 100ms);
   CHECK(world.run_until([&] { return holder.shards.held().empty(); }, 115s) > 90s);
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
   CHECK(world.clients.errors == no_errors);
-  CHECK(world.clients.longest_wait < 300ms);
+  CHECK(world.clients.longest_wait < 400ms);
 }
 
 TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
@@ -306,32 +479,25 @@ TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
-  SECTION("all fail for longer than release_timeout, as in a failover") {
-    const handler_behaviour does = GENERATE(handler_behaviour{5ms, false}, handler_behaviour{12s});
-    world.application = [&](handler_kind kind, const std::string&) {
-      return kind == handler_kind::release ? does : handler_behaviour{};
-    };
-    world.after(12s, [&] { world.application = {}; });
-    CHECK(time_to_leave(world, holder) < 14100ms);
+  SECTION("all fail or hang until just before the deadline, as in a failover") {
+    const handler_behaviour does = GENERATE(handler_behaviour{5ms, false}, handler_behaviour{18s});
+    release_as(world, [=](int) { return does; });
+    world.after(18s, [&] { world.application = {}; });
+    CHECK(time_to_leave(world, holder) < 18600ms);
     CHECK(holder.keys.count().lost_in_leave == 0);
   }
-  SECTION("the database comes back") {
-    world.after(5s, [&] { world.application = {}; });
-    CHECK(time_to_leave(world, holder) < 7100ms);
-    CHECK(holder.keys.count().lost_in_leave == 0);
-  }
-  SECTION("it stays down") {
-    const duration took = time_to_leave(world, holder);
-    CHECK((took > 8s && took < 8200ms));
+  SECTION("the database stays down") {
+    const duration patience = GENERATE(2s, 40s);
+    const duration took = time_to_leave(world, holder, patience);
+    CHECK((took >= patience && took < patience + 600ms));
     CHECK(holder.keys.count().lost_in_leave == 1);
-    CHECK(world.calls(handler_kind::lose) == 1);
   }
 }
 
-TEST_CASE("a leave ends within twice release_timeout if nothing can be released") {
+TEST_CASE("a leave ends at its deadline if nothing can be released") {
   simulator world(1);
   world.jobs = simulator::numbered("job-", 4000);
-  simulator::process& leaver = *world.start_group(2, {.can_pause = true}).front();
+  simulator::process& leaver = *world.start_group(2).front();
   const std::size_t keys = leaver.keys.count().active;
   if (GENERATE(true, false)) {
     world.application = [](handler_kind kind, const std::string&) {
@@ -341,7 +507,7 @@ TEST_CASE("a leave ends within twice release_timeout if nothing can be released"
     world.stores[0].is_down = true;
     world.run_for(5s);
   }
-  CHECK(time_to_leave(world, leaver) < 18s);
+  CHECK(time_to_leave(world, leaver, 10s) < 11s);
   CHECK(leaver.keys.count().lost_in_leave == keys);
 }
 
@@ -366,23 +532,22 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   CHECK(only.keys.count().lost == 0);
 }
 
-TEST_CASE("a release that an outage overtakes is repeated, even if it hangs or seems to succeed") {
+TEST_CASE("a release that an outage overtakes counts if it succeeds, and else the key is served") {
   simulator world(1);
   world.jobs.clear();
-  simulator::process& only = *world.start_group(1, {.can_pause = true, .idle_timeout = 1s}).front();
-  const bool seems_to_succeed = GENERATE(true, false);
-  misbehave(world, handler_kind::release, "tenant", {19s, seems_to_succeed});
+  simulator::process& only = *world.start_group(1, {.idle_timeout = 1s}).front();
+  const bool succeeds = GENERATE(true, false);
+  misbehave(world, handler_kind::release, "tenant", {19s, succeeds});
   world.request(only, "tenant");
   world.run_until([&] { return world.calls(handler_kind::release) == 1; });
   world.application = {};
   world.stores[0].is_down = true;
   world.run_for(20s);
-  CHECK(only.keys.count().released == 0);
+  CHECK(only.keys.count().released == (succeeds ? 1 : 0));
   world.request(only, "tenant");
   world.stores[0].is_down = false;
   world.run_for(900ms);
-  // The application may have closed its files, so only a failed release lets the state be served.
-  CHECK(only.keys.count().acquired == (seems_to_succeed ? 2 : 1));
+  CHECK(only.keys.count().acquired == (succeeds ? 2 : 1));
   world.run_for(3s);
   CHECK(only.keys.count().released == only.keys.count().acquired);
   CHECK(only.keys.count().lost == 0);
@@ -416,11 +581,11 @@ TEST_CASE("after a failed acquire callers get its error, for a pause of at most 
   CHECK(world.clients.errors.back() == "the database is down");
   CHECK(world.calls(handler_kind::acquire) <= 16);
   CHECK(world.clients.longest_wait < 10ms);
-  CHECK(only.keys.acquire_trouble(world.clock_of(only)).ends_with(": the database is down"));
-  CHECK(only.keys.acquire_trouble(world.clock_of(only) + 10s).empty());
+  CHECK(only.keys.start_trouble(world.clock_of(only)).ends_with(": the database is down"));
+  CHECK(only.keys.start_trouble(world.clock_of(only) + 10s).empty());
   world.application = {};
   CHECK(world.run_until([&] { return world.clients.served > 0; }) <= 2050ms);
-  CHECK(only.keys.acquire_trouble(world.clock_of(only)).empty());
+  CHECK(only.keys.start_trouble(world.clock_of(only)).empty());
 }
 
 TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
@@ -442,10 +607,13 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
   SECTION("it ends after all") {
     world.application = {};
     world.run_for(70s);
-    CHECK(world.calls(handler_kind::lose) == 1);
-    world.request(holder, "hung");
-    world.run_for(20ms);
+    world.request(holder, "hung", [](auto&, const holding_ptr& held, auto end) {
+      CHECK(!held->stop().stop_requested());
+      end();
+    });
+    world.run_for(1ms);
     CHECK(world.clients.served == 1);
+    CHECK(world.lost() == 0);
   }
   SECTION("its member leaves") {
     CHECK(time_to_leave(world, holder) < 1s);
@@ -478,7 +646,7 @@ TEST_CASE("a pin and a claim move a held key, with release and acquire") {
     CHECK(world.holder_of("job-1") == taker);
     taker->claims.segments.clear();
   }
-  CHECK(world.calls(handler_kind::lose) == 0);
+  CHECK(world.lost() == 0);
   CHECK(world.take_longest_gap() <= 100ms);
 }
 

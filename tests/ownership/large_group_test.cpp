@@ -82,7 +82,7 @@ TEST_CASE("in a rollout, outdated lists fail no request and cause no complaint")
   });
 }
 
-TEST_CASE("while a move is put off, the requests at bystanders cause no lists") {
+TEST_CASE("while a move is deferred, the requests at bystanders cause no lists") {
   simulator world(1);
   large_group group(world, group_size, like_a_thousand);
   world.application = [](handler_kind kind, const std::string&) {
@@ -94,7 +94,7 @@ TEST_CASE("while a move is put off, the requests at bystanders cause no lists") 
   world.stores[0].load = {};
   for (process* each : world.running())
     world.request(*each, "job-0");
-  world.run_for(300ms);
+  world.run_for(400ms);
   CHECK(world.clients.served == group_size);
   CHECK(world.stores[0].load.lists <= 8);
 }
@@ -194,7 +194,6 @@ TEST_CASE("bystanders step back in three leases if the oldest member moves to a 
 // The faults are those that a group must outlast without a conflict, however large it is.
 void shake_a_rollout(simulator& world, int size, member_options options) {
   const auto any = [&](std::uint64_t bound) { return static_cast<int>(world.random.below(bound)); };
-  options.can_pause = true;
   large_group group(world, size, options);
   world.stores[0].cost = kubernetes_cost;
   world.start_clients(world.jobs, 400ms);

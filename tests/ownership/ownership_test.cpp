@@ -269,7 +269,7 @@ TEST_CASE("a stuck release is named and fails the leave, and the destructor does
   instance a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
   REQUIRE(a.keys->enter("acme", patience));
   CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
-  CHECK(a.member.leave(patience).error == errc::keys_lost);
+  CHECK(a.member.leave(2s).error == errc::keys_lost);
   const bool is_stuck = eventually(
       [&] { return a.keys->status().active_keys == 0 || here.log.says("\"acme\" is stuck"); });
   CHECK(is_stuck);
@@ -320,6 +320,11 @@ TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
   CHECK(constructing(nullptr, {.name = "jobs"}) == errc::invalid_option);
   CHECK(constructing(here.store, {.name = "jobs", .lease = 99ms}) == errc::invalid_option);
   CHECK(!constructing(here.store, {.name = "jobs"}));
+  CHECK(
+      thrown_by([&] {
+        const lifering::ownership_handlers never_stopped{.start = [](const tenure&) {}};
+        return lifering::ownership(a.member, here.store, never_stopped, {.name = "jobs"}).status();
+      }) == errc::invalid_option);
   CHECK(a.member.self().services.at("lifering.default-ring") == "ownership");
 }
 

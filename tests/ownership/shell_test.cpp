@@ -38,54 +38,82 @@ TEST_CASE("a new member waits for one lease, and its tokens begin at the wall cl
   CHECK(epoch <= wall_clock());
 }
 
-TEST_CASE("a key's state is destroyed and its stop is requested, however its tenure ends") {
-  const std::string end = GENERATE("deactivate", "idle", "outage", "leave");
+TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure ends") {
+  const std::string end = GENERATE("deactivate", "idle", "loss", "leave");
   CAPTURE(end);
   world here;
-  const auto state = std::make_shared<int>();
-  std::atomic<int> ended_unstopped = 0;
-  const auto note = [&](const tenure& held) {
-    ended_unstopped += !held.stop_token().stop_requested();
+  std::atomic<int> running = 0, stopped_untold = 0;
+  std::atomic<bool> is_destroyed = false;
+  std::optional<instance> a;
+  const auto acquire = [&](const tenure& held) {
+    held.state() = std::shared_ptr<void>(nullptr, [&](void*) {
+      static_cast<void>(a->keys->status());  // That would hang under a lock.
+      is_destroyed = true;
+    });
   };
-  instance a(here, "a", {[&](const tenure& held) { held.state() = state; }, note, note},
-             {.lease = 500ms, .idle_timeout = end == "idle" ? 10ms : 0ms}, false);
-  REQUIRE(a.keys->enter("key", patience));
-  if (end == "deactivate") CHECK(a.keys->deactivate("key"));
-  if (end == "outage") here.store->stop();
-  if (end == "leave") static_cast<void>(a.member.leave(patience));
-  CHECK(eventually([&] { return state.use_count() == 1; }));
-  CHECK(ended_unstopped == 0);
-  here.store->start();
+  const auto stop = [&](const tenure& held) {
+    stopped_untold += !held.stop_token().stop_requested();
+    --running;
+  };
+  const auto link = here.store->connect();
+  here.store_of_next = link;
+  a.emplace(
+      here, "a", lifering::ownership_handlers{acquire, {}, [&](auto&) { ++running; }, stop},
+      lifering::ownership_options{.lease = 500ms, .idle_timeout = end == "idle" ? 10ms : 0ms});
+  REQUIRE(a->keys->enter("key", patience));
+  if (end == "deactivate") CHECK(a->keys->deactivate("key"));
+  if (end == "leave") static_cast<void>(a->member.leave(patience));
+  if (end == "loss") {
+    link->stop();
+    here.store_of_next = here.store;
+    instance b(here, "b", {});
+    CHECK(comes_to_hold(b, "key"));
+    link->start();
+  }
+  CHECK(eventually([&] { return is_destroyed.load(); }, patience));
+  CHECK(running == 0);
+  CHECK(stopped_untold == 0);
+  CHECK((a->metric("lost_total") > 0) == (end == "loss"));
 }
 
-TEST_CASE("an outage leaves the member ready, and either `pause` or `resume` keeps its keys") {
-  const lines given =
-      GENERATE(lines{"pause", "resume"}, lines{"pause"}, lines{"resume"}, lines{"lose"});
-  const bool is_lost = given[0] == "lose";
+TEST_CASE("an outage leaves the member ready, keeps its keys, and stops their jobs meanwhile") {
   world here;
-  const auto noting = [&](const std::string& what) -> lifering::key_handler {
-    if (std::ranges::count(given, what) == 0) return {};
-    return [&here, what](const tenure&) { here.journal.sink()(0, what); };
-  };
-  instance a(here, "a", {{}, {}, noting("lose"), noting("pause"), noting("resume")},
-             {.lease = 500ms}, false);
+  auto handlers = here.handlers_of("a");
+  handlers.start = [&](const tenure&) { here.journal.sink()(0, "start"); };
+  handlers.stop = [&](const tenure&) { here.journal.sink()(0, "stop"); };
+  instance a(here, "a", handlers);
   const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
+  const std::stop_token first = guard->stop_token();
   REQUIRE(eventually([&] { return a.report().available; }));
   here.store->stop();
   CHECK(eventually(
       [&] { return a.keys->enter("key", 10ms).message.find("is stopped") != std::string::npos; }));
   CHECK(eventually([&] { return !guard->valid() && !a.report().settled_in; }));
-  CHECK(eventually([&] { return a.metric("serving") == 0; }));
+  CHECK(eventually([&] { return a.metric("serving") == 0 && first.stop_requested(); }));
   CHECK(a.report().available);
   here.store->start();
   const lifering::guard later = a.keys->enter("key", patience).or_throw().guard;
-  CHECK((later->fencing_token() != guard->fencing_token()) == is_lost);
-  CHECK(eventually([&] { return guard->valid() != is_lost; }));
-  CHECK(guard->stop_token().stop_requested() == is_lost);
-  CHECK((a.metric("lost_total") > 0) == is_lost);
+  CHECK(later->fencing_token() == guard->fencing_token());
+  CHECK(eventually([&] { return guard->valid() && !guard->stop_token().stop_requested(); }));
+  CHECK(a.metric("lost_total") == 0);
   lines called = here.journal.lines();
-  called.resize(given.size());  // A stall of the machine may have added a pause.
-  CHECK(called == given);
+  called.resize(4);  // A stall of the machine may have added a pause.
+  CHECK(called == lines{"a acquire", "start", "stop", "start"});
+}
+
+TEST_CASE("a member is degraded while a job doesn't start") {
+  world here;
+  std::atomic<bool> fails = true;
+  const auto start = [&](const tenure&) {
+    if (fails) throw std::runtime_error("no queue");
+  };
+  instance a(here, "a", {.start = start, .stop = [](const tenure&) {}});
+  CHECK(a.keys->keep_active("job"));
+  CHECK(eventually([&] {
+    const lifering::service_report report = a.report();
+    return report.degraded && report.summary.ends_with("doesn't start for \"job\": no queue");
+  }));
+  fails = false;
 }
 
 TEST_CASE("a handler's error reaches the caller with its code, however it is reported") {
@@ -109,21 +137,16 @@ TEST_CASE("a handler's error reaches the caller with its code, however it is rep
   CHECK(a.keys->status().acquired == 0);
 }
 
-TEST_CASE("`release` is not called if the lease has ended since that call was decided") {
+TEST_CASE("`release` is not called if the lease has ended while the job was being stopped") {
   world here;
-  std::optional<tenure> held;
   auto handlers = here.handlers_of("a");
-  handlers.acquire = [&](const tenure& given) { held = given; };
-  instance a(here, "a", handlers, {.lease = 500ms}, false);
-  REQUIRE(a.keys->enter("key", patience));
-  // Without a guard, the thread that is to call `release` requests the stop just before.
-  const std::stop_callback stall(held->stop_token(), [&] {
+  handlers.stop = [&](const tenure& held) {
     here.store->stop();
-    static_cast<void>(eventually([&] { return !held->valid(); }, patience));
-  });
-  a.member.leave(patience, [](const auto&) {});
-  CHECK(eventually([&] { return !here.journal.lines().empty(); }, patience));
-  CHECK(here.journal.lines().back() == "a lose");
+    static_cast<void>(eventually([&] { return !held.valid(); }, patience));
+  };
+  instance a(here, "a", handlers);
+  REQUIRE(a.keys->enter("key", patience));
+  CHECK(a.member.leave(2s).error == errc::keys_lost);
   CHECK(!here.journal.says("a release"));
   here.store->start();
 }
@@ -287,7 +310,7 @@ TEST_CASE("a member gives way 15 s after it has last heard a peer, however slow 
     const auto began = std::chrono::steady_clock::now();
     CHECK(eventually([&] { return !c.report().available; }, patience));
     const auto took = std::chrono::steady_clock::now() - began;
-    CHECK(eventually([&] { return c.keys->status().shards == 0; }, patience));
+    CHECK(c.keys->status().shards == 0);
     return took;
   };
   CHECK(is_once_quicker_than(17s, time_to_give_way));

@@ -33,8 +33,7 @@ std::string hold(const std::string& address) {
   for (const char* name : {"a", "b"}) {
     lifering::cluster member(network.options(name));
     member.start();
-    lifering::ownership keys(member, lifering_test::named_store(address),
-                             {.pause = [](const lifering::tenure&) {}}, {.lease = 2s});
+    lifering::ownership keys(member, lifering_test::named_store(address), {}, {.lease = 2s});
     const std::uint64_t token = keys.enter("key", 120s).or_throw().guard->fencing_token();
     if (token <= std::exchange(last_token, token)) return "the fencing token has not risen";
     member.leave(120s).or_throw();
@@ -45,8 +44,7 @@ std::string hold(const std::string& address) {
 struct lasting_member {
   explicit lasting_member(const std::string& address) {
     member.start();
-    keys.emplace(member, lifering_test::named_store(address),
-                 lifering::ownership_handlers{.pause = [](const lifering::tenure&) {}},
+    keys.emplace(member, lifering_test::named_store(address), lifering::ownership_handlers{},
                  lifering::ownership_options{.lease = 2s});
   }
 

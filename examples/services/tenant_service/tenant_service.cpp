@@ -89,14 +89,10 @@ bool store(database& db, const lifering::tenure& held) {
       .has_value();
 }
 
-/// A tenant has no job to stop, so `lose`, `pause` and `resume` have nothing to do. Giving the last
-/// two keeps the tenants in memory while the database restarts. A `release` that throws is
-/// repeated; one that is refused has nothing left to store.
+/// A `release` that throws is repeated; one that is refused has nothing left to store.
 lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
   return {.acquire = [db](const lifering::tenure& held) { load(*db, held); },
-          .release = [db](const lifering::tenure& held) { store(*db, held); },
-          .pause = [](const lifering::tenure&) {},
-          .resume = [](const lifering::tenure&) {}};
+          .release = [db](const lifering::tenure& held) { store(*db, held); }};
 }
 
 /// libpq blocks, so the writes that calls wait for take turns on a few threads of their own.
