@@ -1,5 +1,6 @@
 #include "ownership/reachability.hpp"
 
+#include <map>
 #include <string_view>
 #include <tuple>
 #include <utility>
@@ -10,6 +11,8 @@ namespace lifering::ownership_detail {
 namespace {
 
 constexpr milliseconds probation_max = std::chrono::minutes{10};
+/// More than one, since our link to the oldest holder may be broken.
+constexpr std::size_t holders_asked_max = 3;
 
 /// Of members that use different stores, the one for which this is least decides. An established
 /// member comes first, so that a newcomer with a wrong clock can't displace a running group.
@@ -23,8 +26,11 @@ std::uint64_t process_of(const peer& each) {
 
 }  // namespace
 
-reachability::reachability(std::string member, std::uint64_t process, wall_time since)
-    : member_(std::move(member)), announced_{.process = process, .since = since} {}
+reachability::reachability(std::string member, std::uint64_t process, wall_time since,
+                           duration cut_off_after)
+    : member_(std::move(member)),
+      cut_off_after_(cut_off_after),
+      announced_{.process = process, .since = since} {}
 
 bool reachability::set_view(gossip_view view) {
   std::ranges::sort(view.peers, {}, process_of);
@@ -88,33 +94,38 @@ std::string reachability::find_conflict(const session_table& sessions,
   return {};
 }
 
-// A copy of a store has the same identity, so only the missing records give it away.
+// A copy of a store has the same identity, so only the missing records give it away. But gossip
+// may go on calling a dead member a holder for any length of time, as when a whole region is lost.
+// So only the answers of the holders themselves count.
 std::string reachability::find_copy(const session_table& sessions, time_point listed_at) {
   std::map<std::uint64_t, bool> is_overdue;  // By process. Its latest session counts.
   for (const auto& [key, each] : sessions.all())
     is_overdue[each.record.process] = each.is_overdue;
-  // Only lists count, and no single one is enough, since we may have been paused or cut off.
-  const duration step =
-      std::min(listed_at - std::exchange(listed_at_, listed_at), gossip_lag_max / 4);
-  auto before = std::exchange(absent_for_, {});
   misses_a_lease_ = false;
-  if (sessions.has_session_with(0)) return {};  // An unreadable record could be anybody's.
   auto oldest = seniority(announced_, member_);
   const peer* decisive = nullptr;  // The store of the oldest holder counts.
+  std::vector<std::string> absent;
+  // An unreadable record could be anybody's.
+  const bool is_readable = !sessions.has_session_with(0);
   for (const peer& each : view_.peers) {
-    if (!each.is_alive || !each.announced.holds_shards) continue;
-    const std::uint64_t process = each.announced.process;
-    const bool is_absent = !is_overdue.contains(process);
-    misses_a_lease_ |= is_absent || is_overdue.at(process);
-    // A member that drains has most likely ended its session, and gossip is late to say so.
-    const bool drains = each.contact->phase == member_phase::draining;
-    if (is_absent) absent_for_[process] = before[process] + (drains ? step / 4 : step);
+    if (!is_readable || !each.is_alive || !each.announced.holds_shards) continue;
+    const auto found = is_overdue.find(each.announced.process);
+    const bool is_absent = found == is_overdue.end();
+    misses_a_lease_ |= is_absent || found->second;
+    if (is_absent && absent.size() < holders_asked_max) absent.push_back(each.contact->name);
     if (seniority(each.announced, each.contact->name) < oldest) {
       oldest = seniority(each.announced, each.contact->name);
-      decisive = &each;
+      decisive = is_absent ? &each : nullptr;
     }
   }
-  if (decisive == nullptr || absent_for_[decisive->announced.process] <= gossip_lag_max) return {};
+  // A list from before the news in gossip is no evidence.
+  if (std::exchange(listed_at_, listed_at) != listed_at) absent_holders_ = std::move(absent);
+  if (decisive == nullptr) {
+    absent_holders_.clear();
+    is_copy_after_ = base::never;
+    is_copy_ = false;
+  }
+  if (!is_copy_) return {};
   return "the older member " + base::quoted(decisive->contact->name) +
          " holds keys, but has no lease in our store, so one store is a copy; give all members the "
          "same store";
@@ -124,7 +135,7 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
   std::vector<const session*> others;  // That have renewed their leases, and still do.
   std::optional<bool> reaches_oldest;  // The keys of sessions begin with their times.
   reach_ = 1;
-  cut_off_delay_ = cut_off_after;
+  cut_off_delay_ = cut_off_after_;
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.is_like_ours(each) || each.record.age == milliseconds(0)) continue;
@@ -154,9 +165,10 @@ void reachability::count_reach(const session_table& sessions, time_point now) {
   });
 }
 
-bool reachability::has_listed_without_a_holder() const {
-  return std::ranges::any_of(absent_for_,
-                             [](const auto& each) { return each.second > duration{}; });
+void reachability::note_holder_answer(duration lease, time_point now) {
+  if (absent_holders_.empty()) return;
+  is_copy_after_ = std::min(is_copy_after_, now + lease);
+  is_copy_ |= listed_at_ > is_copy_after_;
 }
 
 bool reachability::is_cut_off(time_point now) const {

@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <cstdint>
 #include <lifering/cluster/member.hpp>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -38,12 +37,8 @@ struct gossip_view {
 
 class reachability {
  public:
-  /// For how long a member must reach only a minority before it gives its shards away.
-  static constexpr duration cut_off_after = std::chrono::seconds{15};
-  /// For how long gossip may still tell of a lease that has ended.
-  static constexpr duration gossip_lag_max = std::chrono::seconds{8};
-
-  reachability(std::string member, std::uint64_t process, wall_time since);
+  /// `cut_off_after` is for how long we must reach only a minority before we give our shards away.
+  reachability(std::string member, std::uint64_t process, wall_time since, duration cut_off_after);
 
   /// Returns whether a peer has come, gone or changed in a way that may move shards.
   bool set_view(gossip_view view);
@@ -56,6 +51,10 @@ class reachability {
   void set_isolated_since(time_point since) {
     if (minority_since_) minority_since_ = std::min(*minority_since_, since);
   }
+
+  /// One of absent_holders() has answered that it holds shards. If it uses our store, it can say
+  /// so for at most `lease` after its record has gone. Call review() afterwards.
+  void note_holder_answer(duration lease, time_point now);
 
   /// Call it when our session has outlasted its hold-off, and there is no conflict().
   void establish() { announced_.is_established = true; }
@@ -70,8 +69,9 @@ class reachability {
   const std::string& conflict() const { return conflict_; }
   /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
   bool misses_a_lease() const { return misses_a_lease_; }
-  /// Whether a list has lacked the record of a peer that said so already then.
-  bool has_listed_without_a_holder() const;
+  /// If our last list lacks the oldest peer that gossip calls a holder: a few of the holders that
+  /// it lacks. They may use a copy of the store, or be dead, so we have to ask them.
+  const std::vector<std::string>& absent_holders() const { return absent_holders_; }
   /// The value for session_record::reach.
   std::uint64_t reach() const { return minority_since_ ? reach_ : 0; }
   /// Its fields `has_lapsed` and `holds_shards` are not set.
@@ -89,6 +89,7 @@ class reachability {
   void count_reach(const session_table& sessions, time_point now);
 
   const std::string member_;
+  const duration cut_off_after_;
   announcement announced_;
   gossip_view view_;                      ///< Its peers are sorted by their processes.
   std::vector<const peer*> established_;  ///< Those peers that any_peer() chooses from.
@@ -96,14 +97,15 @@ class reachability {
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;
   bool misses_a_lease_ = false;
-  /// The processes that say that they hold shards, but have no record, and for how long.
-  std::map<std::uint64_t, duration> absent_for_;
+  std::vector<std::string> absent_holders_;
+  time_point is_copy_after_ = base::never;  ///< An answer proves a copy if it follows a later list.
+  bool is_copy_ = false;
   time_point listed_at_{};
   std::optional<crash_history> crashes_;
   std::uint64_t reach_ = 1;
   std::optional<time_point> minority_since_;
-  /// cut_off_after, or the others' longest lease. Within that time we learn whether they are dead.
-  duration cut_off_delay_ = cut_off_after;
+  /// cut_off_after_, or the others' longest lease. Within that time we learn whether they are dead.
+  duration cut_off_delay_ = cut_off_after_;
   bool knows_better_connected_ = false;
 };
 

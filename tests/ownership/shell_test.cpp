@@ -294,13 +294,27 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
   fails = false;
 }
 
-TEST_CASE("a member gives way 15 s after it has last heard a peer, however slow gossip is",
+TEST_CASE("a member on a copy of the store learns that from the answers of the holder") {
+  world here;
+  instance a(here, "a", {});
+  REQUIRE(comes_to_hold(a, "key"));
+  const std::string group = "test-ownership-9d4fa54b";  // See store_group().
+  const auto head = here.store->get(group, {"head"}, patience);
+  REQUIRE(head.value.size() == 1);
+  here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
+  REQUIRE(here.store_of_next->write(group, {"head", "", head.value[0].value}, patience));
+  instance b(here, "b", {});
+  CHECK(eventually([&] { return b.keys->status().trouble.find("a copy") != std::string::npos; },
+                   patience));
+}
+
+TEST_CASE("a member gives way three probe intervals after the outage that gossip tolerates",
           "[long]") {
   const auto time_to_give_way = [] {
-    world here;  // A member knows that it is isolated after 8 s of silence.
+    world here;  // A member knows that it is isolated after 12 s of silence.
     here.protocol.probe_interval = 4s;
     here.protocol.probe_timeout = 2s;
-    here.protocol.tolerated_outage = 8s;
+    here.protocol.tolerated_outage = 12s;
     here.protocol.suspicion_multiplier = 1;
     here.protocol.suspicion_stretch = 1;
     instance a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
@@ -311,9 +325,10 @@ TEST_CASE("a member gives way 15 s after it has last heard a peer, however slow 
     CHECK(eventually([&] { return !c.report().available; }, patience));
     const auto took = std::chrono::steady_clock::now() - began;
     CHECK(c.keys->status().shards == 0);
+    CHECK(took > 17s);  // The 24 s count from the last packet that it has heard.
     return took;
   };
-  CHECK(is_once_quicker_than(17s, time_to_give_way));
+  CHECK(is_once_quicker_than(26s, time_to_give_way));
 }
 
 TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
