@@ -5,7 +5,7 @@ if(NOT LIFERING_CONTROL OR NOT TARGET lifering_agents OR NOT TARGET lifering-cli
   return()
 endif()
 
-lifering_test(control_access SOURCES access_test.cpp environment_test.cpp LAYERS base control LINKS lifering::lifering)
+lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp LAYERS base control LINKS lifering::lifering)
 lifering_test(control
   SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
@@ -22,14 +22,11 @@ if(TARGET lifering::ownership)
   target_compile_definitions(control_holders_test PRIVATE LIFERING_CLI="$<TARGET_FILE:lifering-cli>")
 endif()
 
-# The broad cases of lib/control and lib/client for the short run, which cost next to nothing to compile.
+# The broad cases of lib/control for the short run, which cost next to nothing to compile.
 set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/verdict_test.py $<TARGET_FILE:lifering-agent>)
 lifering_add_test(control.verdicts COMMAND ${verdict_test} Verdicts LABELS process WAITS)
 lifering_add_test(control.all_routes COMMAND ${verdict_test} Routes LABELS process WAITS)
 lifering_add_test(control.commands COMMAND ${verdict_test} $<TARGET_FILE:lifering-cli> Commands LABELS process long WAITS)
-if(TARGET outside_client)
-  lifering_add_test(control.outside_client COMMAND outside_client LABELS process WAITS)
-endif()
 
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)

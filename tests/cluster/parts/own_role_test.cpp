@@ -97,13 +97,16 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
 
 TEST_CASE("a hand-over is awaited until a report for our phase comes, or the deadline",
           "[own_role]") {
+  const auto is_done = [](const lifering::service_report& report) {
+    return report.settled_in == member_phase::draining;
+  };
   services parts;
   lifering::part queue;
   parts.attach(queue, "queue");
   parts.report(queue, {{.settled_in = member_phase::serving}});
   std::optional<std::error_code> ended;
   parts.await_hand_over(began + 1s, {}, [&](const outcome& all) { ended = all.error; });
-  parts.advance(member_phase::draining, began + 999ms);
+  parts.advance(is_done, began + 999ms);
   CHECK_FALSE(ended.has_value());
   CHECK(parts.next_deadline() == began + 1s);
   const std::string ending = GENERATE("settled", "unavailable", "late");
@@ -111,12 +114,12 @@ TEST_CASE("a hand-over is awaited until a report for our phase comes, or the dea
     const bool is_available = ending == "settled";  // Nobody waits for one that is not.
     const auto phase = is_available ? member_phase::draining : member_phase::serving;
     CHECK(parts.report(queue, {{.available = is_available, .settled_in = phase}}));
-    parts.advance(member_phase::draining, began + 999ms);
+    parts.advance(is_done, began + 999ms);
     CHECK(ended == std::error_code());
   } else {
     CHECK_FALSE(parts.report(queue, {{.settled_in = member_phase::serving, .summary = "other"}}));
     CHECK(parts.report(queue, {{.settled_in = member_phase::serving, .holds_lease = true}}));
-    parts.advance(member_phase::draining, began + 1s);
+    parts.advance(is_done, began + 1s);
     CHECK(ended == make_error_code(lifering::errc::timed_out));
   }
   CHECK(parts.next_deadline() == lifering::base::never);

@@ -1,0 +1,80 @@
+// The broad cases of ring_client, for the short run. client_test.cpp has all others.
+#include <future>
+#include <lifering/cluster.hpp>
+#include <lifering/cluster/routing.hpp>
+#include <lifering/ring_client.hpp>
+#include <lifering/testing.hpp>
+
+#include "support/catch.hpp"
+#include "support/eventually.hpp"
+#include "support/scratch.hpp"
+
+namespace client_basics_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::ring_client;
+
+constexpr std::chrono::milliseconds patience = std::chrono::minutes(1);
+
+struct two_members {
+  lifering::options options_of(const std::string& name) {
+    auto options = network.options(name);
+    options.control = folder / name;
+    options.protocol.tolerated_outage = patience;
+    return options;
+  }
+
+  scratch_folder folder;
+  lifering::testing::network network;
+  lifering::cluster a{options_of("a")}, b{options_of("b")};
+};
+
+TEST_CASE_METHOD(two_members,
+                 "a client follows a join, a pin and an address, and outlasts its member") {
+  std::promise<lifering::result<>> first_table;
+  const ring_client client({.members = {folder / "a", folder / "b"}});
+  client.wait_for_table(patience, [&](lifering::result<> got) { first_table.set_value(got); });
+  const auto comes_to_agree_with = [&client](const lifering::cluster& member, std::size_t size) {
+    return eventually([&] {
+      const auto table = client.ring();
+      const auto ring = member.ring();
+      if (ring.size() != size || table.fingerprint() != ring.fingerprint()) return false;
+      for (int i = 0; i < 100; ++i) {
+        const std::string key = std::to_string(i);
+        REQUIRE(table.owner(key)->name == ring.owner(key)->name);
+        REQUIRE(table.route(key, 1) == table.owner(key));
+      }
+      return true;
+    });
+  };
+  a.start();
+  CHECK(first_table.get_future().get());
+  CHECK(client.age() < patience);
+  b.start();
+  REQUIRE(comes_to_agree_with(b, 2));
+  const std::string other = b.ring().owns("a", "7") ? "b" : "a";
+  lifering::routing(b).pin("7", other, patience).or_throw();
+  CHECK(eventually([&] { return client.ring().owner("7")->name == other; }));
+  b.update({.service = "b:80"});
+  CHECK(eventually([&] { return client.ring().members().back().service == "b:80"; }));
+  a.leave(patience).or_throw();
+  CHECK(comes_to_agree_with(b, 1));
+}
+
+TEST_CASE_METHOD(two_members, "a client without a table says what is wrong") {
+  CHECK(lifering::ring_client_options().validate());
+  const auto fails_with = [](lifering::ring_client_options options, lifering::errc error) {
+    const ring_client client(std::move(options));
+    return eventually([&] { return client.wait_for_table({}).error == error; }) &&
+           client.ring().owner("key") == nullptr;
+  };
+  a.start();
+  CHECK(fails_with({.members = {folder / "b"}}, lifering::errc::unreachable));
+  CHECK(fails_with({.members = {"localhost:1"}}, lifering::errc::unreachable));
+  CHECK(
+      fails_with({.members = {folder / "a"}, .cluster = "other"}, lifering::errc::invalid_option));
+}
+
+}  // namespace
+}  // namespace client_basics_test
