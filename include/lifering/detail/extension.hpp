@@ -51,7 +51,7 @@ struct service_report {
   result<> handed_over{};
 
   /// The service goes on, but not as it should, like a cache that loads without caching. That holds
-  /// up neither readiness nor a drain, but `lifering status` is not well. Give the cause in
+  /// up neither readiness nor a drain, but the member is unhealthy. Give the cause in
   /// `summary`.
   bool degraded = false;
 
