@@ -223,12 +223,13 @@ class RingClient:
     def _follow(self, address, endpoint, doubts_max):
         """Follows an address for as long as it answers for the majority. It may lead to many members, so a minority's
         answer is a reason to ask there again."""
-        doubts = 0
+        # A sidecar accepts connections for a dead member too, so only an address that has answered may hold a request.
+        doubts, has_answered = 0, False
         # The pause keeps a faulty server from making us spin.
         while doubts < doubts_max and not self._closed.wait(0.02):
             best = self._best_minority
             is_current = self.table and self._latest is self.table and not best
-            table, has_answered = self._ask(address, endpoint, self._heartbeat if is_current else 0)
+            table, has_answered = self._ask(address, endpoint, self._heartbeat if is_current and has_answered else 0)
             if table and not table.minority:
                 self._accept(table)
                 self._has_followed, self._best_minority, doubts = True, None, 0

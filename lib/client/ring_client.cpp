@@ -200,10 +200,14 @@ void follower::run() {
 /// Follows one of about `servers` for as long as it answers for the majority. Its address may lead
 /// to many members, so a minority's answer is a reason to ask there again.
 void follower::follow(const http_server& server, std::size_t servers, round& so_far) {
+  // A proxy accepts connections for a dead member too. So only a server that has answered may hold
+  // a request for a heartbeat, and any other costs just the timeout.
+  bool has_answered = false;
   for (std::size_t doubts = 0; doubts * servers < minority_answers;) {
     const auto& best = so_far.best_minority.current;
     const bool is_current = latest_->tag == published.latest()->tag && !best;
-    const answer got = ask(server, is_current ? options.heartbeat : 0ms);
+    const answer got = ask(server, is_current && has_answered ? options.heartbeat : 0ms);
+    has_answered = true;
     if (got.current && !got.current->minority) {
       accept(got);
       so_far = {.has_followed = true};

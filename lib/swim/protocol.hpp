@@ -123,12 +123,9 @@ class protocol {
   /// certain: another member may be dead, or may extend its hold-down. O(members).
   std::map<std::string, base::time_point> hold_down_ends() const;
 
-  /// Whether a seed may yet tell us of a running cluster: a join is under way, one of its seeds is
-  /// silent, or an address has
-  /// accepted our connection and not sent its view.
-  bool awaits_seed() const noexcept {
-    return joiner_.is_joining() || joiner_.has_silent_seed() || streams_.exchanges_awaited() > 0;
-  }
+  /// Whether a seed may yet tell us of a running cluster: a join is under way, or one of its seeds
+  /// is silent. An accepted connection doesn't prolong that, since a proxy may have accepted it.
+  bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }

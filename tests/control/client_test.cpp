@@ -225,6 +225,23 @@ TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
   }
 }
 
+TEST_CASE("an address that has only accepted the connection may not hold a request", "[long]") {
+  const scratch_folder folder;
+  const lifering::control::listener first(folder / "s");
+  const lifering::control::listener proxy(folder / "t");
+  scripted_server server(first.socket());
+  server.answer_with(status_200 + specified_tables()[0]);
+  const lifering::ring_client client({.members = {folder / "s", folder / "t"}, .timeout = 60s});
+  REQUIRE(client.wait_for_table(agent_patience));
+  server.answer_with("");
+  int accepted = -1;
+  REQUIRE(eventually([&] { return (accepted = ::accept(proxy.socket(), nullptr, nullptr)) >= 0; }));
+  const lifering::base::descriptor held(accepted);
+  std::string request(1000, '\0');
+  REQUIRE(::recv(accepted, request.data(), request.size(), 0) > 0);
+  CHECK_THAT(request, ContainsSubstring("&timeout_ms=0&"));
+}
+
 TEST_CASE("a client that gets no table says why") {
   served_cluster all;
   auto classic = all.options('a');

@@ -210,6 +210,23 @@ TEST_CASE("a seed that has neither answered nor refused is awaited beyond its jo
   CHECK_FALSE(s.machine.awaits_seed());
 }
 
+TEST_CASE("a connection that a proxy has accepted says nothing about the seed", "[swim]") {
+  fixture s(0);
+  const auto start = s.now();
+  const stream_id to_seed = join_through_seed(s);
+  s.give(stream_opened{to_seed});
+  SECTION("it is reset, and the host reports a closed port or doesn't") {
+    const bool is_closed = GENERATE(false, true);
+    s.give(stream_ended{to_seed, {}});
+    if (is_closed) s.give(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
+    CHECK(s.machine.awaits_seed() == !is_closed);
+  }
+  SECTION("it stays open") {
+    s.run_to(start + 11s);
+    CHECK_FALSE(s.machine.awaits_seed());
+  }
+}
+
 TEST_CASE("a join whose seeds are still being looked up at its deadline says so", "[swim]") {
   fixture s(0);
   s.give(join_command{command_id{1}, {"slow.example.com"}, 4s});

@@ -123,9 +123,8 @@ class LIFERING_API extension {
 
   /// Whether a service that finds no running instance of itself among members() may conclude that
   /// it is the first. That is so when `options::serve_alone` and `options::bootstrap_expect` allow
-  /// us to own keys, and no seed is left to wait for: the join has ended, each of its seeds has
-  /// answered or refused or has had `protocol.stream_timeout`, and none has accepted a connection
-  /// without answering.
+  /// us to own keys, and no seed is left to wait for: the join has ended, and each of its seeds has
+  /// answered or refused or has had `protocol.stream_timeout`.
   ///
   /// Ask this first, and read members() afterwards, which then shows what the seeds have said. It
   /// is false before start() and after stop(), and again during a later join. No event reports a

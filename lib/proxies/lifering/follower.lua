@@ -179,7 +179,9 @@ function Follower:step()
   end
 
   local is_current = self.table and self.latest == self.table and not round.best
-  local found, has_answered = self:ask(address, is_current and HEARTBEAT or 0)
+  -- A sidecar accepts connections for a dead member too, so only an address that has answered may hold a request.
+  local found, has_answered = self:ask(address, is_current and round.answering == address and HEARTBEAT or 0)
+  round.answering = has_answered and address
   if found and not found.minority then
     self:accept(found, self.host.now())
     round.has_followed, round.best, round.doubts = true, nil, 0

@@ -85,11 +85,12 @@ void anti_entropy::catch_up_with(row_id peer) {
   streams_.fetch_view(address, process, introduce_if_blocked(address, process));
 }
 
-/// A firewall that refuses or drops TCP may still let datagrams through.
+/// A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
+/// whether the stream was connected, since a proxy may have accepted it.
 stream_sessions::completion anti_entropy::introduce_if_blocked(const endpoint& address,
                                                                std::uint32_t process) {
   return [this, address, process](const stream_outcome& how) {
-    const bool is_dropped = how.error == errc::timed_out && !how.connected && !shared_.is_late();
+    const bool is_dropped = how.error == errc::timed_out && !shared_.is_late();
     if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);
   };
 }

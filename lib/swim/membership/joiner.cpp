@@ -225,6 +225,8 @@ void joiner::on_tried(const endpoint& address, const stream_outcome& how) {
   // The seed says that we did not answer its pings. If our process has just stalled, that explains
   // it, and it is worth trying again.
   const bool missed = error == errc::invalid_address && shared_.now < shared_.stale_until;
+  if (how.ended_unanswered() && !contains(at.refused_streams, address))
+    at.refused_streams.push_back(address);  // If its UDP port is closed too, nobody is there.
   if (error == errc::busy || error == errc::timed_out || missed) return retry_later(address);
   if (error == errc::unreachable && how.detail.empty() && fall_back_to_datagrams(address)) return;
   append(at.answers, address.to_string() + ": " + how.why());
@@ -257,6 +259,7 @@ void joiner::on_port_closed(const endpoint& address) {
   join_attempt& at = *joining_;
   if (!contains(at.refused_streams, address)) return;
   if (std::erase(at.busy, address) == 0) return;  // Another stream is being tried.
+  std::erase(silent_seeds_, address);
   append(at.answers, address.to_string() + ": nobody listens there");
   try_more();
 }

@@ -253,7 +253,7 @@ void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& how) 
   if (!how.error && !std::exchange(pending->tcp_answered, true)) {
     ++shared_.counters.stream_probes_saved;
     on_answered(*pending, how.not_a_member);
-  } else if (how.error == errc::unreachable) {
+  } else if (how.error == errc::unreachable || (pending->udp_refused && how.ended_unanswered())) {
     pending->tcp_refused = true;
     shorten_if_refused(*pending);
     if (pending->refused_on_all_paths()) conclude(*pending);

@@ -31,6 +31,8 @@ struct stream_outcome {
   bool connected = false;
   bool had_no_route = false;
 
+  /// A member without room ends a stream so, but also a proxy whose own connection was refused.
+  bool ended_unanswered() const { return error == errc::busy && detail.empty(); }
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
 
