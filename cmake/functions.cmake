@@ -60,6 +60,20 @@ function(lifering_layer name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_LAYER_LINKS ${arg_LINKS})
 endfunction()
 
+# lifering_private_objects(<target> <file>...)
+#
+# With shared libraries only: a second copy of some of the core's sources, for the libraries beside it to link.
+function(lifering_private_objects target)
+  if(BUILD_SHARED_LIBS)
+    add_library(${target} OBJECT EXCLUDE_FROM_ALL ${ARGN})
+    target_link_libraries(${target} PRIVATE lifering_usage lifering_development)
+    set_target_properties(${target} PROPERTIES
+      CXX_VISIBILITY_PRESET hidden
+      VISIBILITY_INLINES_HIDDEN ON
+      POSITION_INDEPENDENT_CODE ON)
+  endif()
+endfunction()
+
 # lifering_companion(<name> [LINKS <target>...])
 #
 # The layer <name> as the library lifering::<name> beside the core, which is installed as a component of that name. Its

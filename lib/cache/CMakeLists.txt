@@ -10,12 +10,15 @@ lifering_layer(cache_shards
 lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/flights.cpp loading/load_queue.cpp loading/record.cpp)
 
 lifering_layer(cache_node
-  SOURCES shell/network.cpp shell/node_shell.cpp shell/options.cpp shell/streams.cpp
+  SOURCES shell/network.cpp shell/node_shell.cpp shell/options.cpp
   LINKS lifering)
 lifering_layer(cache SOURCES shell/cache.cpp shell/cache_shell.cpp LINKS lifering)
 
 set(lower_layers
   $<TARGET_OBJECTS:lifering_cache_shards> $<TARGET_OBJECTS:lifering_cache_loading> $<TARGET_OBJECTS:lifering_cache_node>)
+if(BUILD_SHARED_LIBS)
+  list(APPEND lower_layers $<TARGET_OBJECTS:lifering_net_carriers>)
+endif()
 lifering_companion(cache LINKS lifering::sodium)
 target_sources(lifering-cache PRIVATE ${lower_layers})
 

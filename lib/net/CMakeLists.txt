@@ -1,11 +1,14 @@
 # The shell: sockets, streams, resolver, and the driver that joins them to the machine.
 
+set(carriers operations.cpp transport_carrier.cpp sockets/acceptor.cpp sockets/listening.cpp sockets/socket_carrier.cpp
+  sockets/tcp_connection.cpp sockets/udp_socket.cpp)
+
 lifering_layer(net
   SOURCES
-    advertise.cpp driver.cpp operations.cpp
-    own_address.cpp stream.cpp stream_set.cpp transport_carrier.cpp
+    ${carriers} advertise.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp
     dns/name_lookup.cpp dns/questions.cpp dns/resolver.cpp dns/seed.cpp
-    sockets/acceptor.cpp sockets/listening.cpp sockets/socket_carrier.cpp sockets/tcp_connection.cpp
-    sockets/udp_socket.cpp
   USES base swim wire
   LINKS lifering::cares Threads::Threads)
+
+# The cache uses the carriers too, which a shared lifering doesn't export.
+lifering_private_objects(lifering_net_carriers ${carriers})

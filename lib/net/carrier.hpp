@@ -1,6 +1,7 @@
 // The interface between the driver and the network. A carrier sends and receives a member's
 // datagrams and streams, without looking at their content. There are two: one on UDP and TCP
-// sockets, and one on a lifering::transport of the application.
+// sockets, and one on a lifering::transport of the application. The cache's nodes use a carrier
+// for streams only.
 #pragma once
 
 #include <cstddef>
@@ -13,6 +14,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <string_view>
 #include <system_error>
 
 #include "net/connection.hpp"
@@ -81,7 +83,7 @@ class carrier : public connector {
     io::executor executor;
     operations& pending;
     counters& count;
-    datagram_handler& datagrams;
+    datagram_handler* datagrams;  ///< Null for a carrier of streams only.
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
@@ -108,6 +110,10 @@ class carrier : public connector {
 /// Creates the carrier that uses UDP and TCP on one port. After a problem nothing is left open.
 std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
                                     std::unique_ptr<carrier>& out);
+
+/// The same for streams only. `option` names the setting of `bind`, for error messages.
+std::optional<problem> open_tcp(const endpoint& bind, std::string_view option,
+                                carrier::settings with, std::unique_ptr<carrier>& out);
 
 /// Creates the carrier that uses the application's transport. Throws the error of
 /// transport::open().

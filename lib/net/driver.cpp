@@ -90,7 +90,7 @@ std::optional<problem> driver::open() {
     });
   };
   const auto read_max = std::max(config.limits.datagram, datagram_read_min);
-  const carrier::settings with{strand_, pending_, count_, *this, accepted, accept_failed, read_max};
+  const carrier::settings with{strand_, pending_, count_, this, accepted, accept_failed, read_max};
   auto found = options_.carried_by
                    ? open_transport(options_.carried_by, options_.bind, with, carrier_)
                    : open_sockets(options_.bind, with, carrier_);

@@ -210,7 +210,7 @@ class transport_carrier final : public carrier, private datagram_port {
         with_(std::move(with)),
         inbox_(std::make_shared<transport_inbox>(with_.executor, [this] {
           receive_pending();
-          with_.datagrams.batch_ended();
+          if (with_.datagrams != nullptr) with_.datagrams->batch_ended();
         })) {}
   ~transport_carrier() override { close(); }
 
@@ -246,7 +246,7 @@ class transport_carrier final : public carrier, private datagram_port {
     needs_flush_ = true;
     if (const auto error = transport_->send(to, bytes)) {
       ++with_.count.send_errors;
-      if (is_local_fault(error)) with_.datagrams.datagram_failed(to, error);
+      if (is_local_fault(error)) with_.datagrams->datagram_failed(to, error);
     } else {
       ++with_.count.datagrams_sent;
       with_.count.bytes_sent += bytes.size();
@@ -272,16 +272,17 @@ class transport_carrier final : public carrier, private datagram_port {
           std::make_unique<transport_connection>(inbox_, transport_, item.peer, item.stream);
       return with_.accepted(std::move(made), item.peer);
     }
+    if (with_.datagrams == nullptr) return;
     if (item.is_refusal) {
       ++with_.count.refused;
-      return with_.datagrams.datagram_refused(item.peer, std::nullopt);
+      return with_.datagrams->datagram_refused(item.peer, std::nullopt);
     }
     ++with_.count.datagrams_received;
     with_.count.bytes_received += item.bytes.size();
     if (item.bytes.size() > with_.datagram_max) {
       ++with_.count.dropped_too_large;
     } else {
-      with_.datagrams.datagram_received(item.peer, item.bytes);
+      with_.datagrams->datagram_received(item.peer, item.bytes);
     }
   }
 

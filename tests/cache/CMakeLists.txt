@@ -15,9 +15,9 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
       record_test.cpp flights_test.cpp
     LAYERS base ring swim wire cache_shards cache_loading)
   target_compile_definitions(cache_machine_test PRIVATE LIFERING_CODEC_CORPUS="${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/shards_codec")
-  if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the program's mode.
-    lifering_add_test(cache_machine.embedded COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
-      LABELS long PROPERTIES ENVIRONMENT LIFERING_EMBEDDED=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")
+  if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the library's mode.
+    lifering_add_test(cache_machine.program COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
+      LABELS long PROPERTIES ENVIRONMENT LIFERING_CACHE_PROGRAM=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")
   endif()
 endif()
 
@@ -38,6 +38,17 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache-server> ${case}
       LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
+
+  if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)
+    add_library(unusual_host MODULE EXCLUDE_FROM_ALL unusual_host.cpp)
+    foreach(case sidecar_broken_link sidecar_survivor_of_two sidecar_ends_first sidecar_and_allow_list
+        without_ipv6 bindv6only suspend wrong_clock)
+      lifering_add_test(cache.${case}
+        COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/hosts_test.py $<TARGET_FILE:lifering-cache-server>
+          $<TARGET_FILE:unusual_host> ${case}
+        LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+    endforeach()
+  endif()
 else()
   message(STATUS "The tests of lifering-cache are left out: they need LIFERING_BUILD_PROGRAMS and python3")
 endif()

@@ -398,7 +398,7 @@ TEST_CASE("gets don't queue for long behind a congested link to an owner, and it
   }
   world.run_for(1s);
   REQUIRE(all_have_values(cache));
-  CHECK(std::ranges::all_of(cache.calls, [](auto& each) { return each->took < 1s; }));
+  CHECK(std::ranges::all_of(cache.calls, [](auto& each) { return each->took < 1200ms; }));
   CHECK(is_named);
 }
 

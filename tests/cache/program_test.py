@@ -168,7 +168,7 @@ def meta_commands():
             line = line.replace("CURRENT", (re.findall(r" c(\d+)", ask(f"mg {key} c")) or ["1"])[0])
         text = re.sub(r" c[1-9]\d*", " cN", ask(line))
         text = text.replace(" kä b", " kw6QgYg== b")  # memcached forgets to encode the key of an entry that N has created.
-        if line.startswith("ma ") and (counted := re.match(r"VA \d+.*\r\n(\d+)", text) or not text):
+        if line.startswith("ma ") and key != "new" and (counted := re.match(r"VA \d+.*\r\n(\d+)", text) or not text):
             # Whether memcached's arithmetic keeps an entry's marks and pads its digits depends on its slabs.
             ask(store(key, "MS", counted[1] if text else "5"))
         return re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", text)
@@ -181,7 +181,9 @@ def meta_commands():
             theirs, *ours = (stack.enter_context(socket.create_connection(each, PATIENCE)).makefile("rwb")
                              for each in [address, *map(client_address, instances)])
             script = [("use", line) for line in ("ms use 1\r\nx", "mg use h u", "mg use h", "mg use h v", "mg use T0 h", "mg use h",
-                                                 f"ma use C{2**63}")]
+                                                 f"ma use C{2**63}", "ms use 1 T1000\r\n5", "md use C0", "mg use t T5000", "md use I",
+                                                 "ma use", "mg use v t", "ms use 1\r\nx")]
+            script += [("new", line) for line in ("ma new N1000 T5000 q", "mg new t v")]
             script += [(key, any_command(key)) for key in chance.choices(["a", "b", "c", "w6QgYg== b"], k=3000)]
             for turn, (key, line) in enumerate(script):
                 expect((turn, line[:60], reply(ours[turn % 3], key, line)), (turn, line[:60], reply(theirs, key, line)))

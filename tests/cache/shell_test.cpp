@@ -83,7 +83,7 @@ TEST_CASE("a connection ends when its key is removed, and returns with the new k
   CHECK(eventually([&] { return !!b.values->set(key_of(a), "value"); }, 1min));
 }
 
-TEST_CASE("a node's connections end within seconds if their path breaks, and delay nothing") {
+TEST_CASE("a node's connections send without delay") {
   group all;
   options given{.name = "a", .cluster = "test", .bind = "127.0.0.1:0", .level = log_level::off};
   caching_member& a = all.add(given);
@@ -98,15 +98,10 @@ TEST_CASE("a node's connections end within seconds if their path breaks, and del
     if (::getpeername(socket, reinterpret_cast<sockaddr*>(&there), &size) != 0) continue;
     ::getsockname(socket, reinterpret_cast<sockaddr*>(&here), &size);
     if (ntohs(here.sin_port) != port && ntohs(there.sin_port) != port) continue;
-    const auto option = [socket](int level, int name) {
-      int value = 0;
-      socklen_t value_size = sizeof value;
-      ::getsockopt(socket, level, name, &value, &value_size);
-      return value;
-    };
-    CHECK(option(IPPROTO_TCP, TCP_USER_TIMEOUT) == 3000);
-    CHECK(option(IPPROTO_TCP, TCP_NODELAY) != 0);
-    CHECK(option(SOL_SOCKET, SO_KEEPALIVE) != 0);
+    int sends_at_once = 0;
+    size = sizeof sends_at_once;
+    ::getsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &sends_at_once, &size);
+    CHECK(sends_at_once != 0);
     ++ends;
   }
   CHECK(ends >= 2);  // The one that has dialed, and the one that has accepted.

@@ -115,8 +115,7 @@ struct LIFERING_API cache_options {
   /// more is not sent again. Up to 1 min; 0 asks every time.
   ///
   /// set() and remove() wait this long for the copies to expire, so while members differ, a copy
-  /// may outlast them by the difference. A value may be returned for this long after its `expiry`,
-  /// or after the host has woken from a suspend.
+  /// may outlast them by the difference. A value may be returned for this long after its `expiry`.
   std::chrono::milliseconds near_time{100};
 
   /// A load that has not ended after this long is given up, and the key is loaded anew for those
@@ -148,7 +147,7 @@ struct cache_node_stats {
   std::uint64_t shards_lost = 0;   ///< Shards started empty because all their holders were gone.
   std::uint64_t forwarded = 0;     ///< Requests sent to another node.
   std::uint64_t redirected = 0;    ///< Requests sent again because their shard had moved.
-  std::uint64_t shared_reads = 0;  ///< Reads that shared the response to an identical read.
+  std::uint64_t shared_reads = 0;  ///< In lifering-cache: reads that shared a response.
   std::uint64_t backup_reads = 0;  ///< Reads answered here because the owner was silent.
   std::uint64_t failed = 0;        ///< Requests that ended with an error.
   std::uint64_t resets = 0;        ///< How often it had to drop its entries and join again.

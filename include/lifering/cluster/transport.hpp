@@ -37,8 +37,8 @@ namespace lifering {
 
 /// One connection, which carries bytes in both directions, reliably and in order, as TCP does.
 ///
-/// At most one read and one write are pending at a time. The library closes every stream at a
-/// deadline, so a transport needs no timers. After close() the library releases its pointer.
+/// At most one read and one write are pending at a time. The library closes every stream that stays
+/// silent, so a transport needs no timers. After close() the library releases its pointer.
 class LIFERING_API transport_stream {
  public:
   /// Reports the end of a read or write, with its error and the number of bytes transferred. Call
@@ -122,8 +122,7 @@ class LIFERING_API transport {
   /// result is null, the node uses TCP sockets.
   ///
   /// The node calls open() with the address that it would like, in which port 0 stands for any free
-  /// port. It sends no datagrams. Its streams have no deadline, so a stream that can no longer
-  /// deliver its bytes must sooner or later fail with an error.
+  /// port. It sends no datagrams.
   virtual std::shared_ptr<transport> another_port() { return nullptr; }
 
   /// The member stops. This is the last call, made once after a successful open(), when all streams

@@ -56,6 +56,9 @@ class channel {
   void ack_if_due() {
     if (owed_ >= ack_threshold) send_ack();
   }
+  void ack_if_owed() {
+    if (owed_ != 0) send_ack();
+  }
   void send_ack() {
     if (open_) transmit_({0, ack{received_}});
     owed_ = 0;

@@ -73,11 +73,25 @@ void group::meet_other_group(session_id from, const report& theirs) {
   if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(theirs.current);
 }
 
+// Sets our seniority when we are first shown a group that was founded without us.
+void group::line_up_behind(const view& theirs) {
+  participant next = view_.own_record();
+  if (theirs.origin == 0 || contains(theirs.origin) || !next.later_fields.empty()) return;
+  std::uint64_t last = 0;
+  for (const participant& each : theirs.members)
+    last = std::max(last, each.seniority().first);
+  append_number(next.later_fields, last + 1);
+  ++next.version;
+  view_.admit(next);
+  view_changed();
+}
+
 // Whether a newcomer, which may be we or the sender, has to wait for its admission. Even then it
 // vouches that the earlier sessions at its address have ended, for the group may be waiting for
 // them.
 bool group::keeps_apart(session_id from, const report& theirs) {
   if (current().origin == 0) {
+    line_up_behind(theirs.current);
     if (theirs.current.origin == 0 || theirs.lists(self())) return false;
     admission_.consider(theirs.current);
     founding_.saw_group_of(from);
@@ -123,6 +137,8 @@ bool group::merge(session_id from, const report& theirs) {
   if (const auto found = peers_.find(from); found != peers_.end()) {
     found->second.awaited_since.reset();
     found->second.heard = shared_.now;
+    // It has needed a new route. A ping finds out whether ours still work.
+    if (theirs.wants_reply) found->second.vote.pinged.reset();
   }
   return true;
 }
@@ -146,7 +162,7 @@ bool group::accept(session_id from, const message& incoming) {
   if (const auto* asked = std::get_if<ping>(&incoming.body)) {
     // A ping doesn't end the sender's silence: it doesn't show that our messages arrive there.
     lease_.on_ping(from, sender, *asked);
-    sender.link.send_ack();
+    sender.link.ack_if_owed();
     return false;
   }
   // Its messages may arrive although a firewall has closed its port. So they end its silence only

@@ -116,6 +116,7 @@ class group {
   instant next_deadline() const;
 
  private:
+  void line_up_behind(const view& theirs);
   bool keeps_apart(session_id from, const report& theirs);
   void meet_other_group(session_id from, const report& theirs);
   void view_changed(std::uint32_t round_min = 0);

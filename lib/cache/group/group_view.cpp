@@ -66,6 +66,7 @@ bool group_view::merge(const report& theirs) {
   const std::pair before(view_.origin, view_.branch);
   if (view_.origin == 0) {
     view_.origin = theirs.current.origin;
+    founded_at_ = shared_.now - theirs.group_age;
     view_.branch = theirs.current.branch;
   } else if (theirs.current.origin != 0) {
     view_.branch = std::max(view_.branch, theirs.current.branch);
@@ -92,6 +93,7 @@ bool group_view::remove_predecessors(const view& theirs) {
 
 void group_view::found() {
   view_.origin = view_.members.front().id;
+  founded_at_ = shared_.now;
   quorum_sets_ = {voters()};
 }
 
@@ -102,6 +104,7 @@ void group_view::branch_off() {
 void group_view::next_round(std::uint32_t round_min) {
   view_.round = std::max(view_.round + 1, round_min);
   digest_ = digest_of(view_);
+  oldest_ = std::ranges::min_element(view_.members, {}, &participant::seniority)->id;
   if (has_quorum_sets()) quorum_sets_.insert(voters());
   for (auto& [id, other] : peers_)
     other.agreement.agrees = false;
@@ -119,7 +122,10 @@ void group_view::note_change(session_id id) {
 report group_view::changes_since(std::uint32_t common_round) const {
   report made{.current = {view_.origin, view_.branch, view_.round},
               .digest = common_round != 0 ? digest_ : 0};
-  if (!made.is_partial()) made.current.members = view_.members;
+  if (!made.is_partial()) {
+    made.current.members = view_.members;
+    made.group_age = group_age();
+  }
   const auto first = std::ranges::upper_bound(changes_, common_round, {}, &change::round);
   for (auto each = first; each != changes_.end(); ++each) {
     if (was_removed(each->id)) {
@@ -208,8 +214,8 @@ bool group_view::is_fenced(session_id id) const {
 session_list group_view::voters() const {
   const bool all_vote = std::ranges::none_of(view_.members, &participant::votes);
   session_list ids;
-  for (const participant& each : view_.members) {
-    if (each.votes || all_vote) ids.push_back(each.id);
+  for (const participant* each : view_.oldest_first()) {
+    if (each->votes || all_vote) ids.push_back(each->id);
   }
   return ids;
 }

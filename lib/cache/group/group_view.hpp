@@ -78,6 +78,9 @@ class group_view {
   session_id self() const { return self_; }
   const participant& own_record() const { return *view_.find(self_); }
   const view& current() const { return view_; }
+  /// The member that has been in the group longest.
+  session_id oldest() const { return oldest_; }
+  duration group_age() const { return view_.origin != 0 ? shared_.now - founded_at_ : duration{}; }
   const std::map<session_id, tombstone>& tombstones() const { return tombstones_; }
   bool contains(session_id id) const { return id == self_ || peers_.contains(id); }
   bool was_removed(session_id id) const { return tombstones_.contains(id); }
@@ -103,12 +106,14 @@ class group_view {
   };
 
   void note_change(session_id id);
-  session_list voters() const;
+  session_list voters() const;  ///< The oldest first.
 
   context& shared_;
   const session_id self_;
   view view_;
   std::uint64_t digest_ = 0;
+  session_id oldest_ = self_;
+  instant founded_at_{};
   std::vector<change> changes_;  ///< The latest of each session, in order.
   peer_map& peers_;              ///< The other members of `view_`.
   routes& routes_;
@@ -123,7 +128,7 @@ class group_view {
   std::set<session_id> ended_during_lease_;
 };
 
-// Fenced sessions have no vote. Exactly half is a majority if it includes the smallest id.
+// Fenced sessions have no vote. Exactly half is a majority if it includes the oldest voter.
 //
 // A session that has ended counts against us, since it may have voted for another side first. There
 // is one exception: if it ended while we had a lease, and all others support us, then no other side

@@ -135,9 +135,9 @@ void lease::send_pong(session_id id, peer& other) {
 }
 
 void lease::send_ping(session_id id, peer& other) {
-  // Pings travel on the peer's connection. If ours carried nothing, a broken link would not end it
-  // for a long time, and no relay would be tried.
-  if (other.silent_for(shared_.ping_interval() / 2, shared_.now)) other.link.send_ack();
+  // Pings travel on the peer's connection. Ours is found broken only if it carries something too.
+  if (other.link.backlog() != 0 || other.silent_for(shared_.ping_interval() / 2, shared_.now))
+    other.link.send_ack();
   other.vote.pinged = shared_.now;
   if (!other.awaited_since) other.awaited_since = shared_.now;
   if (!other.ack_awaited_since && other.link.backlog() != 0 &&

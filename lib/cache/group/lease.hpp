@@ -56,7 +56,7 @@ class lease {
   /// requests have been asking for `peer_timeout`.
   bool is_overdue();
   bool group_is_small() const { return peers_.size() < shared_.small_group_max; }
-  session_id lender() const { return view_.current().members.front().id; }
+  session_id lender() const { return view_.oldest(); }
   instant next_ping() const { return next_ping_; }
 
  private:

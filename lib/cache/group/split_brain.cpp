@@ -45,17 +45,24 @@ bool split_brain::yields_to(session_id from, const report& theirs, bool written)
 // Nobody yields to a group without a lease, for that may be the remains of a cluster that has been
 // restarted, with old values. Such a group gets some time to regain its lease, and then it yields.
 bool split_brain::yields_to_other_origin(const report& theirs, bool written) const {
-  const auto rank = [](bool has_entries, const view& of) {
-    return std::tuple(has_entries, of.members.size() > 1, ~of.origin);
+  // The two ages are measured by different clocks, at different moments. So both sides must find
+  // a small difference to be none, and then go by the origins.
+  const duration age = view_.group_age();
+  const bool ages_differ = std::chrono::abs(age - theirs.group_age) >
+                           std::chrono::seconds{1} + std::max(age, theirs.group_age) / 16;
+  const auto rank = [ages_differ](bool has_entries, const view& of, duration its_age) {
+    return std::tuple(has_entries, of.members.size() > 1, ages_differ ? its_age : duration{},
+                      ~of.origin);
   };
-  const bool lower = rank(written, view_.current()) < rank(theirs.written, theirs.current);
+  const bool lower =
+      rank(written, view_.current(), age) < rank(theirs.written, theirs.current, theirs.group_age);
   const bool stuck = failures_.stuck_for(shared_.reconnect_time());
   return theirs.serving() ? lower || stuck : lower && stuck;
 }
 
 // Of two parts of one group, the one that has kept the majority wins. A part that doesn't serve
 // loses against one that has taken over from it. Otherwise the part that has proceeded without a
-// quorum less often wins, then the larger one, then the older one.
+// quorum less often wins, then the larger one. Ids break ties.
 bool split_brain::yields_to_other_part(session_id from, const report& theirs) const {
   const view& ours = view_.current();
   const view& other = theirs.current;

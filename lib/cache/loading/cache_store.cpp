@@ -130,16 +130,15 @@ bool cache_store::try_hit(shard_id shard, const hashed_key& key, instant (*read_
                           result<std::string>& outcome) {
   const read_gate::pass inside = gate().enter(shard);
   if (!inside) return false;
-  const instant gate_time = read_clock();
-  if (!gate().is_valid_at(gate_time)) return false;
-  const clock::time_point now = gate().steady_time(gate_time);
-  const entry found = find_as_reader(shard, key, now);
+  const instant now = read_clock();
+  if (!gate().is_valid_at(now)) return false;
+  const entry found = find_as_reader(shard, key, clock::time_point(now));
   if (record::is_plain_value(found.value)) {
     outcome.value = std::string(found.value.substr(record::plain_header_size));
     return true;
   }
   const record full = record::decode(found.value, instant_of(found.expires));
-  if (!full.is_servable(instant_of(now)) || full.wants_refresh(instant_of(now))) return false;
+  if (!full.is_servable(now) || full.wants_refresh(now)) return false;
   outcome = full.to_result();
   return true;
 }

@@ -9,12 +9,13 @@
 #include <string_view>
 
 #include "cache/loading/record.hpp"
-#include "cache/store/gated_store.hpp"
+#include "cache/store/key_hash.hpp"
+#include "cache/store/read_gate.hpp"
 
 namespace lifering::cache_detail {
 
 /// A response is the key's record, with times from 0 on.
-class cache_store final : public gated_store {
+class cache_store final : public memory_store {
  public:
   // The bodies of requests. `held` is the version whose value the sender has, or 0.
 
@@ -27,7 +28,8 @@ class cache_store final : public gated_store {
   /// Replaces the record. One that can't be served erases it.
   static std::string set(const record& next);
 
-  using gated_store::gated_store;
+  cache_store(std::size_t bytes_max, unsigned shard_bits)
+      : memory_store(bytes_max, std::size_t{1} << shard_bits) {}
 
   std::string read(shard_id shard, std::string_view key, std::string_view request) override;
   std::string write(shard_id shard, std::string_view key, std::string_view request) override;

@@ -143,9 +143,24 @@ bool machine::is_balanced() const {
   return state.balanced && state.serving && group_.knows_all();
 }
 
+// Whether each of our shards has another holder, which is staying and which gossip reaches.
+bool machine::others_hold_all() const {
+  const auto stays = [this](session_id id) {
+    const participant* holder = group_.current().find(id);
+    return holder != nullptr && !holder->leaving && gossip_.addresses.contains(holder->address);
+  };
+  return !gossip_.isolated && std::ranges::all_of(table(), [&](const assignment& each) {
+    return std::ranges::count(each.holders, group_.self()) == 0 ||
+           std::ranges::any_of(each.holders, stays);
+  });
+}
+
 // A peer sends us no request after it has acknowledged our last hand-over. So once everything is
 // acknowledged, no request is on its way here.
 bool machine::has_left() const {
+  // A node that has lost its connections, as when its sidecar ends first, can hand nothing over.
+  // Staying would only keep the other holders from taking over.
+  if (leaving_ && group_.stuck_for(shared_.settings.lease) && others_hold_all()) return true;
   if (!leaving_ || router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
   const cache_node_stats state = describe();
   return group_.current().origin == 0 ||

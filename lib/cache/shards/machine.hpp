@@ -89,6 +89,7 @@ class machine {
   void handle(session_id from, message incoming);
   void follow_branch();
   void clear_store();
+  bool others_hold_all() const;
 
   context shared_;
   group group_;

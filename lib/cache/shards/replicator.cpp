@@ -159,10 +159,10 @@ void replicator::place() {
   const bool unwanted = std::ranges::any_of(members, &participant::leaving) &&
                         std::ranges::none_of(members, &participant::weight);
   std::map<std::string_view, ring_node> by_name;  // Of two sessions with one name, the later.
-  for (const participant& each : members) {
+  for (const participant* each : group_.current().oldest_first()) {
     const weight share =
-        unwanted && !each.leaving ? weight{} : *weight::from_thousandths(each.weight);
-    by_name[each.name] = {each.name, share, each.zone, each.id, each.claims};
+        unwanted && !each->leaving ? weight{} : *weight::from_thousandths(each->weight);
+    by_name[each->name] = {each->name, share, each->zone, each->id, each->claims};
   }
   std::vector<ring_node> nodes;
   for (auto& [name, node] : by_name)

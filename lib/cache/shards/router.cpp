@@ -55,7 +55,9 @@ void router::add(request asked) {
 }
 
 void router::start(call& next) {
-  if (next.asked.kind == operation::read && next.asked.riders.bytes.empty()) {
+  // In front of a loader, the flights have merged equal reads already.
+  if (shared_.source == entry_source::clients && next.asked.kind == operation::read &&
+      next.asked.riders.bytes.empty()) {
     call& leader = *leaders_.emplace(next.asked.key, &next).first->second;
     next.leads = &leader == &next;
     if (!next.leads && leader.asked.body == next.asked.body) {

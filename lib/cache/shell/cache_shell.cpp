@@ -34,9 +34,7 @@ struct cache_shell::waiting_call {
 cache_host::cache_host(cluster& members, const cache_node_options& given)
     : entries(given.memory, given.shard_bits),
       near(given.memory / 8, given.shard_bits),
-      shell(members, entries, given, entry_source::loader) {
-  shell.admit_readers(entries.gate());
-}
+      shell(members, entries, given, entry_source::loader) {}
 
 load_state::~load_state() {
   if (ended) return;
@@ -109,7 +107,8 @@ void cache_shell::feed(const std::function<void()>& input) {
 
   const instant next = flights_.next_deadline();
   if (!timer_ || next >= timer_at_) return;
-  timer_->expires_at(std::chrono::steady_clock::time_point(timer_at_ = next));
+  timer_at_ = next;
+  timer_->expires_after(next - clock_now());
   timer_->async_wait([self = shared_from_this()](std::error_code canceled) {
     if (!canceled) self->feed([&] { self->timer_at_ = forever; });
   });
@@ -139,9 +138,7 @@ std::optional<result<std::string>> cache_shell::find_under_lock(const std::strin
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near.find_record(shard_of(key), key);
   if (!copy.is_servable(host_.near.time())) return std::nullopt;
-  // The limit makes the gate compare its two clocks again from time to time.
-  const instant now = clock_now();
-  host_.near.gate().open(shard_of(key), now, now + node().settings().lease);
+  host_.near.gate().open(shard_of(key), forever);
   return copy.to_result();
 }
 

@@ -1,21 +1,18 @@
 #include "cache/shell/network.hpp"
 
-#include <time.h>
-
 #include <algorithm>
 #include <cstring>
 #include <functional>
 
-#include "base/system.hpp"
+#include "cache/wire/liveness.hpp"
 
 namespace lifering::cache_detail {
 namespace {
 
 /// Short, so that we find a host soon after a partition has healed.
 constexpr duration connect_timeout = std::chrono::seconds{2};
-/// Long, because a peer that has accepted the connection is there, and dialing it again would only
-/// add to its load.
-constexpr duration handshake_timeout = std::chrono::seconds{20};
+/// How long an accepted connection may wait until we believe its peer.
+constexpr duration confirmation_timeout = std::chrono::seconds{20};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
 /// A node has two connections to every other, and most of them carry little. So a connection reads
@@ -27,44 +24,99 @@ constexpr std::size_t idle_buffer_max = 2 << 20;
 /// large buffers again and again would fragment the heap.
 constexpr duration shrink_interval = std::chrono::seconds{5};
 
+/// Changes nothing at its receiver, but asks for a receipt.
+message test_message() {
+  return {0, ack{}};
+}
+
+std::span<std::uint8_t> as_bytes(std::span<char> text) {
+  return {reinterpret_cast<std::uint8_t*>(text.data()), text.size()};
+}
+
 }  // namespace
 
-instant clock_now() noexcept {
-  return std::chrono::floor<duration>(base::boot_time().time_since_epoch());
-}
+/// One connection with its buffers.
+struct network::link final : net::connection_user, std::enable_shared_from_this<link> {
+  link(network& of, std::unique_ptr<net::connection> made, std::string peer_address, bool dials)
+      : owner(of), stream(std::move(made)), address(std::move(peer_address)), dialed(dials) {}
 
-instant clock_bound() noexcept {
-  thread_local timespec last_tick{};
-  thread_local instant bound{};
-  // This is the only coarse clock that also shows a suspend of the host. That it can be set does no
-  // harm, since we only ask whether it has changed.
-  timespec this_tick{};
-  ::clock_gettime(CLOCK_REALTIME_COARSE, &this_tick);
-  if (this_tick.tv_nsec != last_tick.tv_nsec || this_tick.tv_sec != last_tick.tv_sec) {
-    last_tick = this_tick;
-    bound = clock_now() + clock_bound_excess;
+  void connected(std::error_code error) override {
+    if (closed) return;
+    if (net::io::to_standard(error) == std::errc::connection_refused)
+      owner.events_.on_refused(address, began);
+    if (net::io::to_standard(error) == std::errc::connection_reset) return fail();
+    if (error) return owner.close(shared_from_this());
+    deadline = clock_now() + owner.silence_max_;
+    read();
+    write();
   }
-  return bound;
-}
 
-struct network::connection {
-  connection(const credentials& ours, std::string peer_address, bool dials)
-      : address(std::move(peer_address)), dialed(dials), frames(ours, dials) {}
+  void read() {
+    if (closed) return;
+    if (filled == 0 && (shrinks || input.size() > idle_buffer_max)) {
+      input = std::vector<char>();
+      read_size = read_size_min;
+      shrinks = false;
+    }
+    input.resize(std::max(input.size(), filled + read_size));
+    stream->read_some(as_bytes(input).subspan(filled), shared_from_this());
+  }
 
+  void arrived(std::error_code error, std::size_t size) override {
+    if (closed) return;
+    error ? fail() : owner.on_read(shared_from_this(), size);
+  }
+
+  void fail() {
+    if (!closed && dialed && frames.peer() == 0) owner.events_.on_unanswered(address, began);
+    owner.close(shared_from_this());
+  }
+
+  void send(const message& what) {
+    peer.on_sent(what);
+    frames.send(what);
+  }
+
+  void send_receipt() {
+    if (std::exchange(owes_receipt, false)) frames.send_receipt();
+  }
+
+  void write() {
+    std::string& bytes = frames.output();
+    if (bytes.empty() || !in_flight.empty() || closed) return;
+    if (bytes.size() > read_size_max) has_sent_much = true;
+    const std::size_t taken = stream->try_write(as_bytes(bytes));
+    if (taken == bytes.size()) return recycle(bytes);
+    std::swap(bytes, in_flight);
+    stream->write(as_bytes(in_flight).subspan(taken), shared_from_this());
+  }
+
+  void written(std::error_code error, std::size_t) override {
+    recycle(in_flight);
+    error ? fail() : write();
+  }
+
+  static void recycle(std::string& buffer) {
+    buffer.clear();
+    if (buffer.capacity() > idle_buffer_max) buffer.shrink_to_fit();
+  }
+
+  network& owner;
+  const std::unique_ptr<net::connection> stream;
   const std::string address;
   const bool dialed;  ///< Otherwise it was accepted.
-  std::shared_ptr<stream> bytes;
-  framing frames;
+  framing frames{owner.ours_, dialed};
+  liveness peer;
   const instant began = clock_now();
-  instant deadline =
-      began + (dialed ? connect_timeout : handshake_timeout);  ///< For the handshake.
+  /// Until when the peer must be believed.
+  instant deadline = began + (dialed ? connect_timeout : confirmation_timeout);
+  bool owes_receipt = false;
   std::vector<char> input;
   std::size_t filled = 0;
   std::size_t read_size = read_size_min;
-  bool shrinks = false;  ///< Begins again with a small buffer when `input` is next empty.
-  std::size_t written = 0;
+  bool shrinks = false;        ///< Begins again with a small buffer when `input` is next empty.
+  std::string in_flight;       ///< What the stream is writing, since it couldn't take it at once.
   bool has_sent_much = false;  ///< At once, in this `shrink_interval`.
-  bool blocked = false;        ///< Waits until the stream takes more.
   bool closed = false;
 };
 
@@ -73,19 +125,31 @@ network::network(asio::io_context& io, const lifering::options& member, const en
     : allow_(member.allow),
       ours_(ours),
       events_(events),
-      port_(open_port(io, member.transport ? member.transport->another_port() : nullptr, bind,
-                      std::bind_front(&network::on_accepted, this))) {}
+      silence_max_(std::max<duration>(3 * liveness::receipt_interval, ours.settings.lease)),
+      strand_(io.get_executor()) {
+  const auto accept_failed = [this](std::error_code error) {
+    events_.on_fault("can't accept connections from other nodes: " + error.message());
+  };
+  const net::carrier::settings with{
+      strand_,       pending_, unreported_, nullptr, std::bind_front(&network::on_accepted, this),
+      accept_failed, 0};
+  const auto custom = member.transport ? member.transport->another_port() : nullptr;
+  throw_if(custom ? net::open_transport(custom, bind, with, port_)
+                  : net::open_tcp(bind,
+                                  "cache_node_options::bind (--peers), whose default is the gossip "
+                                  "port plus 1000",
+                                  with, port_));
+}
 
-void network::on_accepted(const endpoint& from, std::shared_ptr<stream> accepted) {
-  if (is_retired_ || !allow_.allows(from)) return accepted->close();
+void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
+  if (is_retired_) return;
+  if (!allow_.allows(from)) return events_.on_turned_away(from);
   const auto unproven = [](auto& each) { return !each->dialed && !each->frames.is_believed(); };
-  if (std::ranges::count_if(connections_, unproven) == handshakes_max) {
-    close(*std::ranges::find_if(connections_, unproven));
-  }
-  if (connections_.size() >= connections_max) return accepted->close();
-  const auto link = std::make_shared<connection>(ours_, from.to_string(), false);
-  link->bytes = std::move(accepted);
-  read(connections_.emplace_back(link));
+  if (std::ranges::count_if(links_, unproven) == handshakes_max)
+    close(*std::ranges::find_if(links_, unproven));
+  if (links_.size() >= connections_max) return;
+  links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
+  links_.back()->read();
 }
 
 void network::maintain(std::set<std::string> addresses,
@@ -93,181 +157,178 @@ void network::maintain(std::set<std::string> addresses,
   wanted_ = std::move(addresses);
   fingerprints_ = std::move(fingerprints);
   confirm_waiting();
-  // If our own thread is late, an answer may be waiting unread. So deadlines are judged by the time
-  // of the previous call, after which we have polled the streams again.
   const instant polled = std::exchange(maintained_at_, clock_now());
-  const bool shrinks = polled / shrink_interval != maintained_at_ / shrink_interval;
-  for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    const bool overdue = !link->frames.is_believed() && polled > link->deadline;
-    const bool unwanted = link->dialed && !wanted_.contains(link->address);
-    if (overdue && link->dialed && !unwanted) {
-      events_.on_fault("the node at " + link->address +
+  for (const link_ptr& each : all_links())
+    supervise(each, polled);
+  dial_missing();
+  flush();
+}
+
+// If our own thread is late, an answer may be waiting unread. So deadlines are judged by `polled`,
+// the time of the previous call, after which we have read the streams again.
+void network::supervise(const link_ptr& each, instant polled) {
+  const auto has_begun = [&](duration interval) {
+    return polled / interval != maintained_at_ / interval;
+  };
+  if ((each->dialed && !wanted_.contains(each->address)) || !each->frames.key_is_current())
+    return close(each);
+  if (each->frames.is_believed() ? each->peer.is_silent(maintained_at_, silence_max_)
+                                 : polled > each->deadline) {
+    if (each->dialed) {
+      events_.on_fault("the node at " + each->address +
                        " doesn't answer; it is frozen, cut off, or behind a firewall");
     }
-    if (shrinks && !std::exchange(link->has_sent_much, false)) {
-      link->shrinks = true;
-      link->frames.release_buffers();
-    }
-    if (overdue || unwanted || !link->frames.key_is_current()) close(link);
+    return close(each);
   }
-  port_->listen();
-  dial_missing();
+  if (each->peer.is_idle()) each->send(test_message());
+  if (has_begun(liveness::receipt_interval)) each->send_receipt();
+  if (has_begun(shrink_interval) && !std::exchange(each->has_sent_much, false)) {
+    each->shrinks = true;
+    each->frames.release_buffers();
+    if (each->in_flight.empty()) each->in_flight.shrink_to_fit();
+  }
 }
 
 void network::dial_missing() {
   std::set<std::string> missing = wanted_;
-  for (const connection_ptr& link : connections_) {
-    if (link->dialed) missing.erase(link->address);
+  for (const link_ptr& each : links_) {
+    if (each->dialed) missing.erase(each->address);
   }
   for (const std::string& address : missing) {
+    std::error_code ignored;  // Such as a lack of descriptors. The next call tries again.
     const auto target = endpoint::parse(address);
-    if (!target) continue;
-    const auto link = std::make_shared<connection>(ours_, address, true);
-    connections_.push_back(link);
-    link->bytes = port_->connect(*target, [this, link](std::error_code error) {
-      if (link->closed) return;
-      if (error == std::errc::connection_refused) events_.on_refused(link->address, link->began);
-      if (error) return close(link);
-      link->deadline = clock_now() + handshake_timeout;
-      read(link);
-      write(link);
-    });
+    auto stream = target ? port_->make_connection(*target, ignored) : nullptr;
+    if (!stream) continue;
+    links_.push_back(std::make_shared<link>(*this, std::move(stream), address, true));
+    links_.back()->stream->connect(links_.back());
   }
 }
 
-void network::read(const connection_ptr& link) {
-  if (link->filled == 0 && (link->shrinks || link->input.size() > idle_buffer_max)) {
-    link->input = std::vector<char>();
-    link->read_size = read_size_min;
-    link->shrinks = false;
-  }
-  link->input.resize(std::max(link->input.size(), link->filled + link->read_size));
-  link->bytes->read_some(std::span(link->input).subspan(link->filled),
-                         [this, link](std::error_code error, std::size_t size) {
-                           if (error || link->closed) return close(link);
-                           on_read(link, size);
-                         });
-}
+void network::on_read(const link_ptr& from, std::size_t size) {
+  const bool in_handshake = from->frames.peer() == 0;
+  if (size >= from->read_size && from->frames.is_believed())
+    from->read_size = std::min(4 * from->read_size, read_size_max);
+  from->filled += size;
+  consume(from);
+  if (from->closed) return;
 
-void network::on_read(const connection_ptr& link, std::size_t size) {
-  const bool in_handshake = link->frames.peer() == 0;
-  if (size >= link->read_size && link->frames.is_believed())
-    link->read_size = std::min(4 * link->read_size, read_size_max);
-  link->filled += size;
-  consume(link);
-  if (link->closed) return;
-
-  const session_id peer = link->frames.peer();
+  const session_id peer = from->frames.peer();
   const bool has_shaken_hands = in_handshake && peer != 0;
-  if (has_shaken_hands && !link->dialed) {
+  if (has_shaken_hands && !from->dialed) {
     dial_missing();  // A node that has just started needs our answers.
-    return confirm(link);
+    return confirm(from);
   }
   if (has_shaken_hands) {
-    if (!outgoing_.emplace(peer, link).second) return close(link);  // Two addresses, one node.
+    if (!outgoing_.emplace(peer, from).second) return close(from);  // Two addresses, one node.
     events_.on_connected(peer);
   }
+  if (peer != 0) exchange_receipts(*from);
   if (!received_.empty()) events_.on_messages(peer, received_);
-  read(link);
+  from->read();
   if (has_shaken_hands) confirm_waiting();
 }
 
 // Leaves the messages in `received_`. Closes the connection after a fault.
-void network::consume(const connection_ptr& link) {
-  const bool in_handshake = link->frames.peer() == 0;
+void network::consume(const link_ptr& from) {
+  const bool in_handshake = from->frames.peer() == 0;
   received_.clear();
-  const std::size_t used = link->frames.consume({link->input.data(), link->filled}, received_);
-  link->filled -= used;
-  if (used != 0) std::memmove(link->input.data(), link->input.data() + used, link->filled);
-  if (in_handshake) write(link);
-  const std::string& fault = link->frames.fault();
+  const std::size_t used = from->frames.consume({from->input.data(), from->filled}, received_);
+  from->filled -= used;
+  if (used != 0) std::memmove(from->input.data(), from->input.data() + used, from->filled);
+  if (in_handshake) from->write();
+  const std::string& fault = from->frames.fault();
   if (fault.empty()) return;
-  if (link->dialed && link->frames.met_incompatible_group())
-    events_.on_incompatible_group("can't join the node at " + link->address + ": " + fault,
-                                  link->frames.peer_has_group());
-  events_.on_fault("closed a connection with " + link->address + ": " + fault);
-  close(link);
+  if (from->dialed && from->frames.met_incompatible_group())
+    events_.on_incompatible_group("can't join the node at " + from->address + ": " + fault,
+                                  from->frames.peer_has_group());
+  events_.on_fault("closed a connection with " + from->address + ": " + fault);
+  close(from);
+}
+
+void network::exchange_receipts(link& from) {
+  // On an accepted connection, a receipt may be waiting behind entries. So any byte counts there.
+  if (from.frames.take_receipt() || !from.dialed) from.peer.on_answer();
+  from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
+
+  // Most receipts wait for maintain(), which a retired node doesn't call. That for a ping shares a
+  // packet with TCP's acknowledgement if it is sent at once.
+  const bool has_heartbeat = std::ranges::any_of(received_, &message::is_heartbeat);
+  if (has_heartbeat || is_retired_) from.send_receipt();
+  if (is_retired_) from.write();
+  // Heartbeats take this way if the peer lacks our connection. It may have closed that, unheard.
+  if (has_heartbeat && !from.dialed) send(from.frames.peer(), test_message());
 }
 
 // For an accepted connection that waits after its handshake: resumes it if its peer is genuine.
-void network::confirm(const connection_ptr& link) {
-  const session_id peer = link->frames.peer();
+void network::confirm(const link_ptr& waiting) {
+  const session_id peer = waiting->frames.peer();
   if (const auto dialed = outgoing_.find(peer); dialed != outgoing_.end())
-    link->frames.confirm(dialed->second->frames.fingerprint());
+    waiting->frames.confirm(dialed->second->frames.fingerprint());
   if (const auto member = fingerprints_.find(peer); member != fingerprints_.end())
-    link->frames.confirm(member->second);
-  if (!link->frames.is_believed()) return;
-  incoming_[peer] = link;
-  on_read(link, 0);
+    waiting->frames.confirm(member->second);
+  if (!waiting->frames.is_believed()) return;
+  // The earlier connection has most likely been given up, and we would never hear of that.
+  if (const link_ptr earlier = std::exchange(incoming_[peer], waiting))
+    earlier->send(test_message());
+  on_read(waiting, 0);
 }
 
 void network::confirm_waiting() {
-  for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    if (!link->closed && link->frames.peer() != 0 && !link->frames.is_believed()) confirm(link);
+  for (const link_ptr& each : all_links()) {
+    if (!each->closed && each->frames.peer() != 0 && !each->frames.is_believed()) confirm(each);
   }
 }
 
 void network::send(session_id to, const message& what) {
   const auto& links = what.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
-  if (const auto found = links.find(to); found != links.end()) found->second->frames.send(what);
+  if (const auto found = links.find(to); found != links.end()) found->second->send(what);
 }
 
 void network::send_back(session_id to, const message& what) {
-  if (const auto found = incoming_.find(to); found != incoming_.end())
-    found->second->frames.send(what);
-}
-
-void network::retire() {
-  is_retired_ = true;
-  for (const connection_ptr& link : std::vector(connections_.begin(), connections_.end())) {
-    if (!link->dialed || link->frames.peer() == 0) close(link);
-  }
+  if (const auto found = incoming_.find(to); found != incoming_.end()) found->second->send(what);
 }
 
 void network::flush() {
-  for (auto each = connections_.begin(); each != connections_.end();) {
-    const connection_ptr link = *each++;  // Writing may close it, which erases it from the list.
-    if (link->frames.peer() != 0) write(link);
+  for (const link_ptr& each : links_) {
+    if (each->frames.peer() != 0) each->write();
   }
 }
 
-void network::write(const connection_ptr& link) {
-  std::string& bytes = link->frames.output();
-  if (bytes.empty() || link->blocked || link->closed) return;
-  if (bytes.size() > read_size_max) link->has_sent_much = true;
-  std::error_code error;
-  link->written += link->bytes->write_some(std::string_view(bytes).substr(link->written), error);
-  if (error) return close(link);
-  if (link->written > bytes.size() / 2) bytes.erase(0, std::exchange(link->written, 0));
-  if (bytes.empty()) {
-    if (bytes.capacity() > idle_buffer_max) bytes.shrink_to_fit();
-    return;
-  }
-  link->blocked = true;
-  link->bytes->wait_until_writable([this, link](std::error_code) {
-    link->blocked = false;
-    write(link);
-  });
-}
-
-void network::close(connection_ptr link) {
-  if (std::exchange(link->closed, true)) return;
-  std::exchange(link->bytes, nullptr)->close();
-  connections_.remove(link);
-  const auto is_this = [&](const auto& each) { return each.second == link; };
+void network::close(link_ptr ending) {
+  if (std::exchange(ending->closed, true)) return;
+  ending->stream->close();
+  links_.remove(ending);
+  const auto is_this = [&](const auto& each) { return each.second == ending; };
   std::erase_if(incoming_, is_this);
-  if (std::erase_if(outgoing_, is_this) != 0) events_.on_disconnected(link->frames.peer());
+  if (std::erase_if(outgoing_, is_this) != 0) events_.on_disconnected(ending->frames.peer());
 }
 
 void network::close_connections() {
-  outgoing_.clear();
-  while (!connections_.empty())
-    close(connections_.front());
+  for (const auto& [id, each] : std::exchange(outgoing_, {})) {
+    if (each->in_flight.empty()) each->stream->end_sending();  // So our last message arrives.
+  }
+  while (!links_.empty())
+    close(links_.front());
 }
 
-void network::stop() {
-  close_connections();
-  port_->close();
+void network::retire() {
+  pending_.post([this] {
+    is_retired_ = true;
+    for (const link_ptr& each : all_links())
+      each->dialed && each->frames.peer() != 0 ? each->send_receipt() : close(each);
+    flush();
+  });
+}
+
+// A transport reports the end of a write only in a later turn, even if it took the bytes at once.
+void network::stop(int turns_for_writes) {
+  pending_.post([this, turns_for_writes] {
+    const auto is_writing = [](const link_ptr& each) { return !each->in_flight.empty(); };
+    if (turns_for_writes > 0 && std::ranges::any_of(links_, is_writing))
+      return stop(turns_for_writes - 1);
+    close_connections();
+    port_->close();
+  });
 }
 
 }  // namespace lifering::cache_detail

@@ -9,6 +9,7 @@
 
 #include "base/text.hpp"
 #include "base/thread.hpp"
+#include "net/address.hpp"
 
 namespace lifering::cache_detail {
 namespace {
@@ -19,6 +20,7 @@ using namespace std::chrono_literals;
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration fault_log_interval = 10s;
+constexpr duration port_check_pause = 5s;  ///< After a member has been found alive.
 constexpr int default_port_offset = 1000;
 
 /// Throws not_started, as update() does. It accepts a member that has stopped, which a peer can
@@ -77,11 +79,6 @@ void deliver(auto& completions) {
   completions.clear();
 }
 
-session_id new_session_id() {
-  const auto seconds = std::chrono::system_clock::now().time_since_epoch() / 1s;
-  return static_cast<session_id>(seconds) << 32 | random_number() >> 32 | 1;
-}
-
 /// Clears the shards in turn, a few at a time so that `requests_max` isn't used up. The last chain
 /// of requests to end destroys the object, which reports the result.
 class clearing {
@@ -130,16 +127,14 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
   const auto stated = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
   if (stated.error == errc::too_many_claims) stated.or_throw();
   cluster_.update({.services = {{settings().name, gossip_.own_address}}});
-  {
-    const base::unique_lock lock(mutex_);
-    start_session({});
-    schedule_turn();
-  }
   const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                           : base::signal_mask::of_library();
   {
     const base::unique_lock lock(mutex_);  // The first turn waits, so that its report counts.
+    start_session({});
     thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
+    asio::post(io_, [this] { network_.start(); });
+    schedule_turn();
     extension(cluster_).attach(*this, settings().name);
   }
   listener_ = cluster_.on_event([this](const event&) {
@@ -183,13 +178,12 @@ void node_shell::stop() {
   std::call_once(stopped_, [this] {
     {
       const base::unique_lock lock(mutex_);
-      asked_to_stop_ = true;
+      asked_to_stop_ = stopping_ = true;
       schedule_turn();
     }
-    static_cast<void>(wait_until(goal::stopped, std::chrono::years{1}));
-    publish_address("");
     until_stop_.reset();
     thread_.join();
+    publish_address("");
   });
 }
 
@@ -208,7 +202,7 @@ std::string node_shell::own_address() const {
 }
 
 void node_shell::start_session(inheritance before) {
-  ours_.session = new_session_id();
+  ours_.session = random_number() | 1;
   ours_.secret = random_number();
   ours_.has_group = false;
   const auto& member = monitor(cluster_).settings();
@@ -293,26 +287,17 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
   machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
-  if (gate_ != nullptr && machine_->replicated(shard)) {
+  if (store_.gate().has(shard) && machine_->replicated(shard)) {
     // Readers come back here several times in each lease, so that the group sees it is in use.
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
-    gate_->open(shard, now, std::min(until, machine_->readable_until()));
+    store_.gate().open(shard, std::min(until, machine_->readable_until()));
   }
   return std::move(answer->body);
 }
 
-void node_shell::admit_readers(read_gate& gate) {
-  const base::unique_lock lock(mutex_);
-  gate_ = &gate;
-}
-
-void node_shell::reassigned(shard_id shard) {
-  if (gate_ != nullptr) gate_->close(shard);
-}
-
 // A change of the view can shorten the lease.
 void node_shell::limit_readers() {
-  if (gate_ != nullptr) gate_->limit(machine_ ? machine_->readable_until() : instant{});
+  store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
 }
 
 session_id node_shell::owner_of(std::string_view key) {
@@ -339,9 +324,8 @@ void node_shell::when(goal wanted, std::chrono::milliseconds timeout, reply done
   }
   waiters_.push_back(
       {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
-  if (wanted != goal::stopped) note_use();
+  note_use();
   asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
-  stopping_ = stopping_ || wanted == goal::stopped;
   cluster_changed_ = true;  // The caller may have changed our weight just now.
   schedule_turn();
 }
@@ -396,6 +380,7 @@ void node_shell::feed(auto input) {
 }
 
 void node_shell::on_connected(session_id to) {
+  port_checks_.clear();  // If this node crashes, no earlier result may delay its check.
   feed([&](machine& node) { node.members().connected(to); });
 }
 
@@ -410,6 +395,42 @@ void node_shell::on_disconnected(session_id to) {
 
 void node_shell::on_refused(const std::string& address, instant dialed) {
   feed([&](machine& node) { node.members().refused(address, dialed); });
+}
+
+// Behind a proxy, a dead process and an unreachable one look alike. But datagrams pass a proxy by,
+// so if the member's host says that its gossip port is closed too, we take that for a refusal. The
+// address is dialed again and again, and each attempt looks at the latest result.
+void node_shell::on_unanswered(const std::string& address, instant dialed) {
+  if (const auto found = port_checks_.find(address); found != port_checks_.end()) {
+    const port_check& last = found->second;
+    if (last.is_closed.wait_for(0s) != std::future_status::ready) return;
+    if (last.is_closed.get()) {
+      on_refused(address, last.dialed);
+      return static_cast<void>(port_checks_.erase(found));
+    }
+    if (dialed < last.dialed + port_check_pause) return;
+  }
+  std::vector<lifering::member> known = monitor(cluster_).tombstones();
+  std::ranges::copy(cluster_.members(), std::back_inserter(known));
+  const auto owner = std::find_if(known.rbegin(), known.rend(), [&](const auto& each) {
+    return each.services.contains(settings().name) && each.services.at(settings().name) == address;
+  });
+  if (owner == known.rend() || !net::is_one_host(owner->address) || owner->address.port == 0)
+    return;
+  const auto answer = std::make_shared<std::promise<bool>>();
+  port_checks_[address] = {dialed, answer->get_future()};
+  extension(cluster_).inspect(owner->address, [answer](const result<inspection>& found) {
+    answer->set_value(found && found.value.udp == errc::unreachable);
+  });
+}
+
+void node_shell::on_turned_away(const endpoint& source) {
+  const std::string address = source.to_string();
+  turned_away_ = "connections from " + address.substr(0, address.rfind(':')) +
+                 " are turned away by the allow list (--allow); if that is a sidecar, take the " +
+                 "members' ports out of the mesh";
+  turned_away_until_ = clock_now() + fault_log_interval;
+  on_fault(turned_away_);
 }
 
 void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
@@ -441,7 +462,7 @@ void node_shell::on_fault(const std::string& explanation) {
 
 void node_shell::warn(const std::string& explanation) const {
   // Runbook: closed a connection with, behind a firewall, get no answer, other nodes have served
-  // without us
+  // without us, turned away by the allow list
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
@@ -458,94 +479,61 @@ void node_shell::schedule_turn() {
 }
 
 void node_shell::turn() {
-  base::unique_lock lock(mutex_);
-  if (!machine_) {
-    lock.unlock();
-    return turn_after_leave();
-  }
-  bool maintains = clock_now() >= next_maintenance_;
-  cluster_changed_ |= maintains || (used_ && machine_->wants_gossip());
-  for (; std::exchange(cluster_changed_, false); maintains = true) {
-    lock.unlock();
-    observe_cluster();
-    lock.lock();
-  }
-  turn_scheduled_ = false;
-  const bool rejoins = machine_->members().must_rejoin();
-  if (rejoins) {
-    network_.close_connections();
-    start_session(machine_->end());
-    if (forwarder_) forwarder_->abort();
-    forwarder_.reset();
-  }
   const instant now = clock_now();
-  advance_machine(now);
-  stopping_ = stopping_ || machine_->has_left();
-  check_waiters(now);
-
-  const bool stops = stopping_;
-  // The process also finishes its requests after a leave that has run out of time.
-  if (stops && asked_to_leave_) start_forwarder();
-  const bool forwards = forwarder_.has_value();
-  std::set<std::string> addresses;
-  std::map<session_id, std::uint64_t> fingerprints;
-  if (stops) {
-    shut_down();
-    schedule_turn();
-  } else {
-    const view& current = machine_->members().current();
-    maintains = std::exchange(maintained_round_, current.round) != current.round || maintains;
-    if (maintains) {
-      ours_.has_group = current.origin != 0;
-      addresses = machine_->members().addresses();
-      for (const participant& each : current.members)
-        fingerprints.emplace(each.id, each.fingerprint);
-      next_maintenance_ =
-          now + std::max<duration>(maintenance_interval,
-                                   maintenance_interval_per_node * std::ssize(addresses));
-      report_to_cluster();
-    }
-    instant next = std::min(machine_->next_deadline(), next_maintenance_);
-    if (forwarder_) next = std::min(next, forwarder_->next_deadline());
-    for (const waiter& each : waiters_)
-      next = std::min(next, each.deadline);
-    set_timer(next);
-  }
-  limit_readers();
-  lock.unlock();
-
+  if (must_observe(now)) observe_cluster();
+  const instant deadline = advance();
   network_.flush();
-  if (stops) {
-    forwards ? network_.retire() : network_.stop();
-    extension(cluster_).report(*this, std::nullopt);
-  } else if (maintains) {
-    network_.maintain(std::move(addresses), std::move(fingerprints));
-  }
-  if (rejoins) warn("other nodes have served without us, so we dropped our entries and join anew");
+  if (now >= next_maintenance_) maintain();
+  set_timer(std::min(deadline, next_maintenance_));
   deliver(completions_);
   deliver(multi_completions_);
 }
 
-void node_shell::turn_after_leave() {
-  base::unique_lock lock(mutex_);
+bool node_shell::must_observe(instant now) {
+  const base::unique_lock lock(mutex_);
+  return machine_ && (std::exchange(cluster_changed_, false) || now >= next_maintenance_ ||
+                      (used_ && machine_->wants_gossip()));
+}
+
+// Runs the machine and the forwarder, as far as they exist, and returns their next deadline.
+instant node_shell::advance() {
+  const base::unique_lock lock(mutex_);
   turn_scheduled_ = false;
-  if (!forwarder_) return;
-  advance_requests(clock_now());
-  const bool stops = asked_to_stop_;
-  if (stops) {
+  if (machine_ && cluster_changed_) {  // Founding must not rest on an outdated look at gossip.
+    schedule_turn();
+    return instant::max();
+  }
+  const instant now = clock_now();
+  machine_ ? advance_machine(now) : advance_requests(now);
+  if (!machine_ && forwarder_ && asked_to_stop_) {
     forwarder_->abort();
     forwarder_.reset();
+    network_.stop();
   }
-  if (stops || forwarder_->next_deadline() == instant::max()) {
-    timer_.cancel();
-    timer_at_.reset();
-  } else {
-    set_timer(forwarder_->next_deadline());
+  instant next = machine_ ? machine_->next_deadline() : instant::max();
+  if (forwarder_) next = std::min(next, forwarder_->next_deadline());
+  for (const waiter& each : waiters_)
+    next = std::min(next, each.deadline);
+  return next;
+}
+
+// Tells the network whom we need, and the member how we are.
+void node_shell::maintain() {
+  std::set<std::string> addresses;
+  std::map<session_id, std::uint64_t> fingerprints;
+  {
+    const base::unique_lock lock(mutex_);
+    const view& current = machine_->members().current();
+    ours_.has_group = current.origin != 0;
+    addresses = machine_->members().addresses();
+    for (const participant& each : current.members)
+      fingerprints.emplace(each.id, each.fingerprint);
+    if (!cluster_changed_) report_to_cluster();  // A leave may have begun since we have looked.
   }
-  lock.unlock();
-  network_.flush();
-  if (stops) network_.stop();
-  deliver(completions_);
+  next_maintenance_ = clock_now() + std::max(maintenance_interval,
+                                             maintenance_interval_per_node * std::ssize(addresses));
+  std::erase_if(port_checks_, [&](const auto& each) { return !addresses.contains(each.first); });
+  network_.maintain(std::move(addresses), std::move(fingerprints));
 }
 
 void node_shell::observe_cluster() {
@@ -573,6 +561,7 @@ void node_shell::observe_cluster() {
     }
   }
   gossip_ = std::move(told);
+  next_maintenance_ = {};
 
   const base::unique_lock lock(mutex_);
   machine_->set_time(clock_now());
@@ -591,6 +580,7 @@ void node_shell::report_to_cluster() {
       names += (names.empty() ? "" : ", ") + base::quoted(each);
     warn("our requests get no answer from " + names + ", so we load those keys ourselves");
   }
+  if (clock_now() < turned_away_until_) now->summary += ", " + turned_away_;
   extension(cluster_).report(
       *this, service_report{.available = now->available,
                             .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
@@ -599,7 +589,16 @@ void node_shell::report_to_cluster() {
                             .degraded = now->degraded});
 }
 
+void node_shell::rejoin() {
+  warn("other nodes have served without us, so we dropped our entries and join anew");
+  network_.close_connections();
+  start_session(machine_->end());
+  if (forwarder_) forwarder_->abort();
+  forwarder_.reset();
+}
+
 void node_shell::advance_machine(instant now) {
+  if (machine_->members().must_rejoin()) rejoin();
   machine_->set_time(now);
   if (used_) machine_->note_use();
   if (asked_to_leave_) machine_->leave();
@@ -610,7 +609,16 @@ void node_shell::advance_machine(instant now) {
   }
   multi_inbox_.clear();
   machine_->advance();
-  if (machine_->is_closed()) start_forwarder();
+  if (const std::uint32_t round = machine_->members().current().round; round != maintained_round_) {
+    maintained_round_ = round;
+    next_maintenance_ = {};
+  }
+  stopping_ = stopping_ || machine_->has_left();
+  check_waiters(now);
+  // The process also finishes its requests after a leave that has run out of time.
+  if (machine_->is_closed() || (stopping_ && asked_to_leave_)) start_forwarder();
+  if (stopping_) end_machine();
+  limit_readers();
 }
 
 void node_shell::start_forwarder() {
@@ -659,11 +667,12 @@ void node_shell::check_waiters(instant now) {
   }
 }
 
-void node_shell::shut_down() {
+void node_shell::end_machine() {
   machine_->end();
   machine_.reset();
-  timer_.cancel();
-  timer_at_.reset();
+  next_maintenance_ = instant::max();
+  forwarder_ ? network_.retire() : network_.stop();
+  extension(cluster_).report(*this, std::nullopt);
 }
 
 void node_shell::add_metrics(std::vector<metric>& all) {
@@ -688,12 +697,13 @@ void node_shell::add_metrics(std::vector<metric>& all) {
 }
 
 void node_shell::set_timer(instant at) {
-  if (timer_at_ && *timer_at_ <= at) return;
+  if (at != instant::max() && timer_at_ <= at) return;
   timer_at_ = at;
+  if (at == instant::max()) return static_cast<void>(timer_.cancel());
   timer_.expires_after(at - clock_now());
   timer_.async_wait([this](std::error_code error) {
     if (error) return;
-    timer_at_.reset();
+    timer_at_ = instant::max();
     const base::unique_lock lock(mutex_);
     schedule_turn();
   });

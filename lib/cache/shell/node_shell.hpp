@@ -7,9 +7,11 @@
 #include <asio/steady_timer.hpp>
 #include <chrono>
 #include <functional>
+#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/extension.hpp>
+#include <map>
 #include <mutex>
 #include <optional>
 #include <string>
@@ -56,10 +58,9 @@ class node_shell final : effects, part, network::listener {
   /// Calls `done` when we serve and hold exactly our shards, or with errc::timed_out or stopped.
   void when_balanced(std::chrono::milliseconds timeout, reply done);
   /// Executes a read on the calling thread, if we own the key and may serve it right now.
+  /// Also opens the shard at the store's gate, if it may be read without the lock. The gate is
+  /// closed before that right ends.
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
-  /// From now on, try_read() opens the gate for shards that may be read without the lock. The gate
-  /// is closed before that right ends.
-  void admit_readers(read_gate& gate);
   /// 0 if there is none.
   session_id owner_of(std::string_view key);
   std::optional<std::string> owner(std::string_view key);
@@ -83,7 +84,7 @@ class node_shell final : effects, part, network::listener {
   const cache_node_options& settings() const { return ours_.settings; }
 
  private:
-  enum class goal : std::uint8_t { balanced, left, stopped };
+  enum class goal : std::uint8_t { balanced, left };
   struct waiter {
     goal wanted;
     instant deadline;
@@ -97,6 +98,12 @@ class node_shell final : effects, part, network::listener {
     multi_reply done;
   };
 
+  /// A question to gossip whether the host of a node says that its process is gone.
+  struct port_check {
+    instant dialed;
+    std::shared_future<bool> is_closed;
+  };
+
   void send(session_id to, const message& what) override { network_.send(to, what); }
   void send_back(session_id to, const response& answer) override {
     network_.send_back(to, {0, answer});
@@ -104,12 +111,14 @@ class node_shell final : effects, part, network::listener {
   void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
   void complete_many(call_id id, std::vector<response> responses) override
       LIFERING_REQUIRES(mutex_);
-  void reassigned(shard_id shard) override LIFERING_REQUIRES(mutex_);
+  void reassigned(shard_id shard) override { store_.gate().close(shard); }
   void on_connected(session_id to) override;
   void on_disconnected(session_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
+  void on_unanswered(const std::string& address, instant dialed) override;
   void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(session_id from, std::vector<message>& messages) override;
+  void on_turned_away(const endpoint& source) override;
   void on_fault(const std::string& explanation) override;
 
   void when(goal wanted, std::chrono::milliseconds timeout, reply done);
@@ -118,8 +127,10 @@ class node_shell final : effects, part, network::listener {
   void on_leave(std::chrono::milliseconds patience) override;
   void feed(auto input);
   void turn();
-  void turn_after_leave();
+  bool must_observe(instant now);
   void observe_cluster();
+  instant advance();
+  void maintain();
   void set_timer(instant at);
   void publish_address(const std::string& address) const;
   std::string own_address() const;
@@ -131,12 +142,13 @@ class node_shell final : effects, part, network::listener {
   void note_use() LIFERING_REQUIRES(mutex_);
   void limit_readers() LIFERING_REQUIRES(mutex_);
   void start_session(inheritance before) LIFERING_REQUIRES(mutex_);
+  void rejoin() LIFERING_REQUIRES(mutex_);
   void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
   void start_forwarder() LIFERING_REQUIRES(mutex_);
   void advance_requests(instant now) LIFERING_REQUIRES(mutex_);
   void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
   void report_to_cluster() LIFERING_REQUIRES(mutex_);
-  void shut_down() LIFERING_REQUIRES(mutex_);
+  void end_machine() LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;
   memory_store& store_;  ///< Used only under the lock.
@@ -151,13 +163,16 @@ class node_shell final : effects, part, network::listener {
   asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
-  std::optional<instant> timer_at_;
+  instant timer_at_ = instant::max();
   gossip_view gossip_;
   member_phase phase_ = member_phase::joining;
   instant next_maintenance_{};
   std::uint32_t maintained_round_ = 0;
   instant next_fault_log_{};
   instant next_unresponsive_log_{};
+  std::string turned_away_;  ///< What the member's report says about it, until the time below.
+  instant turned_away_until_{};
+  std::map<std::string, port_check> port_checks_;  ///< By the node's address.
   std::unordered_map<call_id, reply> replies_;
   std::unordered_map<call_id, multi_reply> multi_replies_;
   call_id last_call_ = 0;
@@ -166,7 +181,6 @@ class node_shell final : effects, part, network::listener {
 
   base::mutex mutex_;
   cache_node_stats counters_ LIFERING_GUARDED_BY(mutex_);
-  read_gate* gate_ LIFERING_GUARDED_BY(mutex_) = nullptr;
   /// Empty once stopped. Only our thread makes it cause effects.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
   /// Takes the embedded cache's requests once a leave has closed or ended the machine.

@@ -23,7 +23,7 @@ namespace lifering::cache_detail {
 
 class lru_table {
  public:
-  using time_point = std::chrono::steady_clock::time_point;
+  using time_point = base::time_point;
   static constexpr std::uint32_t no_position = UINT32_MAX;
 
   /// The key and the value follow it in memory.

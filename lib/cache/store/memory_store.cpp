@@ -4,10 +4,29 @@
 #include <utility>
 #include "cache/store/store.hpp"
 
-#include "cache/store/gated_store.hpp"
+#include "base/system.hpp"
 #include "cache/store/lru_table.hpp"
+#include "cache/store/read_gate.hpp"
 
 namespace lifering::cache_detail {
+
+instant clock_now() noexcept {
+  return std::chrono::floor<duration>(base::boot_time().time_since_epoch());
+}
+
+instant clock_bound() noexcept {
+  thread_local timespec last_tick{};
+  thread_local instant bound{};
+  // This is the only coarse clock that also shows a suspend of the host. That it can be set does no
+  // harm, since we only ask whether it has changed.
+  timespec this_tick{};
+  ::clock_gettime(CLOCK_REALTIME_COARSE, &this_tick);
+  if (this_tick.tv_nsec != last_tick.tv_nsec || this_tick.tv_sec != last_tick.tv_sec) {
+    last_tick = this_tick;
+    bound = clock_now() + clock_bound_excess;
+  }
+  return bound;
+}
 
 struct memory_store::table {
   using item = lru_table::item;
@@ -74,7 +93,7 @@ struct memory_store::table {
 
   bool put(shard_id shard, std::string_view key, std::string_view value, clock::time_point used,
            clock::time_point expires) {
-    if (gate != nullptr) gate->close(shard);
+    gate->close(shard);
     item* replaced = items.find(shard, key);
     const std::size_t size = key.size() + value.size() + overhead;
     const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
@@ -105,7 +124,7 @@ struct memory_store::table {
   }
 
   void erase(item& erased) {
-    if (gate != nullptr) gate->close(erased.shard);
+    gate->close(erased.shard);
     bytes -= erased.key_size + erased.value_size + overhead;
     key_bytes -= erased.key_size;
     --entries;
@@ -127,7 +146,10 @@ struct memory_store::table {
   std::atomic<std::uint64_t> evictions = 0;
 };
 
-memory_store::memory_store(std::size_t bytes_max) : table_(std::make_unique<table>()) {
+memory_store::memory_store(std::size_t bytes_max, std::size_t gated_shards)
+    : gate_(std::make_unique<read_gate>(gated_shards)), table_(std::make_unique<table>()) {
+  table_->gate = gate_.get();
+  table_->items.reserve_shards(gated_shards);
   table_->bytes_max = bytes_max;
 }
 
@@ -224,14 +246,8 @@ void memory_store::clear(shard_id shard, std::string_view prefix) {
   }
 }
 
-gated_store::gated_store(std::size_t bytes_max, unsigned shard_bits)
-    : memory_store(bytes_max), gate_(std::size_t{1} << shard_bits) {
-  table_->gate = &gate_;
-  table_->items.reserve_shards(gate_.shards());
-}
-
-memory_store::entry gated_store::find_as_reader(shard_id shard, const hashed_key& key,
-                                                clock::time_point now) {
+memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_key& key,
+                                                 clock::time_point now) {
   table::item* at = table_->items.find(shard, key);
   if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
   // Written once a second at most, so that the item stays in the caches of all processors.
@@ -241,11 +257,11 @@ memory_store::entry gated_store::find_as_reader(shard_id shard, const hashed_key
   return {at->value(), at->expires};
 }
 
-memory_store::clock::time_point gated_store::now() const {
+memory_store::clock::time_point memory_store::now() const {
   return table_->now();
 }
 
-void gated_store::replace_clock(std::function<clock::time_point()> read_clock) {
+void memory_store::replace_clock(std::function<clock::time_point()> read_clock) {
   table_->read_clock = std::move(read_clock);
 }
 

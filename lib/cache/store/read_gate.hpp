@@ -22,6 +22,13 @@
 
 namespace lifering::cache_detail {
 
+/// The kernel's timer ticks at least 100 times a second. This allows for a tick that comes late.
+inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
+/// A time that is at most `clock_bound_excess` after clock_now(), and not before it unless the
+/// kernel's tick is more than 10 ms late. It costs a quarter as much, because each thread reads the
+/// precise clock only once in each tick.
+instant clock_bound() noexcept;
+
 /// One value for each processor, each in a cache line of its own.
 template <class Value>
 class per_processor {
@@ -49,7 +56,7 @@ class read_gate {
   using pass = std::unique_ptr<slot, leave>;
 
   explicit read_gate(std::size_t shards) : open_(shards) {}
-  std::size_t shards() const { return open_.size(); }
+  bool has(shard_id shard) const { return shard < open_.size(); }
 
   // For readers, on any thread. These functions never wait.
 
@@ -68,16 +75,11 @@ class read_gate {
     return nullptr;
   }
   bool is_valid_at(instant now) const { return now < until_.load(); }
-  /// Converts to the clock of expiry times, which is quicker than to read that clock too.
-  std::chrono::steady_clock::time_point steady_time(instant now) const {
-    return steady_origin_.load() + now;
-  }
 
   // For the holder of the lock.
 
   /// Opens one shard, and makes all open shards readable up to `until`.
-  void open(shard_id shard, instant now, instant until) {
-    steady_origin_ = std::chrono::steady_clock::now() - now;
+  void open(shard_id shard, instant until) {
     until_ = until;
     open_[shard] = true;
   }
@@ -85,7 +87,7 @@ class read_gate {
     if (until < until_.load()) until_ = until;
   }
   void close(shard_id shard) {
-    if (!open_[shard]) return;
+    if (!has(shard) || !open_[shard]) return;
     open_[shard] = false;
     for (const auto& line : slots_.lines()) {
       for (const slot& each : line.value) {
@@ -101,7 +103,6 @@ class read_gate {
   std::vector<std::atomic<bool>> open_;
   per_processor<std::array<slot, 8>> slots_;
   std::atomic<instant> until_{instant{}};
-  std::atomic<std::chrono::steady_clock::time_point> steady_origin_{};
 };
 
 }  // namespace lifering::cache_detail

@@ -4,6 +4,7 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -11,10 +12,16 @@
 #include <utility>
 #include <vector>
 
+#include "base/bytes.hpp"
+#include "base/time.hpp"
+
 namespace lifering::cache_detail {
 
 using duration = std::chrono::microseconds;
 using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
+
+/// The one clock of leases and of expiry. It also counts the time in which the host was suspended.
+instant clock_now() noexcept;
 
 /// The number of a shard. Keys are hashed into 2^`cache_node_options::shard_bits` shards, and all
 /// keys of a shard move between members together.
@@ -30,18 +37,17 @@ inline constexpr std::size_t saved_size_max = value_size_max + 4096;
 
 /// Fixed-width numbers, little-endian. take_number() reads missing bytes as 0.
 inline void append_number(std::string& out, std::uint64_t value) {
-  for (int shift = 0; shift < 64; shift += 8)
-    out.push_back(static_cast<char>(value >> shift));
+  base::append_little_endian(out, value, sizeof value);
 }
 
 inline std::uint64_t take_number(std::string_view& bytes) {
-  std::uint64_t value = 0;
-  for (int shift = 0; shift < 64 && !bytes.empty(); shift += 8) {
-    value |= std::uint64_t{static_cast<std::uint8_t>(bytes.front())} << shift;
-    bytes.remove_prefix(1);
-  }
-  return value;
+  const std::string_view taken = bytes.substr(0, sizeof(std::uint64_t));
+  bytes.remove_prefix(taken.size());
+  return base::read_little_endian(taken);
 }
+
+class read_gate;
+struct hashed_key;
 
 /// Holds one member's entries, and executes requests on them. Derive from it, and implement read()
 /// and write() with find(), put() and erase(), which take logarithmic time at most. Requests and
@@ -60,8 +66,9 @@ inline std::uint64_t take_number(std::string_view& bytes) {
 /// those would evict them.
 class memory_store {
  public:
-  /// The clock of expiry times.
-  using clock = std::chrono::steady_clock;
+  struct clock : base::monotonic_clock {
+    static time_point now() noexcept { return time_point(clock_now()); }
+  };
   /// The expiry time of an entry that does not expire.
   static constexpr clock::time_point never = clock::time_point::max();
 
@@ -81,8 +88,9 @@ class memory_store {
     std::size_t key_bytes = 0;    ///< The keys alone. A shard's keys are copied while it moves.
   };
 
-  /// `bytes_max` is the limit for `usage::bytes`.
-  explicit memory_store(std::size_t bytes_max = SIZE_MAX);
+  /// `bytes_max` is the limit for `usage::bytes`. The first `gated_shards` can also be read
+  /// without the node's lock; see read_gate.hpp.
+  explicit memory_store(std::size_t bytes_max = SIZE_MAX, std::size_t gated_shards = 0);
   virtual ~memory_store();
 
   /// Answers a request without changing the key's entry. It may be called on a backup instead of
@@ -126,9 +134,19 @@ class memory_store {
   /// backups, this is called at least four times in each `cache_node_options::lease`.
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
 
+  /// Each change closes its shard at the gate first.
+  read_gate& gate() { return *gate_; }
+  /// Like find(), for a thread that has passed the gate. The value is empty if find() has to be
+  /// asked.
+  entry find_as_reader(shard_id shard, const hashed_key& key, clock::time_point now);
+
+  /// The time by which entries expire. A simulation replaces the clock.
+  clock::time_point now() const;
+  void replace_clock(std::function<clock::time_point()> read_clock);
+
  private:
-  friend class gated_store;
   struct table;
+  std::unique_ptr<read_gate> gate_;
   std::unique_ptr<table> table_;
 };
 

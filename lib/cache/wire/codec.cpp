@@ -16,6 +16,7 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t list_size_max = 1 << 16;
+constexpr std::uint64_t age_max = std::uint64_t{1} << 60;  ///< Far from an overflow.
 constexpr std::size_t room_after_value = 1024;
 
 struct writer {
@@ -163,14 +164,19 @@ struct reader {
 void encode(const message& what, std::string& out) {
   writer sink{out};
   sink.put(what);
-  sink.put(std::string_view());  // The fields of later versions.
+  std::string later_fields;
+  if (const auto* sent = std::get_if<report>(&what.body); sent && sent->group_age != duration{})
+    append_number(later_fields, static_cast<std::uint64_t>(sent->group_age.count()));
+  sink.put(later_fields);
 }
 
 std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings) {
   reader source{bytes, settings.shard_bits};
   message result;
   source.get(result);
-  source.get_bytes(bytes.size());
+  std::string_view later_fields = source.get_bytes(bytes.size());
+  if (auto* theirs = std::get_if<report>(&result.body))
+    theirs->group_age = duration(take_number(later_fields) % age_max);
   if (!source.good) return std::nullopt;
   return result;
 }

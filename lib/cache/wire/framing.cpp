@@ -156,6 +156,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     body.remove_suffix(tag_size);
   }
   if (peer_ == 0) return on_hello(body);
+  has_receipt_ = has_receipt_ || body.empty();
   for (const std::size_t size = body.size(); !body.empty();) {
     const bool overlong = size - body.size() >= frame_target;  // Bounds the messages of a frame.
     auto next = decode(body, ours_.settings);

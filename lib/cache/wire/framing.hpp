@@ -18,6 +18,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "cache/wire/message.hpp"
@@ -53,6 +54,10 @@ class framing {
   /// size. It stops after the handshake until the peer is believed.
   std::size_t consume(std::span<char> input, std::vector<message>& messages);
   void send(const message& what);
+  /// A receipt is a frame without messages; see liveness.hpp.
+  void send_receipt() { send_frame({}); }
+  /// Whether a receipt has arrived since the last call.
+  bool take_receipt() { return std::exchange(has_receipt_, false); }
   /// The bytes to write. The caller erases what it has written.
   std::string& output();
   /// Frees the memory for output, if there is none to write.
@@ -105,6 +110,7 @@ class framing {
   session_id peer_ = 0;
   std::uint64_t fingerprint_ = 0;
   bool confirmed_ = false;
+  bool has_receipt_ = false;
   bool peer_has_group_ = false;
   bool met_incompatible_group_ = false;
   std::string batch_;  ///< Messages for the next frame.

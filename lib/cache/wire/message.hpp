@@ -19,7 +19,7 @@
 namespace lifering::cache_detail {
 
 /// Identifies a node from the moment it starts empty until it stops or is removed. Never 0, and
-/// never reused. Older sessions tend to have smaller ids, which only breaks ties.
+/// never reused. It is random.
 using session_id = std::uint64_t;
 using session_list = std::vector<session_id>;
 using call_id = std::uint64_t;
@@ -51,7 +51,16 @@ struct participant {
       1;  ///< Its `cache_node_options::replicas`. The group keeps the most that any asks for.
   std::uint16_t lease_ms = 0;     ///< Its `cache_node_options::lease`.
   std::uint64_t fingerprint = 0;  ///< Of the secret by which it proves its id; see framing.hpp.
-  std::string later_fields{};     ///< Those of later versions, which are kept and passed on.
+  /// The number of seniority(), and then the fields of later versions, which are kept and passed
+  /// on.
+  std::string later_fields{};
+
+  /// Orders the members by when they came to the group, without a clock. The number is 0 for a
+  /// founder, and otherwise greater than that of each member whom the node found there.
+  std::pair<std::uint64_t, session_id> seniority() const {
+    std::string_view bytes = later_fields;
+    return {take_number(bytes), id};
+  }
 
   static auto fields(auto& m) {
     return std::tie(m.id, m.name, m.zone, m.address, m.weight, m.version, m.leaving, m.claims,
@@ -73,6 +82,13 @@ struct view {
   const participant* find(session_id id) const {
     const auto found = std::ranges::lower_bound(members, id, {}, &participant::id);
     return found != members.end() && found->id == id ? &*found : nullptr;
+  }
+  std::vector<const participant*> oldest_first() const {
+    std::vector<const participant*> all;
+    for (const participant& each : members)
+      all.push_back(&each);
+    std::ranges::sort(all, {}, &participant::seniority);
+    return all;
   }
   std::uint64_t branchings() const { return branch >> 32; }
   static auto fields(auto& m) { return std::tie(m.origin, m.branch, m.round, m.members); }
@@ -133,6 +149,9 @@ struct report {
   /// has only the members and tombstones that have changed since its receiver last reported the
   /// same view as the sender had. The receiver is still a member of the sender's view.
   std::uint64_t digest = 0;
+  /// How long ago the sender's group was founded. Only a whole report has it, in the string that
+  /// ends its message. It is a duration, since the clocks of two hosts can't be compared.
+  duration group_age{};
 
   bool is_partial() const { return digest != 0; }
   bool serving() const { return lease == lease_state::held; }

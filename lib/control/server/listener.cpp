@@ -1,15 +1,14 @@
 #include "control/server/listener.hpp"
 
-#include <netinet/in.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <lifering/cluster/endpoint.hpp>
 
+#include "base/port.hpp"
 #include "base/socket_address.hpp"
 #include "base/sockets.hpp"
-#include "base/wildcard.hpp"
 
 namespace lifering::control {
 namespace {
@@ -18,24 +17,15 @@ using base::checked;
 
 constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK;
 
-int family_of(const std::string& address) {
-  if (base::is_socket_path(address)) return AF_UNIX;
+int open_tcp(const std::string& address) {
   const auto at = endpoint::parse(address);
-  if (at && at->port != 0) return base::bindable(*at).is_v4() ? AF_INET : AF_INET6;
-  throw std::runtime_error(
-      "write IP:PORT or a socket's path, such as 127.0.0.1:7947 or /run/lifering/shop.sock");
-}
-
-void bind_to(int socket, const base::socket_address& address) {
-  checked(::bind(socket, address.get(), address.size()));
-}
-
-void bind_tcp(int socket, const endpoint& at) {
-  const int yes = 1;
-  checked(::setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes));
-  const int no = 0;  // [::] covers IPv4 too, whatever the system's default is.
-  if (!at.is_v4()) checked(::setsockopt(socket, IPPROTO_IPV6, IPV6_V6ONLY, &no, sizeof no));
-  bind_to(socket, base::socket_address(at));
+  if (!at || at->port == 0) {
+    throw std::runtime_error(
+        "write IP:PORT or a socket's path, such as 127.0.0.1:7947 or /run/lifering/shop.sock");
+  }
+  return base::open_port({*at, socket_type, "options.control (--control)", SOMAXCONN})
+      .or_throw()
+      .descriptor;
 }
 
 /// Removes the socket file that a crashed process has left behind.
@@ -60,7 +50,8 @@ void bind_unix(int socket, const std::string& path) {
   // Linux creates the file with the mode of the socket, so it is never open to others, as it would
   // be between bind() and a later chmod().
   checked(::fchmod(socket, 0660));
-  bind_to(socket, base::socket_address(path));
+  const base::socket_address address(path);
+  checked(::bind(socket, address.get(), address.size()));
 }
 
 ino_t inode_of(const std::string& path) {
@@ -72,13 +63,10 @@ ino_t inode_of(const std::string& path) {
 
 listener::listener(const std::string& address)
     : path_(base::is_socket_path(address) ? address : ""),
-      socket_(base::open_socket(family_of(address), socket_type)) {
-  if (is_unix()) {
-    bind_unix(socket(), path_);
-    inode_ = inode_of(path_);
-  } else {
-    bind_tcp(socket(), base::bindable(*endpoint::parse(address)));
-  }
+      socket_(is_unix() ? base::open_socket(AF_UNIX, socket_type) : open_tcp(address)) {
+  if (!is_unix()) return;
+  bind_unix(socket(), path_);
+  inode_ = inode_of(path_);
   checked(::listen(socket(), SOMAXCONN));
 }
 

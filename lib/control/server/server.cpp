@@ -546,6 +546,7 @@ std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opene
     opened = std::make_shared<server>(member);
     return std::nullopt;
   } catch (const std::system_error& error) {
+    if (error.code() == errc::address_in_use) return failed(errc::address_in_use, error.what());
     if (error.code() != std::errc::address_in_use)
       return failed(errc::invalid_address, error.what());
     return failed(errc::address_in_use,

@@ -5,9 +5,23 @@
 #include <lifering/error.hpp>
 #include <optional>
 
+#include "base/port.hpp"
+#include "base/sockets.hpp"
 #include "net/io.hpp"
 
 namespace lifering::net {
+
+/// base::open_port() for a socket or an acceptor of Asio. Sets `local` to the bound address.
+template <class Socket>
+std::optional<problem> open_port(const base::port_request& wanted, Socket& into, endpoint& local) {
+  const auto opened = base::open_port(wanted);
+  if (!opened) return problem{static_cast<errc>(opened.error.value()), opened.message};
+  local = opened.value.address;
+  const auto family = local.is_v4() ? Socket::protocol_type::v4() : Socket::protocol_type::v6();
+  const auto error = base::assign_socket(into, family, opened.value.descriptor);
+  if (error) return problem{errc::invalid_address, local.to_string() + ": " + error.message()};
+  return std::nullopt;
+}
 
 struct listening_sockets {
   io::udp_socket udp;
@@ -15,8 +29,8 @@ struct listening_sockets {
   endpoint local;  ///< The bound address, with the actual port.
 };
 
-/// Binds both sockets to `bind`. Port 0 chooses a port that is free for both protocols. The address
-/// [::] accepts IPv4 as well. After a problem nothing is left open.
+/// Binds both sockets to `bind`. Port 0 chooses a port that is free for both protocols. After a
+/// problem nothing is left open.
 std::optional<problem> open_listening(const io::executor& executor, const endpoint& bind,
                                       std::optional<listening_sockets>& out);
 

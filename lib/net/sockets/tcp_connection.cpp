@@ -111,9 +111,17 @@ void tcp_connection::read_some(std::span<std::uint8_t> into,
 
 void tcp_connection::write(std::span<const std::uint8_t> bytes,
                            std::shared_ptr<connection_user> user) {
-  asio::async_write(socket_, asio::buffer(bytes.data(), bytes.size()),
+  // By default, Asio writes only 64 KiB in each turn of the event loop.
+  const auto all_at_once = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
+  asio::async_write(socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,
                     [user = std::move(user), token = pending_.begin()](
                         std::error_code error, std::size_t size) { user->written(error, size); });
+}
+
+std::size_t tcp_connection::try_write(std::span<const std::uint8_t> bytes) {
+  const auto sent =
+      ::send(socket_.native_handle(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
+  return sent < 0 ? 0 : static_cast<std::size_t>(sent);
 }
 
 void tcp_connection::end_sending() {

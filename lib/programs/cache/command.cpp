@@ -23,20 +23,26 @@ void unpack(std::string_view& bytes, std::initializer_list<bool*> values) {
     *each = (bits >> position++ & 1) != 0;
 }
 
+/// A Unix time becomes a duration here, since the clock of the key's owner may differ from ours.
+void append_expiry(std::string& request, std::int64_t expiry) {
+  const std::int64_t left = seconds_until(expiry);
+  append_big_endian(request, left == 0 && expiry != 0 ? std::int64_t{-1} : left);
+}
+
 }  // namespace
 
 std::string encode(const command& asked) {
   std::string request{static_cast<char>(asked.name), pack({asked.creates, asked.meta.has_value()})};
   append_big_endian(request, asked.room);
   if (const auto& meta = asked.meta) {
-    request += pack(
-        {meta->sets_expiry, meta->invalidates, meta->drops_value, meta->peeks, meta->wants_value});
-    append_big_endian(request, meta->created_expiry);
-    append_big_endian(request, meta->recache_expiry);
+    request += pack({meta->sets_expiry, meta->invalidates, meta->drops_value, meta->peeks,
+                     meta->wants_value, meta->compares, meta->shows_old_expiry});
+    append_expiry(request, meta->created_expiry);
+    append_expiry(request, meta->recache_expiry);
   }
   if (asked.name == verb::get) return request;  // The most frequent request needs no allocation.
   append_big_endian(request, asked.flags);
-  append_big_endian(request, asked.expiry);
+  append_expiry(request, asked.expiry);
   append_big_endian(request, asked.unique);
   append_big_endian(request, asked.delta);
   append_big_endian(request, asked.initial);
@@ -52,7 +58,7 @@ command take_command(std::string_view& request) {
   if (is_meta) {
     meta_options& meta = asked.meta.emplace();
     unpack(request, {&meta.sets_expiry, &meta.invalidates, &meta.drops_value, &meta.peeks,
-                     &meta.wants_value});
+                     &meta.wants_value, &meta.compares, &meta.shows_old_expiry});
     meta.created_expiry = take_big_endian<std::int64_t>(request);
     meta.recache_expiry = take_big_endian<std::int64_t>(request);
   }

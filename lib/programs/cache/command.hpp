@@ -2,11 +2,13 @@
 // which they travel between instances.
 #pragma once
 
-#include <charconv>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
+
+#include "base/bytes.hpp"
+#include "base/text.hpp"
 
 namespace memcache {
 
@@ -56,6 +58,8 @@ struct meta_options {
   /// The entry is marked as stale instead of being erased, or instead of a refusal because the
   /// given unique is too old.
   bool invalidates = false;
+  bool compares = false;  ///< The entry's unique must be `command::unique`, even if that is 0.
+  bool shows_old_expiry = false;    ///< A retrieval has asked for the lifetime before setting it.
   bool drops_value = false;         ///< The entry stays, with an empty value.
   bool peeks = false;               ///< The retrieval doesn't count as a use of the entry.
   bool wants_value = false;         ///< Otherwise the answer has only the value's size.
@@ -106,7 +110,8 @@ struct entry_details {
   std::uint32_t seconds_idle = 0;
   std::uint32_t size = 0;
   bool was_read = false;
-  bool wins = false;  ///< This client is the one that is to fetch the value anew.
+  /// This client is the one that is to fetch the value anew, or that has created the counter.
+  bool wins = false;
 };
 
 struct answer {
@@ -122,7 +127,7 @@ struct answer {
 
 /// The request for the key's owner, to which the data of a storage command is appended.
 std::string encode(const command& asked);
-/// Removes a command from the request, which leaves the data.
+/// Removes a command from the request, which leaves the data. Its times are seconds from now.
 command take_command(std::string_view& request);
 
 std::string encode(const answer& given);
@@ -135,26 +140,18 @@ std::int64_t seconds_until(std::int64_t expiry);
 /// Removes the first word and returns it; empty at the end.
 std::string_view take_word(std::string_view& text);
 
-bool parse_number(std::string_view word, auto& value) {
-  const auto [end, error] = std::from_chars(word.data(), word.data() + word.size(), value);
-  return error == std::errc() && end == word.data() + word.size();
-}
+using lifering::base::parse_number;
 
 template <class Number>
 void append_big_endian(std::string& bytes, Number value) {
-  char digits[sizeof value];
-  for (std::size_t i = 0; i < sizeof value; ++i)
-    digits[i] = static_cast<char>(value >> 8 * (sizeof value - 1 - i));
-  bytes.append(digits, sizeof value);
+  lifering::base::append_big_endian(bytes, static_cast<std::uint64_t>(value), sizeof value);
 }
 
 /// Removes a number from the front. Returns 0 if `bytes` is too short.
 template <class Number>
 Number take_big_endian(std::string_view& bytes) {
   if (bytes.size() < sizeof(Number)) return Number{};
-  std::uint64_t value = 0;
-  for (std::size_t i = 0; i < sizeof(Number); ++i)
-    value |= std::uint64_t{static_cast<std::uint8_t>(bytes[i])} << 8 * (sizeof(Number) - 1 - i);
+  const std::uint64_t value = lifering::base::read_big_endian(bytes.substr(0, sizeof(Number)));
   bytes.remove_prefix(sizeof(Number));
   return static_cast<Number>(value);
 }

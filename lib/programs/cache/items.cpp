@@ -14,7 +14,7 @@ using time_point = item_store::clock::time_point;
 
 time_point deadline_of(std::int64_t expiry) {
   if (expiry == 0) return item_store::never;
-  return item_store::clock::now() + std::chrono::seconds{seconds_until(expiry)};
+  return item_store::clock::now() + std::chrono::seconds{expiry};
 }
 
 /// The end of an entry that the command changes, but doesn't replace.
@@ -86,16 +86,16 @@ void item_store::restore(shard_id shard, std::string_view key,
 std::string item_store::meta_get(shard_id shard, std::string_view key, const command& asked,
                                  bool may_write) {
   const meta_options& meta = *asked.meta;
-  const auto found = meta.peeks ? peek(shard, key) : find(shard, key);
+  const auto found = peek(shard, key);  // It counts as a use only if we answer.
   if (!found && !asked.creates) return failure(outcome::not_found);
   answer item = found ? decode_answer(found->value) : answer{};
   if (meta.wants_value && item.data.size() > asked.room)
     return failure(outcome::needs_room, std::to_string(item.data.size()));
 
-  const time_point expires =
-      deadline_after(asked, found ? found->expires : deadline_of(meta.created_expiry));
+  const time_point before = found ? found->expires : deadline_of(meta.created_expiry);
+  const time_point expires = deadline_after(asked, before);
   const bool ends_soon = meta.recache_expiry != 0 && expires < deadline_of(meta.recache_expiry);
-  entry_details details = details_of(item, expires);
+  entry_details details = details_of(item, meta.shows_old_expiry ? before : expires);
   details.wins = !item.marks.has_winner && (!found || item.marks.is_stale || ends_soon);
   if (details.wins && !may_write) return failure(outcome::needs_write);
   if (found) {
@@ -114,8 +114,9 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
   if (details.wins || meta.sets_expiry) {
     item.marks.has_winner = item.marks.has_winner || details.wins;
     put(shard, key, encode(item), expires);
-    if (details.was_read || !meta.peeks) find(shard, key);  // The new entry counts as read too.
+    if (details.was_read) find(shard, key);  // The new entry counts as read too.
   }
+  if (!meta.peeks) find(shard, key);
   return response;
 }
 
@@ -134,16 +135,22 @@ std::string item_store::create(shard_id shard, const command& asked, std::string
   if (asked.name != verb::set && asked.name != verb::add && !asked.creates) {
     return failure(outcome::not_found);
   }
-  const std::string digits = std::to_string(asked.initial);
-  return put_item(
-      shard, asked, {.flags = asked.flags, .data = asked.creates ? digits : data},
-      deadline_of(asked.creates && asked.meta ? asked.meta->created_expiry : asked.expiry));
+  if (!asked.creates)
+    return put_item(shard, asked, {.flags = asked.flags, .data = data}, deadline_of(asked.expiry));
+  const bool has_own_expiry = asked.meta && !asked.meta->sets_expiry;
+  const std::string response =
+      put_item(shard, asked, {.data = std::to_string(asked.initial)},
+               deadline_of(has_own_expiry ? asked.meta->created_expiry : asked.expiry));
+  answer made = decode_answer(response);
+  if (made.details) made.details->wins = true;
+  return encode(made);
 }
 
 std::string item_store::change(shard_id shard, const command& asked, std::string_view data,
                                entry old) {
   answer item = decode_answer(old.value);
-  const bool compares = asked.name == verb::cas || asked.unique != 0;
+  const bool compares =
+      asked.name == verb::cas || asked.unique != 0 || (asked.meta && asked.meta->compares);
   if (asked.name == verb::cas && asked.meta && asked.meta->invalidates &&
       asked.unique < item.unique) {
     // The value is older than an invalidation, but still better than the one before.
@@ -155,7 +162,7 @@ std::string item_store::change(shard_id shard, const command& asked, std::string
     return failure(outcome::exists);
   }
   std::string value;
-  if (asked.name != verb::touch) item.marks = {};
+  if (asked.name != verb::touch && !asked.counts()) item.marks = {};
   switch (asked.name) {
     case verb::erase:
       if (asked.meta && (asked.meta->invalidates || asked.meta->drops_value))

@@ -103,7 +103,7 @@ int exit_code_for(const std::error_code& error) {
   using lifering::errc;
   if (error == errc::name_in_use) return programs::exit_name_taken;
   const bool may_work_later = error == errc::address_in_use || error == errc::invalid_address ||
-                              error == asio::error::address_in_use ||
+                              error == std::errc::address_in_use ||
                               error == std::errc::no_such_file_or_directory;
   return may_work_later ? programs::exit_try_again : programs::exit_failed;
 }

@@ -125,6 +125,8 @@ outcome read_flags(std::string_view rest, std::string_view allowed, command& int
   if (into.meta->has_encoded_key && (into.key = from_base64(into.key)).empty())
     return outcome::bad_key;
   if (into.name == verb::get && into.meta->sets_expiry) into.name = verb::gat;
+  into.meta->compares = has(seen, 'C') && into.name == verb::erase;
+  into.meta->shows_old_expiry = seen.find('t') < seen.find('T');
   if (has(seen, 'C') && (into.name == verb::set || into.name == verb::replace))
     into.name = verb::cas;
   return outcome::done;
@@ -193,8 +195,10 @@ std::optional<command> parse_meta_command(std::string_view name, std::string_vie
 bool append_meta_reply(const command& asked, const answer& given, std::string& output) {
   const std::string_view code = status_code(asked, given.result);
   if (code.empty()) return false;
-  // A quiet command omits the reply that needs no attention: a miss, or else a success.
-  if (asked.quiet && given.result == (asked.retrieves() ? outcome::not_found : outcome::done))
+  // A quiet command omits the reply that needs no attention: a miss, or a change of an entry.
+  const bool has_created = given.details && given.details->wins;
+  if (asked.quiet && !has_created &&
+      given.result == (asked.retrieves() ? outcome::not_found : outcome::done))
     return true;
 
   output.append(code);

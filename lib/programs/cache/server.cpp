@@ -10,6 +10,7 @@
 #include <future>
 #include <lifering/detail/extension.hpp>
 
+#include "net/sockets/listening.hpp"
 #include "session.hpp"
 
 namespace memcache {
@@ -50,13 +51,8 @@ server::server(const lifering::endpoint& at, unsigned threads, const lifering::c
       acceptor_(own_threads_[0].io),
       accept_timer_(own_threads_[0].io),
       flush_timer_(own_threads_[0].io) {
-  asio::ip::tcp::endpoint local(asio::ip::address_v6(at.bytes, at.scope), at.port);
-  if (at.is_v4()) local.address(make_address_v4(asio::ip::v4_mapped, local.address().to_v6()));
-  acceptor_.open(local.protocol());
-  acceptor_.set_option(asio::socket_base::reuse_address(true));
-  if (std::error_code error; acceptor_.bind(local, error), error) {
-    throw std::system_error(error, "can't listen for clients on " + at.to_string());
-  }
+  lifering::endpoint bound;
+  lifering::throw_if(lifering::net::open_port({at, SOCK_STREAM, "--clients"}, acceptor_, bound));
   const std::size_t to_lend = std::max(memory_, memory_floor) / 8 / (own_threads_.size() + 1);
   workers_.emplace_back(node.io(), to_lend);
   for (own_thread& each : own_threads_) {

@@ -8,6 +8,7 @@
 #include "base/rng.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/wire/codec.hpp"
+#include "cache/wire/liveness.hpp"
 #include "register_store.hpp"
 #include "support/catch.hpp"
 
@@ -180,6 +181,25 @@ constexpr std::string_view recorded_messages =
     "02dc0b63056c6174657201090301e80701050602070802010101010b00000101010000020102000003ac020001"
     "040506020708000205050602070800030605060105016b01017601010004070103020304016b0276760105016c"
     "010173000508010104626f647905016c010177000009070805627974657300";
+
+TEST_CASE("a connection is silent when a message has waited for its receipt for too long") {
+  using namespace std::chrono_literals;
+  liveness peer;
+  peer.on_sent({0, pong{}});
+  CHECK((!peer.is_silent(10s, 3s) && !peer.is_silent(20s, 3s) && !peer.is_silent(21s, 3s)));
+  peer.on_sent({0, ping{}});
+  CHECK((!peer.is_silent(30s, 3s) && !peer.is_silent(32'999ms, 3s)));
+  CHECK(!peer.is_silent(90s, 3s));  // Our own thread was late, and the receipt may be unread.
+  SECTION("it doesn't come") {
+    CHECK(peer.is_silent(90s, 3s));
+  }
+  SECTION("it comes, and then the connection is tested after a long rest") {
+    peer.on_answer();
+    CHECK(!peer.is_silent(100s, 3s));
+    CHECK((!peer.is_silent(299s, 3s) && !peer.is_idle()));
+    CHECK((!peer.is_silent(300s, 3s) && peer.is_idle()));
+  }
+}
 
 TEST_CASE("recorded frames keep their meaning, also with the fields of a later version") {
   std::string greeting = from_hex(recorded_greeting);

@@ -330,7 +330,7 @@ TEST_CASE("a node reports what is wrong with options and requests") {
   CHECK_THROWS_WITH(
       detail::node_shell(a.member, a.entries,
                          {.name = "second", .bind = a.member.self().services["cache"]}),
-      Catch::Matchers::ContainsSubstring("can't listen for other nodes on 127."));
+      Catch::Matchers::ContainsSubstring("choose another port with cache_node_options::bind"));
   const auto failed = write_key(a.node, "key", "throw");
   CHECK(failed.error == std::errc::io_error);
   CHECK(failed.message == "the store threw an exception");

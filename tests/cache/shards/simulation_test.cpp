@@ -1,6 +1,6 @@
 // Stories and random runs in the simulator. LIFERING_SEED=n replays one run, and LIFERING_RUNS=n
-// sets how many there are of each kind. With LIFERING_EMBEDDED=1 the nodes follow the rules of the
-// embedded cache, and not those of lifering-cache.
+// sets how many there are of each kind. The nodes follow the rules of the embedded cache, or with
+// LIFERING_CACHE_PROGRAM=1 those of lifering-cache.
 #include "simulator.hpp"
 #include "support/catch.hpp"
 #include "sweep.hpp"
@@ -643,6 +643,59 @@ TEST_CASE("a third node bridges a broken link") {
   sweep(0, 4, {broken_link});
 }
 
+TEST_CASE("a link that swallows bytes without an error is bridged, but only thanks to receipts") {
+  shard_simulator world(1, simulated(1), 4);
+  world.indirect_probes = world.has_sidecars = true;
+  world.heeds_receipts = GENERATE(true, false);
+  fill(world);
+  world.cut(2, 3);
+  world.run_for(20 * world.settings.lease);
+  const auto is_reset = [](const auto& host) { return host.counters.resets != 0; };
+  CHECK(std::ranges::none_of(world.hosts, is_reset) == world.heeds_receipts);
+}
+
+TEST_CASE("a leaving node without connections goes soon, but only if its entries have backups") {
+  const bool has_backups = GENERATE(true, false);
+  shard_simulator world(1, simulated(has_backups ? 2 : 1), 3);
+  fill(world);
+  world.gossip_works = false;  // Its datagrams still pass.
+  world.partition(0b100);
+  world.hosts[2].leaving = true;
+  world.run_for(world.settings.lease);
+  CHECK(world.hosts[2].node);
+  world.run_for(2 * world.settings.lease);
+  CHECK(world.hosts[2].node.has_value() == !has_backups);
+  world.gossip_works = true;
+  world.heal();
+  world.verify(loss::forbidden);
+}
+
+// The simulator's session ids are random, so these two would fail for some seeds if ids decided.
+TEST_CASE("of two nodes that are cut apart, the one that was there first serves") {
+  shard_simulator world(GENERATE(range(1U, 9U)), simulated(2), 1);
+  world.start(1);
+  world.run_until_balanced();
+  world.cut(0, 1);
+  world.run_for(3 * world.settings.lease);
+  CHECK(world.hosts[0].node->members().has_lease());
+  CHECK(!world.hosts[1].node->members().has_lease());
+}
+
+TEST_CASE("of two equal groups that were founded separately, the older one wins") {
+  shard_simulator world(GENERATE(range(1U, 9U)), simulated(1), 1);
+  world.allow_two_owners = true;
+  fill(world);
+  world.run_for(1s);
+  world.partition(0b10);
+  world.hosts[1].has_seeds = false;
+  world.start(1);
+  fill(world, 1);
+  world.heal();
+  world.run_until_balanced();
+  CHECK(world.hosts[0].counters.resets == 0);
+  CHECK(world.hosts[1].counters.resets == 1);
+}
+
 TEST_CASE("a node whose port a firewall closes is removed, although its messages still arrive") {
   sweep(0, 5, {closed_port});
 }
@@ -949,6 +1002,7 @@ TEST_CASE(
 TEST_CASE("either of two nodes takes over at once when the other crashes, and counts the losses") {
   const bool has_backups = GENERATE(true, false);
   shard_simulator world(1, simulated(has_backups ? 2 : 1), 2);
+  world.has_sidecars = GENERATE(false, true);
   world.submit(0, "key", "value");
   world.run_for(100ms);
   const std::size_t victim = GENERATE(0U, 1U);
@@ -987,7 +1041,7 @@ TEST_CASE("a drained node takes the entries of the last other node") {
 }
 
 TEST_CASE("concurrent reads of a key share requests, but not their deadlines") {
-  shard_simulator world(1, simulated(1), 2);
+  shard_simulator world(1, simulated(1), 2, detail::entry_source::clients);
   auto& asker = world.hosts[1 - world.owner_of("key")];
   for (int i = 0; i < 100; ++i) {
     world.submit(asker.index, "key");

@@ -11,8 +11,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// A connection that is cut ends after this many leases, as by TCP_USER_TIMEOUT.
-constexpr int connection_timeout_leases = 3;
+/// A connection ends after this many leases without a receipt, as it does with the default lease.
+constexpr int silent_leases_max = 3;
 constexpr std::uint64_t workload_keys = 12;
 /// For each key. The history checker takes exponential time in this number.
 constexpr int concurrent_writes_max = 6;
@@ -46,6 +46,7 @@ void shard_simulator::host::send(detail::session_id to, const detail::message& w
       if (const auto* sent = std::get_if<detail::report>(&what.body);
           sent != nullptr && session_of(receiver) == to)
         check_left_out(*sent, node->members(), receiver.node->members());
+      link.receiver_answers.on_sent(what);
       return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
     }
   }
@@ -75,14 +76,15 @@ void shard_simulator::host::complete_many(detail::call_id id,
 }
 
 detail::entry_source shard_simulator::usual_source() {
-  return std::getenv("LIFERING_EMBEDDED") != nullptr ? detail::entry_source::loader
-                                                     : detail::entry_source::clients;
+  return std::getenv("LIFERING_CACHE_PROGRAM") != nullptr ? detail::entry_source::clients
+                                                          : detail::entry_source::loader;
 }
 
 shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_options given,
                                  std::size_t running, detail::entry_source kind,
                                  const std::function<void(host&)>& prepare)
     : settings(std::move(given)), source(kind), random(seed) {
+  has_sidecars = hosts_differ && seed % 3 == 1;
   for (std::size_t i = 0; i < host_count; ++i) {
     hosts[i].world = this;
     hosts[i].index = i;
@@ -231,9 +233,13 @@ void shard_simulator::carry(connection& link) {
   const bool passes = !from.cut_towards[link.to] && !to.firewalled;
   const bool receiver_gone = session_of(to) != link.receiver;
   if (session_of(from) != link.sender) link.open = false;
-  link.blocked_for = passes ? 0ms : link.blocked_for + step_time;
+  if (link.owes_receipt && passes && !to.frozen && !to.cut_towards[link.from]) {
+    link.owes_receipt = false;
+    link.receiver_answers.on_answer();
+  }
   if (link.open && runs(from) &&
-      (link.blocked_for > connection_timeout_leases * settings.lease ||
+      ((link.receiver_answers.is_silent(now, silent_leases_max * settings.lease) &&
+        heeds_receipts) ||
        random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
     link.open = false;
     link.in_flight.resize(random.below(link.in_flight.size() + 1));
@@ -246,15 +252,16 @@ void shard_simulator::carry(connection& link) {
   link.bytes_sent += bytes_per_second / static_cast<std::size_t>(1s / step_time);
   // What is left of a broken connection may arrive after its successor's messages.
   if (!random.chance(link.open ? 7 : 2, 10)) return;
-  while (!link.pings.empty())
+  for (; !link.pings.empty(); link.owes_receipt = true)
     deliver(link, link.pings);
   const std::size_t keep = random.chance(1, 4) ? random.below(link.in_flight.size() + 1) : 0;
   while (link.in_flight.size() > keep) {
     const std::size_t size = bytes_per_second == 0 ? 0 : link.in_flight.front().size();
-    if (size > link.bytes_sent) break;
     if ((from.loses_large_packets || to.loses_large_packets) &&
         link.in_flight.front().size() > 1400)
       break;
+    link.owes_receipt = true;  // A part of a message counts too.
+    if (size > link.bytes_sent) break;
     link.bytes_sent -= size;
     deliver(link, link.in_flight);
   }
@@ -312,7 +319,9 @@ void shard_simulator::dial(host& from, host& to) {
   const bool is_cut = from.cut_towards[to.index] || to.cut_towards[from.index];
   detail::group& members = from.node->members();
   const std::string address = std::to_string(to.index);
-  if (is_cut ? cuts_reject : !to.node) members.refused(address, from.clock());
+  const bool learns_of_refusal = !has_sidecars || !from.gossip.addresses.contains(address);
+  if ((is_cut ? cuts_reject : !to.node) && learns_of_refusal)
+    members.refused(address, from.clock());
   if (!is_cut && runs(to) && members.addresses().contains(address)) {
     connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
     members.connected(session_of(to));

@@ -2,9 +2,10 @@
 // exactly.
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
-// the other messages, as they do in shell/network. Gossip is modelled by its result: each host
-// learns of each other's presence after a random delay. It allows a host to found a group once it
-// has learned of all its seeds that run, or has waited `seed_timeout`.
+// the other messages, as they do in shell/network. No connection times out by itself, as none does
+// behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
+// its result: each host learns of each other's presence after a random delay. It allows a host to
+// found a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
 #pragma once
 
 #include <array>
@@ -18,6 +19,7 @@
 
 #include "base/rng.hpp"
 #include "cache/shards/machine.hpp"
+#include "cache/wire/liveness.hpp"
 #include "history.hpp"
 #include "register_store.hpp"
 
@@ -87,10 +89,10 @@ class shard_simulator {
   /// borrow leases.
   static inline std::size_t small_group_max = host_count;
   /// A sweep sets this too. Each host then has a clock rate of its own, and a lease between two
-  /// thirds of the given one and all of it.
+  /// thirds of the given one and all of it. Every third seed has sidecars.
   static inline bool hosts_differ = false;
 
-  /// That of lifering-cache, or that of the embedded cache if LIFERING_EMBEDDED is set.
+  /// That of the embedded cache, or that of lifering-cache if LIFERING_CACHE_PROGRAM is set.
   static detail::entry_source usual_source();
 
   /// Starts that many hosts, and runs until they are balanced. `prepare` is called for each host
@@ -137,6 +139,11 @@ class shard_simulator {
   std::function<void(host&)> work;  ///< Called in each step for each host that runs.
   bool gossip_works = true;
   bool cuts_reject = false;  ///< A connection across a cut is refused, as by some firewalls.
+  /// A sidecar accepts every connection, so none is refused. That a process is gone shows only when
+  /// gossip has given it up, and finds its port closed.
+  bool has_sidecars = false;
+  /// Without receipts a sender waits for ever, as it would for TCP's timeout behind a sidecar.
+  bool heeds_receipts = true;
   /// Gossip keeps a host that a third one reaches, as SWIM's indirect probes do.
   bool indirect_probes = false;
   /// As lifering::options::take_all_when_isolated. If false, a host that reaches nobody declares
@@ -155,8 +162,9 @@ class shard_simulator {
     bool open = true;  ///< As far as the sender knows.
     std::deque<std::string> in_flight{};
     std::deque<std::string> pings{};
-    std::size_t bytes_sent = 0;      ///< Of the first message in flight, on a slow link.
-    detail::duration blocked_for{};  ///< Since it was cut.
+    std::size_t bytes_sent = 0;  ///< Of the first message in flight, on a slow link.
+    detail::liveness receiver_answers{};
+    bool owes_receipt = false;
   };
 
   void step();

@@ -23,10 +23,12 @@ struct node_in_memory {
   std::optional<detail::node_shell> node;
 };
 
-/// Three nodes, each of which holds every entry.
+/// By default, each of the nodes holds every entry.
 struct three_in_memory {
-  explicit three_in_memory(std::chrono::milliseconds lease)
-      : a(network, "a", with(lease)), b(network, "b", with(lease)), c(network, "c", with(lease)) {
+  explicit three_in_memory(std::chrono::milliseconds lease, unsigned replicas = 3)
+      : a(network, "a", with(lease, replicas)),
+        b(network, "b", with(lease, replicas)),
+        c(network, "c", with(lease, replicas)) {
     REQUIRE(lifering::testing::eventually([&] { return a.member.ring().size() == 3; }, patience));
     REQUIRE(a.node->wait_balanced(patience));
     REQUIRE(b.node->wait_balanced(patience));
@@ -39,8 +41,8 @@ struct three_in_memory {
     return key;
   }
 
-  static lifering::cache_node_options with(std::chrono::milliseconds lease) {
-    auto made = generous(3);
+  static lifering::cache_node_options with(std::chrono::milliseconds lease, unsigned replicas) {
+    auto made = generous(replicas);
     made.lease = lease;
     return made;
   }
@@ -65,7 +67,7 @@ TEST_CASE("requests go on after a partition that is too short for gossip to noti
 }
 
 TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
-  three_in_memory world(std::chrono::milliseconds{500});
+  three_in_memory world(std::chrono::milliseconds{500}, 1);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
   auto left = std::async([&] { return world.c.node->leave(2 * patience); });

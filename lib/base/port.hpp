@@ -1,0 +1,28 @@
+// Opens a port. Every port of the library and of its programs is opened here, so an address means
+// the same for all of them, and a failure is explained in the same words.
+#pragma once
+
+#include <lifering/cluster/endpoint.hpp>
+#include <lifering/error.hpp>
+#include <string_view>
+
+namespace lifering::base {
+
+struct port_request {
+  /// [::] stands for all addresses of the host: it covers IPv4 whatever the system's default is,
+  /// and becomes 0.0.0.0 if the kernel has no IPv6. With port 0 the system chooses one.
+  endpoint address;
+  int type;                 ///< SOCK_STREAM or SOCK_DGRAM, perhaps with SOCK_NONBLOCK.
+  std::string_view option;  ///< The setting that has named the address, for error messages.
+  int backlog = 0;          ///< For listen(2). With 0, the socket is only bound.
+};
+
+struct bound_socket {
+  int descriptor = -1;  ///< The caller must close it.
+  endpoint address{};   ///< What it is really bound to.
+};
+
+/// The errors are errc::address_in_use and errc::invalid_address. They leave nothing open.
+result<bound_socket> open_port(const port_request& wanted);
+
+}  // namespace lifering::base
