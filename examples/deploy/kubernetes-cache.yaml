@@ -48,6 +48,12 @@ spec:
   template:
     metadata:
       labels: {app: lifering-cache, app.kubernetes.io/part-of: lifering}
+      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      annotations:
+        traffic.sidecar.istio.io/excludeInboundPorts: "7946,8946"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "7946,8946"
+        config.linkerd.io/skip-inbound-ports: "7946,8946"
+        config.linkerd.io/skip-outbound-ports: "7946,8946"
     spec:
       # 5 s for preStop, and up to 70 s after SIGTERM, of which 60 s are for handing the entries over.
       terminationGracePeriodSeconds: 80

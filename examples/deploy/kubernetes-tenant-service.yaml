@@ -50,6 +50,12 @@ spec:
   template:
     metadata:
       labels: {app: tenant-service, app.kubernetes.io/part-of: lifering}
+      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      annotations:
+        traffic.sidecar.istio.io/excludeInboundPorts: "7946"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "7946"
+        config.linkerd.io/skip-inbound-ports: "7946"
+        config.linkerd.io/skip-outbound-ports: "7946"
     spec:
       # 5 s for preStop, up to 25 s in which leave() stores the tenants, and 2 s for the last calls.
       terminationGracePeriodSeconds: 40

@@ -33,6 +33,12 @@ spec:
   template:
     metadata:
       labels: {app: lifering, app.kubernetes.io/part-of: lifering}
+      # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      annotations:
+        traffic.sidecar.istio.io/excludeInboundPorts: "7946"
+        traffic.sidecar.istio.io/excludeOutboundPorts: "7946"
+        config.linkerd.io/skip-inbound-ports: "7946"
+        config.linkerd.io/skip-outbound-ports: "7946"
     spec:
       # SIGTERM drains and leaves within 5 s, so no preStop hook is needed.
       terminationGracePeriodSeconds: 10

@@ -95,6 +95,14 @@ class Manifests(unittest.TestCase):
             pre_stop = int(container["lifecycle"]["preStop"]["exec"]["command"][1]) if "lifecycle" in container else 0
             self.assertGreater(spec["terminationGracePeriodSeconds"], pre_stop + SECONDS_TO_STOP[container["command"][0]], name)
 
+    def test_the_ports_between_members_are_taken_out_of_a_mesh(self):
+        for name in WORKLOADS:
+            pod = first_pod(self.objects[name])
+            ports = [each["containerPort"] for each in pod["spec"]["containers"][0]["ports"] if each["name"] in ("gossip-tcp", "peers")]
+            for annotation in ("traffic.sidecar.istio.io/excludeInboundPorts", "traffic.sidecar.istio.io/excludeOutboundPorts",
+                               "config.linkerd.io/skip-inbound-ports", "config.linkerd.io/skip-outbound-ports"):
+                self.assertEqual(pod["metadata"]["annotations"][annotation], ",".join(map(str, ports)), name)
+
     @unittest.skipUnless(shutil.which("prometheus"), "Prometheus is not installed")
     def test_prometheus_finds_each_control_port_and_makes_each_cluster_a_job(self):
         # Debian's Prometheus is built without the discovery in Kubernetes, so it is given the targets that this would find.
