@@ -2,14 +2,14 @@
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres OR NOT TARGET lifering-cli OR NOT LIFERING_CONTROL
-    OR NOT LIFERING_CACHE OR LIFERING_SANITIZE)
+    OR NOT LIFERING_CACHE OR NOT TARGET lifering::tenants OR LIFERING_SANITIZE)
   message(STATUS "The random operator is left out: it needs Python, libpq and all of lifering, without sanitizers")
   return()
 endif()
 
 find_package(PostgreSQL REQUIRED)
 lifering_program(chaos_service SOURCES service.cpp
-  LINKS lifering::balancer lifering::control lifering::postgres lifering::cache PostgreSQL::PostgreSQL)
+  LINKS lifering::balancer lifering::control lifering::postgres lifering::cache lifering::tenants PostgreSQL::PostgreSQL)
 target_include_directories(chaos_service PRIVATE ${PROJECT_SOURCE_DIR}/examples/services/tenant_service)
 add_dependencies(chaos_service lifering-cli)
 

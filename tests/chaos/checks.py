@@ -77,6 +77,18 @@ def lost_updates(history, timeline, excuses):
             yield time, f"{pod} says that {text}"
 
 
+def wrong_ledgers(history):
+    """tenants.hpp: "A change that succeeds was applied exactly once", and "One that fails was applied once or not at all".
+    No fault excuses a breach."""
+    counts, sent = collections.Counter(), collections.Counter()
+    for request in history:
+        sent[request.key] += 1
+        if request.verb == "deposit" and request.is_ok:
+            if not counts[request.key] < request.number <= sent[request.key]:
+                yield request.ended, f"{request}, after the count {counts[request.key]} and {sent[request.key]} requests"
+            counts[request.key] = request.number
+
+
 def lost_entries(history, excuses):
     """cache.hpp: "Members that join, leave or drain lose no entry". A member that finds its peers slow may load an entry
     for itself, but the cache stores a second value only if it has lost the first."""
@@ -106,8 +118,8 @@ def removed_values(history, excuses):
 def disturbed_neighbours(history, bad_member, began, ended, patience):
     """cache.hpp: "a get() on a member whose own loader works never fails because of another member". Other requests may
     fail for `patience` seconds, or by what the bad member itself answers. ownership.hpp: "Any number of members may
-    fail, and any one that reaches the store goes on"."""
-    for request in history:
+    fail, and any one that reaches the store goes on". A deposit also needs the path from its member to the holder."""
+    for request in (each for each in history if each.verb != "deposit"):
         allowed = 0 if request.verb in ("get", "browse") else math.inf if "it misbehaves" in request.answer else patience
         is_within = began + allowed < request.began and request.ended < ended
         if not request.is_ok and is_within and request.pod not in (bad_member, None):

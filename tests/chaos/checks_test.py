@@ -43,6 +43,12 @@ class Checks(unittest.TestCase):
         self.expect(0, checks.lost_updates(history, timeline, excuse("updates")))
         self.expect(2, checks.lost_updates(history, timeline, excuse("requests")))
 
+    def test_wrong_ledgers(self):
+        deposits = lambda *answers: [request("deposit", time, answer) for time, answer in enumerate(answers)]
+        self.expect(0, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 2", "ok 4")))
+        self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 1")))
+        self.expect(1, checks.wrong_ledgers(deposits("ok 1", "error late", "ok 4")))
+
     def test_lost_entries(self):
         history = [request("browse", time, f"ok {values}") for time, values in enumerate(("- -", "1 1", "- 1", "2 1"))]
         self.expect(0, checks.lost_entries(history, excuse("entries")))

@@ -45,6 +45,7 @@ class Clients:
             in_background(self.repeat, [f"add tenant-{client}-{each}" for each in tenants], 0.3, world.has_proxy and client % 2)
         for client in range(4):
             in_background(self.repeat, [f"stream stream-{client}"], 0.1)
+            in_background(self.repeat, [f"deposit ledger-{client}-{each}" for each in range(3)], 0.2)
         in_background(self.repeat, [f"browse {page}" for page in range(20)], 0.3)
         in_background(self.repeat, [line for changed, read in zip(RARE_ITEMS, RARE_ITEMS[20:] + RARE_ITEMS)
                                     for line in (f"put {changed}", f"get {read}")], 0.15)
