@@ -54,21 +54,32 @@ class store_queue {
     const base::unique_lock lock(mutex_);
     const kind its = added.is_suspect ? suspects : added.write.new_version != 0 ? saves : loads;
     queues_[its].push_back(std::move(added));
-    has_job_.notify_one();
+    const std::size_t size = queues_[its].size();
+    if (its != saves || size == 1 || size == writes_enough) has_job_.notify_one();
   }
 
  private:
   enum kind : std::size_t { loads, saves, suspects, none };
   static constexpr std::size_t writes_max = 64;
   static constexpr std::size_t bytes_max = 1 << 20;
+  /// A call costs the database far more than a write in it. So while a save is under way, the next
+  /// waits for its end, for this many writes, or for this time.
+  static constexpr std::size_t writes_enough = 16;
+  static constexpr std::chrono::milliseconds gather_time{2};
+
+  bool may_begin(kind from) const LIFERING_REQUIRES(mutex_) {
+    const std::deque<job>& jobs = queues_[from];
+    if (jobs.empty()) return false;
+    if (from == suspects) return calls_[from] * 2 < options_.store_threads;
+    return from == loads || calls_[from] == 0 || jobs.size() >= writes_enough ||
+           base::boot_time() >= jobs.front().queued + gather_time;
+  }
 
   /// The queue whose first job has waited longest.
   kind next_queue() const LIFERING_REQUIRES(mutex_) {
     kind best = none;
     for (const kind each : {loads, saves, suspects}) {
-      if (queues_[each].empty() ||
-          (each == suspects && suspect_calls_ * 2 >= options_.store_threads))
-        continue;
+      if (!may_begin(each)) continue;
       if (best == none || queues_[each].front().queued < queues_[best].front().queued) best = each;
     }
     return best;
@@ -79,7 +90,7 @@ class store_queue {
       const kind from = next_queue();
       if (from == none && is_stopped_) return;
       if (from == none) {
-        has_job_.wait(lock);
+        queues_[saves].empty() ? has_job_.wait(lock) : void(has_job_.wait_for(lock, gather_time));
         continue;
       }
       std::vector<job> jobs;
@@ -89,11 +100,12 @@ class store_queue {
         queues_[from].pop_front();
       } while (from == saves && !queues_[from].empty() && jobs.size() < writes_max &&
                bytes < bytes_max);
-      suspect_calls_ += from == suspects;
+      ++calls_[from];
+      if (!queues_[saves].empty()) has_job_.notify_one();
       lock.unlock();
       perform(std::move(jobs));
       lock.lock();
-      suspect_calls_ -= from == suspects;
+      --calls_[from];
     }
   }
 
@@ -130,7 +142,7 @@ class store_queue {
   base::mutex mutex_;
   std::condition_variable has_job_;
   std::array<std::deque<job>, none> queues_ LIFERING_GUARDED_BY(mutex_);
-  unsigned suspect_calls_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::array<unsigned, none> calls_ LIFERING_GUARDED_BY(mutex_){};  ///< Those under way.
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::vector<std::jthread> threads_;
 };
