@@ -202,7 +202,7 @@ TEST_CASE("a seed that has neither answered nor refused is awaited beyond its jo
   const stream_id to_seed = join_through_seed(s);
   const bool had_no_route = GENERATE(false, true);
   s.give(stream_ended{to_seed, errc::unreachable, {}, had_no_route});
-  s.give(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
+  if (!had_no_route) s.give(peer_refused{endpoint::v4({10, 0, 0, 9}, 7946)});
   s.run_to(start + 5s);
   REQUIRE(s.done.size() == 1);
   CHECK(s.machine.awaits_seed() == had_no_route);
