@@ -1,7 +1,8 @@
 # Three instances of tenant_service, at tenant-service:9000. It is the pattern for a service of your own that uses ownership. Build the
 # image with ../services/tenant_service/Containerfile, put its name below, load ../services/tenant_service/schema.sql into a PostgreSQL database, and then:
 #
-#   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin
+#   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin \
+#     --from-file=control-token=<(openssl rand -hex 16) --from-file=read-token=<(openssl rand -hex 16)
 #   kubectl create secret generic tenant-service-database --from-env-file=database.env
 #   kubectl apply -f kubernetes-tenant-service.yaml
 #   kubectl exec tenant-service-0 -- lifering status
@@ -93,8 +94,6 @@ spec:
             - $(POD_NAMESPACE)-tenants
             - --advertise
             - $(POD_IP)
-            # Clients on loopback may control the member, and a sidecar (Istio, Linkerd) makes all arrive from there.
-            # If the pod has one, exclude this port from it.
             - --control
             - "[::]:7947"
           envFrom:
@@ -104,6 +103,9 @@ spec:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: LIFERING_KEY_FILE, value: /etc/lifering/cluster.key}
+            # Behind a sidecar all clients arrive from loopback, so that proves nothing. `lifering` reads the first file too.
+            - {name: LIFERING_CONTROL_TOKEN_FILE, value: /etc/lifering/control-token}
+            - {name: LIFERING_CONTROL_READ_TOKEN_FILE, value: /etc/lifering/read-token}
             - {name: LIFERING_CONTROL, value: "127.0.0.1:7947"}
           ports:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}

@@ -63,12 +63,13 @@ class Workload:
         folder = pathlib.Path("/run" + mount["mountPath"])
         shutil.rmtree(folder, ignore_errors=True)
         (folder / "..1").mkdir(parents=True)
-        key = folder / "..1/cluster.key"
-        key.write_text(secrets.token_hex(32) + "\n")
-        key.chmod(volume["secret"]["defaultMode"])
-        os.chown(key, 0, self.spec["securityContext"]["fsGroup"])
         (folder / "..data").symlink_to("..1")
-        (folder / "cluster.key").symlink_to("..data/cluster.key")
+        for name in "cluster.key", "control-token", "read-token":
+            secret = folder / "..1" / name
+            secret.write_text(secrets.token_hex(32) + "\n")
+            secret.chmod(volume["secret"]["defaultMode"])
+            os.chown(secret, 0, self.spec["securityContext"]["fsGroup"])
+            (folder / name).symlink_to(f"..data/{name}")
         if self.root == "/":
             run("mount --bind /run/etc /etc")
         else:

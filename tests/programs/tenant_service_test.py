@@ -251,7 +251,7 @@ class TenantService(unittest.TestCase):
         self.ask_control("POST /leave")
         self.assertEqual(a.process.wait(PATIENCE), 0)
 
-    def test_waiting_calls_take_no_thread_and_a_call_in_doubt_is_repeated_only_if_idempotent(self):
+    def test_waiting_calls_take_no_thread_and_a_call_in_doubt_is_repeated_only_if_it_reads(self):
         a, _, c = self.start_three()
         tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
         a.add(tenant, "second")
@@ -262,14 +262,17 @@ class TenantService(unittest.TestCase):
         c.process.send_signal(signal.SIGSTOP)
         os.waitpid(c.process.pid, os.WUNTRACED)
         take = a.take(tenant)
+        add = a.service.Add.future(AddRequest(tenant=tenant, item="in doubt"), timeout=PATIENCE)
         wait_until(lambda: any(unread_bytes_at(c.address)), "the call has reached c")
         lists = [a.service.List.future(ListRequest(tenant=tenant), timeout=PATIENCE) for _ in range(200)]
         self.assertRaises(grpc.RpcError, a.list, "")  # This comes after the 200 on one connection.
         self.assertLess(a.threads(), threads + 50)
         c.process.kill()
 
-        self.assertEqual(take.code(), grpc.StatusCode.UNAVAILABLE)
-        self.assertNotIn("x-not-executed", dict(take.trailing_metadata()))
+        for change in take, add:
+            self.assertEqual(change.code(), grpc.StatusCode.UNAVAILABLE)
+            self.assertIn("the holder has not answered", change.details())
+            self.assertNotIn("x-not-executed", dict(change.trailing_metadata()))
         for each in lists:  # On a busy machine the take-over may outlast the 15 s for which a repeats a call.
             self.assertTrue(each.exception() or each.result().items == ["second", "third"])
         self.assertEqual(a.list(tenant).items, ["second", "third"])
@@ -294,6 +297,7 @@ class TenantService(unittest.TestCase):
         c.process.kill()
         c.process.wait()
         for tenant in TENANTS:
+            a.list(tenant)  # A change that is sent before a has seen the connection break would be in doubt.
             self.assertIn(a.add(tenant, "after"), ("a", "b"))
             self.assertEqual(b.list(tenant).items, ["after", "before"])
 
@@ -311,11 +315,12 @@ class TenantService(unittest.TestCase):
                 break
             late_call.result()
         c.process.send_signal(signal.SIGSTOP)
+        wait_until(lambda: not a.service.List.future(ListRequest(tenant=tenant)).exception(), "c has a successor")
         self.assertIn(a.add(tenant, "successor"), ("a", "b"))
         answer = proxy.let_pass()
         self.assertIn("successor", self.database.items(tenant))
 
-        # When c wakes, it repeats its call at the tenant's new holder, unless it has been trying for too long.
+        # When c wakes, its call fails, unless it was still waiting for the tenant and can be repeated.
         c.process.send_signal(signal.SIGCONT)
         if late_call.exception(PATIENCE):
             c.add(tenant, "late")
@@ -323,7 +328,7 @@ class TenantService(unittest.TestCase):
         return answer
 
     def test_database_refuses_the_write_of_a_stalled_holder(self):
-        self.assertIn(b"UPDATE 0\0", self.stall_c(b"UPDATE tenants SET items"))
+        self.assertIn(b"INSERT 0 0\0", self.stall_c(b"UPDATE SET items"))
 
     def test_stalled_acquire_does_not_shut_out_the_successor(self):
         self.assertIn(b"INSERT 0 0\0", self.stall_c(b"INSERT INTO tenants"))
@@ -332,8 +337,35 @@ class TenantService(unittest.TestCase):
         a = self.start("a")
         a.add("acme", "first")
         self.database.query("UPDATE tenants SET token = token + 1, items = items || E'foreign\\n'")
+        self.assertRaises(grpc.RpcError, a.add, "acme", "refused")
         a.add("acme", "second")
         self.assertEqual(self.database.items("acme"), {"first", "foreign", "second"})
+
+    def test_release_repairs_rows_that_the_database_has_lost(self):
+        a = self.start("a")
+        for tenant in "missing", "old":
+            a.add(tenant, "before")
+        self.database.query("DELETE FROM tenants WHERE name = 'missing'; UPDATE tenants SET token = 1, version = 0, items = ''")
+        for tenant in "missing", "old":
+            a.add(tenant, "after", durable=False)
+        self.stop(a)
+        for tenant in "missing", "old":
+            self.assertEqual(self.database.items(tenant), {"before", "after"})
+
+    def test_stream_follows_its_tenant_and_ends_when_that_moves(self):
+        a, _, c = self.start_three()
+        tenant = next(tenant for tenant in TENANTS if a.add(tenant, "first") == "c")
+        watch_at_a = lambda: a.service.Watch(ListRequest(tenant=tenant), timeout=PATIENCE)
+        self.assertEqual(watch_at_a().code(), grpc.StatusCode.FAILED_PRECONDITION)
+        wait_until(lambda: watch_at_a().details() == c.address, "a knows the holder")
+        self.assertEqual(a.service.Watch(ListRequest(), timeout=PATIENCE).code(), grpc.StatusCode.INVALID_ARGUMENT)
+        stream = c.service.Watch(ListRequest(tenant=tenant), timeout=PATIENCE)
+        self.assertEqual(next(stream).items, ["first"])
+        a.add(tenant, "second", durable=False)
+        self.assertEqual(next(stream).items, ["first", "second"])
+        self.stop(c)
+        self.assertIn("the tenant is moving", stream.details())
+        self.assertEqual(a.list(tenant).items, ["first", "second"])
 
     def test_limits_and_client(self):
         a, _, _ = self.start_three()

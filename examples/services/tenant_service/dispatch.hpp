@@ -37,7 +37,9 @@ using status_callback = std::function<void(grpc::Status)>;
 /// once, at any time and on any thread, and touch nothing of the call afterwards.
 struct keyed_call {
   std::string key;
-  bool is_idempotent;  ///< Whether the call may be repeated although it may have been executed.
+  /// Only such a call is repeated when it may have been executed. To be idempotent is not enough:
+  /// an attempt that we have given up can still run later, and undo a newer call.
+  bool is_read_only;
   /// Executes the call on this instance, which holds the key.
   std::function<void(const lifering::tenure&, status_callback)> handle;
   /// Makes the same call on a channel to the key's holder.
@@ -83,28 +85,34 @@ class dispatcher final : public grpc::ServerUnaryReactor {
   }
 
   void forward(const std::string& address) {
+    const auto channel = channel_to(address);
+    // What isn't sent can't be in doubt, so a write can wait for the successor of a dead holder.
+    if (channel->GetState(true) != GRPC_CHANNEL_READY)
+      return conclude({grpc::UNAVAILABLE, "there is no connection to the holder at " + address});
     onward_ = grpc::ClientContext::FromCallbackServerContext(context_);
     for (std::size_t hop = 0; hop <= hops_; ++hop)
       onward_->AddMetadata("x-hop", "1");
     // A frozen holder never answers. If we may try its successor, we give up on it sooner.
     const auto soon = std::min(deadline_, clock::now() + milliseconds(2000));
-    onward_->set_deadline(call_.is_idempotent ? soon : deadline_);
-    call_.forward(channel_to(address), onward_.get(), [this](grpc::Status status) {
-      may_be_executed_ |= !onward_->GetServerTrailingMetadata().contains("x-not-executed");
+    onward_->set_deadline(call_.is_read_only ? soon : deadline_);
+    call_.forward(channel, onward_.get(), [this](grpc::Status status) {
+      const auto& trailers = onward_->GetServerTrailingMetadata();
+      may_be_executed_ |= !trailers.contains("x-not-executed");
+      if (!trailers.contains("x-answered"))  // The status is that of gRPC, or of a proxy.
+        status = {grpc::UNAVAILABLE, "the holder has not answered: " + status.error_message()};
       conclude(status);
     });
   }
 
   void conclude(const grpc::Status& status) {
-    const auto code = status.error_code();
-    const bool is_temporary =
-        code == grpc::UNAVAILABLE || code == grpc::DEADLINE_EXCEEDED || code == grpc::CANCELLED;
-    const bool may_repeat = is_temporary && (call_.is_idempotent || !may_be_executed_);
+    const bool is_temporary = status.error_code() == grpc::UNAVAILABLE;
+    const bool may_repeat = is_temporary && (call_.is_read_only || !may_be_executed_);
     const auto next = clock::now() + milliseconds(50);
     // Only the instance that the client has called repeats, so that attempts don't multiply.
     if (may_repeat && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
       return pause_.emplace().Set(next, [this](bool) { attempt(); });
     if (!may_be_executed_) context_.AddTrailingMetadata("x-not-executed", "1");
+    context_.AddTrailingMetadata("x-answered", "1");
     Finish(status);
   }
 

@@ -45,7 +45,8 @@ constexpr const char* usage =
   --advertise IP  where the others reach this instance, if it listens on [::] or 0.0.0.0
   --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
   --lease MS      how long an instance may be silent before it loses its tenants (default 4000)
-If LIFERING_KEY_FILE names a key file, lifering's traffic is encrypted with it. gRPC is not.
+It reads the variables of lifering-agent too, such as LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
+and LIFERING_KEY_FILE. That key encrypts lifering's traffic, but not gRPC.
 )";
 
 /// What an instance has in memory for a tenant that it holds.
@@ -53,6 +54,7 @@ struct tenant {
   std::mutex writing;  ///< Held during a write to the database, to keep the writes in order.
   std::mutex mutex;    ///< For the items. Never held for long, since gRPC's threads take it.
   std::set<std::string> items;
+  std::int64_t version = 0;  ///< Rises with each change.
 };
 
 tenant& tenant_of(const lifering::tenure& held) {
@@ -64,29 +66,36 @@ tenant& tenant_of(const lifering::tenure& held) {
 /// successor.
 void load(database& db, const lifering::tenure& held) {
   const auto items = db.query(
-      "INSERT INTO tenants VALUES ($1, $2, '') ON CONFLICT (name) "
-      "DO UPDATE SET token = $2 WHERE tenants.token <= $2 RETURNING items",
+      "INSERT INTO tenants VALUES ($1, $2, 0, '') ON CONFLICT (name) "
+      "DO UPDATE SET token = $2 WHERE tenants.token <= $2 RETURNING version || E'\\n' || items",
       {held.key(), std::to_string(held.fencing_token())});
   if (!items) throw std::runtime_error("a later holder has acquired the tenant");
   const auto loaded = std::make_shared<tenant>();
   std::istringstream lines(*items);
+  (lines >> loaded->version).ignore();
   for (std::string item; std::getline(lines, item);)
     loaded->items.insert(item);
   held.state() = loaded;
 }
 
-/// Writes the tenant's items. Returns false if the database refuses, because another instance has
-/// acquired the tenant since we did. Throws if the database is down.
+/// Writes the tenant's items, unless the row is newer. So it also repairs a row that a failover of
+/// the database has lost. Returns false if another instance has acquired the tenant since we did.
+/// Throws if the database is down.
 bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
   const std::lock_guard in_order(state.writing);
+  std::unique_lock lock(state.mutex);
+  const std::string version = std::to_string(state.version);
   std::string lines;
-  for (const std::lock_guard lock(state.mutex); const std::string& item : state.items)
+  for (const std::string& item : state.items)
     lines += item + '\n';
-  return db
-      .query("UPDATE tenants SET items = $3 WHERE name = $1 AND token = $2 RETURNING name",
-             {held.key(), std::to_string(held.fencing_token()), lines})
-      .has_value();
+  lock.unlock();
+  const auto stored = db.query(
+      "INSERT INTO tenants VALUES ($1, $2, $3, $4) ON CONFLICT (name) DO UPDATE SET items = $4, "
+      "token = $2, version = $3 WHERE (tenants.token, tenants.version) <= ($2, $3) RETURNING name",
+      {held.key(), std::to_string(held.fencing_token()), version, lines});
+  if (!stored) std::cerr << "a later holder has " + held.key() + "; unstored changes are lost\n";
+  return stored.has_value();
 }
 
 /// A `release` that throws is repeated; one that is refused has nothing left to store.
@@ -127,6 +136,60 @@ class writer_threads {
   std::vector<std::jthread> threads_;
 };
 
+bool is_name(const std::string& text) {
+  return !text.empty() && text.size() <= 256 && text.find_first_of({'\n', '\0'}) == text.npos;
+}
+
+const grpc::Status bad_name{
+    grpc::INVALID_ARGUMENT,
+    "a tenant or an item has 1 to 256 bytes, and no line feed or null character"};
+
+/// Copies the items to the reply, unless the caller has this version already. Returns the version.
+std::int64_t list(tenant& state, tenants::ListReply& reply, std::int64_t known_version = -1) {
+  const std::lock_guard lock(state.mutex);
+  if (state.version != known_version)
+    reply.mutable_items()->Assign(state.items.begin(), state.items.end());
+  return state.version;
+}
+
+/// A stream holds a guard, for which a move of its tenant waits. So it must watch the stop token.
+class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
+ public:
+  watcher(lifering::ownership& keys, grpc::CallbackServerContext& call, const std::string& key)
+      : call_(call) {
+    if (!is_name(key)) {
+      Finish(bad_name);
+      return;
+    }
+    keys.enter(key, [this](lifering::result<lifering::entry> entered) {
+      if (!entered) return Finish({grpc::UNAVAILABLE, entered.message});
+      if (entered.value.holder)
+        return Finish({grpc::FAILED_PRECONDITION, entered.value.holder->service});
+      guard_ = std::move(entered.value.guard);
+      send_or_pause();
+    });
+  }
+
+ private:
+  void send_or_pause() {
+    if (call_.IsCancelled() || guard_->stop_token().stop_requested() || !guard_->valid())
+      return Finish({grpc::UNAVAILABLE, "the tenant is moving; watch it again"});
+    const std::int64_t version = list(tenant_of(*guard_), reply_, sent_version_);
+    if (std::exchange(sent_version_, version) != version) return StartWrite(&reply_);
+    pause_.emplace().Set(std::chrono::system_clock::now() + 100ms,
+                         [this](bool) { send_or_pause(); });
+  }
+
+  void OnWriteDone(bool ok) override { ok ? send_or_pause() : Finish(grpc::Status::CANCELLED); }
+  void OnDone() override { delete this; }
+
+  grpc::CallbackServerContext& call_;
+  lifering::guard guard_;
+  std::int64_t sent_version_ = -1;
+  tenants::ListReply reply_;
+  std::optional<grpc::Alarm> pause_;
+};
+
 class service final : public tenants::Tenants::CallbackService {
  public:
   service(std::string name, database& db, lifering::ownership& keys)
@@ -140,14 +203,12 @@ class service final : public tenants::Tenants::CallbackService {
       reply->set_holder(name_);
       if (!add(tenant_of(held), request->item()))
         return done({grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"});
-      if (!request->durable()) return done(grpc::Status::OK);
-      writers_.post(
-          [=, this] { done(call->IsCancelled() ? grpc::Status::CANCELLED : store_now(held)); });
+      acknowledge(held, request->durable(), done);
     };
     const auto forward = [=](auto channel, auto* onward, status_callback done) {
       Stub(channel).async()->Add(onward, request, reply, std::move(done));
     };
-    return new dispatcher(keys_, *call, {request->tenant(), idempotent, handle, forward});
+    return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
   }
 
   grpc::ServerUnaryReactor* List(grpc::CallbackServerContext* call,
@@ -162,36 +223,36 @@ class service final : public tenants::Tenants::CallbackService {
     const auto forward = [=](auto channel, auto* onward, status_callback done) {
       Stub(channel).async()->List(onward, request, reply, std::move(done));
     };
-    return new dispatcher(keys_, *call, {request->tenant(), idempotent, handle, forward});
+    return new dispatcher(keys_, *call, {request->tenant(), read_only, handle, forward});
   }
 
   grpc::ServerUnaryReactor* Take(grpc::CallbackServerContext* call,
                                  const tenants::TakeRequest* request,
                                  tenants::TakeReply* reply) override {
     if (!is_name(request->tenant())) return refuse_name(*call);
-    const auto handle = [=](const lifering::tenure& held, const status_callback& done) {
+    const auto handle = [=, this](const lifering::tenure& held, const status_callback& done) {
       reply->set_item(take(tenant_of(held)));
-      done(grpc::Status::OK);
+      acknowledge(held, request->durable(), done);
     };
     const auto forward = [=](auto channel, auto* onward, status_callback done) {
       Stub(channel).async()->Take(onward, request, reply, std::move(done));
     };
-    return new dispatcher(keys_, *call, {request->tenant(), !idempotent, handle, forward});
+    return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
+  }
+
+  grpc::ServerWriteReactor<tenants::ListReply>* Watch(
+      grpc::CallbackServerContext* call, const tenants::ListRequest* request) override {
+    return new watcher(keys_, *call, request->tenant());
   }
 
  private:
   using Stub = tenants::Tenants::Stub;
-  static constexpr bool idempotent = true;
+  static constexpr bool read_only = true;
   static constexpr std::size_t items_max = 10'000;
-
-  static bool is_name(const std::string& text) {
-    return !text.empty() && text.size() <= 256 && text.find_first_of({'\n', '\0'}) == text.npos;
-  }
 
   static grpc::ServerUnaryReactor* refuse_name(grpc::CallbackServerContext& call) {
     grpc::ServerUnaryReactor* const reactor = call.DefaultReactor();
-    reactor->Finish({grpc::INVALID_ARGUMENT,
-                     "a tenant or an item has 1 to 256 bytes, and no line feed or null character"});
+    reactor->Finish(bad_name);
     return reactor;
   }
 
@@ -200,17 +261,19 @@ class service final : public tenants::Tenants::CallbackService {
     const std::lock_guard lock(state.mutex);
     if (state.items.size() == items_max && !state.items.contains(item)) return false;
     state.items.insert(item);
+    ++state.version;
     return true;
-  }
-
-  static void list(tenant& state, tenants::ListReply& reply) {
-    const std::lock_guard lock(state.mutex);
-    reply.mutable_items()->Assign(state.items.begin(), state.items.end());
   }
 
   static std::string take(tenant& state) {
     const std::lock_guard lock(state.mutex);
+    ++state.version;
     return state.items.empty() ? "" : state.items.extract(state.items.begin()).value();
+  }
+
+  void acknowledge(const lifering::tenure& held, bool is_durable, const status_callback& done) {
+    if (!is_durable) return done(grpc::Status::OK);
+    writers_.post([=, this] { done(store_now(held)); });
   }
 
   /// Blocks until the database has answered.
