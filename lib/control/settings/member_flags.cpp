@@ -111,8 +111,8 @@ void read_outage(const flag_value& given, member_settings& to) {
 }
 
 void read_log_level(const flag_value& given, member_settings& to) {
-  for (const auto level :
-       {log_level::debug, log_level::info, log_level::warning, log_level::error, log_level::off}) {
+  using enum log_level;
+  for (const auto level : {debug, info, warning, error, off}) {
     to.options.level = level;
     if (given.text == to_string(level)) return;
   }
