@@ -192,7 +192,7 @@ TEST_CASE("tenant_router explains what it can't do", "[examples]") {
   CHECK(empty.ask("GET", "acme") == "503");
 
   const std::map<words, std::string> rows{
-      {{"", "127.0.0.1:0", "127.0.0.1:1"}, "the name is empty"},
+      {{"", "127.0.0.1:0", "127.0.0.1:1"}, "NAME is required"},
       {{"a", "127.0.0.1:0", "127.0.0.1:1", ""}, "\"\" is no seed"},
       {{"a", "127.0.0.1:0", "nonsense"}, "nonsense is no IP:PORT"},
       {{"a", "127.0.0.1:0", "192.0.2.1:80"}, "can't listen on 192.0.2.1:80"},
