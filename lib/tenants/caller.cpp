@@ -101,6 +101,10 @@ void caller::heard(std::uint64_t number, const std::string& address, reply got, 
   if (got.offer.copy != 0) use_ticket(open, tickets_[open.asked.key] = {got.offer, now});
 
   if (got.what < outcome::needs_ticket) return end(number, ending_of(std::move(got)));
+  if (got.what == outcome::under_way) {
+    if (open.failures == 0) open.trouble.clear();
+    return;
+  }
   if (got.what != outcome::again && ++open.hops <= hops_max)
     return schedule(open, now, got.what == outcome::elsewhere ? got.text : address);
 

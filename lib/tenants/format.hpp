@@ -56,6 +56,8 @@ enum class outcome : std::uint8_t {
   needs_ticket,
   elsewhere,  ///< The text is the holder's address.
   again,      ///< The text is the reason.
+  // An earlier attempt is still waiting at the holder, and will get the reply.
+  under_way,
   count_
 };
 

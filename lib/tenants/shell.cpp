@@ -219,6 +219,10 @@ void shell::admit(waiting entered) {
     lock.unlock();
     return entered.done({outcome::again, "its queue at the holder has reached queue_max"});
   }
+  if (!its->admitted.emplace(entered.asked.caller, entered.asked.number).second) {
+    lock.unlock();
+    return entered.done({outcome::under_way});
+  }
   its->queued_bytes += weight_of(entered.asked);
   its->queue.push_back(std::move(entered));
   if (its->queue.size() == its->awaited) its->has_gathered.notify_one();
@@ -279,6 +283,8 @@ void shell::proceed(const seat_ptr& its, holder::need next) {
 void shell::end_batch(const seat_ptr& its) {
   base::unique_lock lock(its->mutex);
   its->expected = std::min(its->batch.size() + its->queue.size(), batch_max);
+  for (const waiting& each : its->batch)
+    its->admitted.erase({each.asked.caller, each.asked.number});
   lock.unlock();
   std::vector<waiting> batch = std::exchange(its->batch, {});
   std::vector<reply> replies = std::exchange(its->machine.replies(), {});

@@ -11,7 +11,9 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <thread>
+#include <utility>
 
 #include "base/fork.hpp"
 #include "base/limited_log.hpp"
@@ -70,6 +72,9 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     base::mutex mutex;
     std::condition_variable has_gathered;
     std::deque<waiting> queue LIFERING_GUARDED_BY(mutex);
+    /// The caller and number of each request in `queue` and `batch`. If their repeats were queued
+    /// too, a tenant that is a second behind would get ever more work, and never catch up.
+    std::set<std::pair<std::uint64_t, std::uint64_t>> admitted LIFERING_GUARDED_BY(mutex);
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
     std::size_t awaited LIFERING_GUARDED_BY(mutex) = 0;  ///< `expected`, while the turn waits.
     bool has_turn LIFERING_GUARDED_BY(mutex) = false;

@@ -247,6 +247,11 @@ void simulator::serve(member& at, request asked, respond done) {
     const bool is_held = held->is_valid || told_.broken == rule::lease_for_reads;
     if (const auto made = held->machine.read_at_once("", seen_by(at, is_held))) return done(*made);
   }
+  // The shell always turns such a repeat away, but no guarantee may depend on that.
+  const bool is_queued = std::ranges::any_of(held->queue, [&](const auto& each) {
+    return each.first.caller == asked.caller && each.first.number == asked.number;
+  });
+  if (is_queued && rng_.chance(1, 2)) return done({outcome::under_way});
   held->queue.emplace_back(std::move(asked), std::move(done));
   if (held->batch.empty()) proceed(at, held, holder::need::nothing);
 }

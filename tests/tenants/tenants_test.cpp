@@ -183,6 +183,34 @@ TEST_CASE("A tenant that the store rejects doesn't fail those that share its sav
   CHECK(books.read("t6", "", patient).or_throw() == "x");
 }
 
+TEST_CASE("The repeats of a request that waits at its holder add no work there") {
+  std::latch gate(1);
+  std::promise<std::string> captured;
+  std::atomic<bool> is_captured = false, is_saving = false;
+  std::atomic<int> replies = 0;
+  group all;
+  all.states->on_save = [&](const auto&) {
+    is_saving = true;
+    gate.wait();
+  };
+  all.intercept = [&](const std::string& message, const auto&) {
+    if (!is_captured.exchange(true)) captured.set_value(message);
+    return true;
+  };
+  tenants& a = *all.add("a").books;
+  CHECK(a.read("acme", "", patient));
+  group::outsider(all.add("b")).read("acme", "", patient, [](const auto&) {});
+  const std::string message = captured.get_future().get();
+
+  a.change("acme", "1", patient, [](const auto&) {});
+  CHECK(eventually([&] { return is_saving.load(); }));
+  for (int copy = 0; copy < 10; ++copy)
+    a.receive(message, [&](const auto&) { ++replies; });
+  CHECK(eventually([&] { return replies >= 9; }));
+  gate.count_down();
+  CHECK(eventually([&] { return replies == 10; }));
+}
+
 TEST_CASE("A store that goes back is reported without a request, and costs only what it has lost") {
   group all;
   auto& a = all.add("a");
