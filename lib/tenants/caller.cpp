@@ -41,15 +41,17 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
   }
 
   queue& its = queues_[asked.key];
-  const auto slot = static_cast<std::size_t>(std::find(its.slots.begin(), its.slots.end(), false) -
-                                             its.slots.begin());
-  if (slot == its.slots.size()) its.slots.emplace_back();
-  its.slots[slot] = true;
+  if (asked.what != operation::read) {
+    const auto slot = static_cast<std::size_t>(
+        std::find(its.slots.begin(), its.slots.end(), false) - its.slots.begin());
+    if (slot == its.slots.size()) its.slots.emplace_back();
+    its.slots[slot] = true;
+    asked.slot = slot;
+  }
   its.bytes += weight_of(asked);
   bytes_ += weight_of(asked);
   asked.caller = id_;
   asked.number = number;
-  asked.slot = slot;
   const time_point deadline =
       now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
   call& open = calls_.emplace(number, call{std::move(asked), deadline}).first->second;
@@ -119,7 +121,7 @@ void caller::end(std::uint64_t number, result<std::string> ending) {
   const request& asked = ended.mapped().asked;
   due_.erase({ended.mapped().due, number});
   queue& its = queues_.at(asked.key);
-  its.slots[static_cast<std::size_t>(asked.slot)] = false;
+  if (asked.what != operation::read) its.slots[static_cast<std::size_t>(asked.slot)] = false;
   its.bytes -= weight_of(asked);
   bytes_ -= weight_of(asked);
   if (its.bytes == 0) queues_.erase(asked.key);

@@ -34,7 +34,7 @@ struct request {
   std::string idempotency_key{};
   std::uint64_t caller = 0;  ///< Random for each `tenants` object.
   std::uint64_t number = 0;  ///< Rises with each request of that caller.
-  std::uint64_t slot = 0;    ///< No other open request of that caller for this key has it.
+  std::uint64_t slot = 0;    ///< No other open change of that caller for this key has it.
   /// The copy that may apply it; the sequence of its first ticket; its deadline at that copy.
   ticket permit{};
 

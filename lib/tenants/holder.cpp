@@ -11,7 +11,8 @@ namespace lifering::tenants_detail {
 namespace {
 
 /// A receipt in a slot lasts a minute in memory. A tenant that is seldom there would collect them,
-/// so they also go after a day by the wall clock. The horizon makes either safe.
+/// so they also go after a day by the wall clock, or after a minute if they have reached their
+/// limit. The horizon makes all of that safe.
 constexpr std::uint64_t slot_time = 60'000;
 constexpr std::uint64_t slot_wall_time = 24 * 3600'000;
 constexpr const char* lease_is_over = "the holder's lease has run out";
@@ -231,9 +232,11 @@ std::optional<reply> holder::encode_state(pass& current) {
 void holder::drop_old_receipts(pass& current) {
   const std::uint64_t clock = record_.clock = current.now.steady + clock_offset_;
   const std::uint64_t wall = current.now.wall;
+  const std::uint64_t wall_time =
+      size_of(record_.by_slot) >= options_.answers_max ? slot_time : slot_wall_time;
   std::erase_if(record_.by_slot, [&](const auto& named) {
     const receipt& each = named.second;
-    const bool is_old = each.clock + slot_time <= clock || each.wall + slot_wall_time <= wall;
+    const bool is_old = each.clock + slot_time <= clock || each.wall + wall_time <= wall;
     if (is_old) record_.horizon = std::max(record_.horizon, each.sequence);
     return is_old;
   });

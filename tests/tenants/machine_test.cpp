@@ -158,15 +158,27 @@ TEST_CASE("Full idempotency keys refuse only new keys, and only for their time")
 }
 
 TEST_CASE("Receipts in slots have a limit, and go after a minute") {
-  desk at({.answers_max = 1024});
-  std::vector<request> batch;
-  while (batch.size() < 100)
-    batch.push_back(at.change("a", "", batch.size()));
-  CHECK(at.run(batch).back().what == outcome::full);
-  CHECK(at.stored.bytes.size() < 1024);
-  at.now.steady += 60'000;
-  CHECK(at.ask("a").what == outcome::answered);
-  CHECK(at.stored.bytes.size() < 100);
+  for (const bool stays_in_memory : {true, false}) {
+    desk at({.answers_max = 1024});
+    std::vector<request> batch;
+    while (batch.size() < 100)
+      batch.push_back(at.change("a", "", batch.size()));
+    CHECK(at.run(batch).back().what == outcome::full);
+    CHECK(at.stored.bytes.size() < 1024);
+    if (!stays_in_memory) at.move();
+    (stays_in_memory ? at.now.steady : at.now.wall) += 60'000;
+    CHECK(at.run({at.change("a", "", 100)})[0].what == outcome::answered);
+    CHECK(at.stored.bytes.size() < 100);
+  }
+}
+
+TEST_CASE("Changes that follow each other share one slot, however many reads are open") {
+  caller calls(1, 1 << 20);
+  for (int round = 0; round < 3; ++round) {
+    calls.begin({operation::read, "acme"}, 1s, {});
+    calls.end(calls.begin({operation::change, "acme"}, 1s, {}), {});
+    CHECK(calls.out().attempts.back().asked.slot == 0);
+  }
 }
 
 TEST_CASE("An erasure removes state and answers, and a repeat doesn't bring them back") {
