@@ -205,13 +205,16 @@ reply holder::erase(pass& current) {
   make_object();
   current.has_changes = false;
   // The receipts stay without their content, so that a repeat isn't applied to the new tenant.
-  for (receipts* all : {&record_.by_slot, &record_.by_key}) {
-    for (auto& [name, each] : *all) {
-      if (each.text.empty()) continue;
-      each.what = outcome::forgotten;
-      each.text.clear();
-      if (all == &record_.by_key) each.request = 0;
-    }
+  const auto blank = [](receipt& each) {
+    each.what = outcome::forgotten;
+    each.text.clear();
+  };
+  for (auto& [slot, each] : record_.by_slot) {
+    if (!each.text.empty()) blank(each);
+  }
+  // A fingerprint would give a short request away. That of an earlier erasure is 0.
+  for (auto& [key, each] : record_.by_key) {
+    if (std::exchange(each.request, 0) != 0) blank(each);
   }
   return {outcome::answered};
 }

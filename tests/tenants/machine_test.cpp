@@ -186,7 +186,11 @@ TEST_CASE("An erasure removes state and answers, and a repeat doesn't bring them
   const request old = at.change("secret", "", 1);
   at.run({old});
   at.ask("throw", "k");
+  at.ask("mute", "m");
   CHECK(at.ask("", "erase").what == outcome::answered);
+  const record left = decode<record>(at.stored.bytes).value();
+  for (const auto& [key, each] : left.by_key)
+    CHECK(each.request == 0);
   CHECK(at.stored.bytes.find("secret") == std::string::npos);
   CHECK(at.stored.bytes.find("wish") == std::string::npos);
   CHECK(at.run({old})[0].what == outcome::forgotten);

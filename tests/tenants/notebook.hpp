@@ -7,8 +7,9 @@
 
 namespace lifering_test {
 
-/// Some requests misbehave: "throw" after it has appended, "talk" answers with 100 KB, and after
-/// "spoil" the state can't be encoded. A state that begins with "v2" can't be decoded.
+/// Some requests misbehave: "throw" after it has appended, "talk" answers with 100 KB and "mute"
+/// with nothing, and after "spoil" the state can't be encoded. A state that begins with "v2" can't
+/// be decoded.
 struct notebook final : lifering::tenant {
   explicit notebook(std::string_view stored) : text(stored) {
     if (text.starts_with("v2")) throw std::runtime_error("unknown version");
@@ -16,6 +17,7 @@ struct notebook final : lifering::tenant {
   std::string change(std::string_view request) override {
     text += request;
     if (request == "throw") throw std::runtime_error("as you wish");
+    if (request == "mute") return "";
     return request == "talk" ? std::string(100'000, 'x') : std::to_string(text.size());
   }
   std::string read(std::string_view request) const override {
