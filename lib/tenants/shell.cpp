@@ -330,7 +330,10 @@ void shell::take_notice(const holder::notice& found, const mark& known) {
   }
   if (found.what == rollback) {
     // That makes every tenant load again. The others that it has hurt then report the same one.
-    if (found.rollbacks == rollbacks_) status_.rollbacks = ++rollbacks_;
+    if (found.rollbacks == rollbacks_) {
+      status_.rollbacks = ++rollbacks_;
+      watch_.reset();
+    }
     text = "the state store has lost acknowledged writes, such as those of " +
            base::quoted(known.key) + "; the tenants go on from what it has now";
   }

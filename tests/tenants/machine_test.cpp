@@ -213,9 +213,26 @@ TEST_CASE("A record that can't be decoded is never overwritten") {
   }
 }
 
+TEST_CASE("The watch notices a loss without an error, although other tenants are saved since") {
+  rollback_watch watch;
+  std::map<std::string, state_record> store;
+  int losses = 0;
+  for (int second = 1; second < 20; ++second) {
+    const time_point now{second * 1s};
+    if (second == 10) store.clear();
+    const std::string key = std::to_string(second);
+    store[key] = {second, encode(record{.sequence = 1})};
+    watch.saved({key, 1, second});
+    if (const auto sought = watch.next_probe(now))
+      losses += watch.probed(*sought, {{}, store[sought->key]}, now);
+  }
+  CHECK(losses == 1);
+}
+
 TEST_CASE("The watch keeps the last save from before an error, until the store answers again") {
   rollback_watch watch;
   const time_point now{1s};
+  watch.saved({"long before", 1, 11});
   watch.saved({"before", 2, 22});
   watch.failed();
   watch.saved({"after", 1, 11});
