@@ -23,7 +23,10 @@
 //     holders. A change that alters nothing is a read that doesn't trust the lease.
 //   - Each save writes the tenant's whole state and its stored answers, so keep both small.
 //   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
-//     changes of that time and no others. The members report it, and go on from what is stored.
+//     changes of that time and no others. Within seconds the members report it, and go on from
+//     what is stored. A loss of less than two seconds may show only at a tenant's next change.
+//   - A member that reaches the leases but not the states reports that, and keeps its tenants.
+//     Their requests time out until you drain it.
 //   - Without `options::keys`, whoever reaches receive() can read and change any tenant. With them,
 //     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
 #pragma once
@@ -74,8 +77,8 @@ std::unique_ptr<tenant> make_tenant(const std::string& /*key*/, std::string_view
   return std::make_unique<Tenant>(stored);
 }
 
-/// The options of a `tenants` object. All members must have the same `name` and `shard_bits`. The
-/// others may differ, so a rollout can change them. Sizes are in bytes, from 1 KiB to 256 MiB.
+/// The options of a `tenants` object. All members must have the same `name`, `shard_bits` and
+/// stores. A rollout may change the other options. Sizes are in bytes, from 1 KiB to 256 MiB.
 struct LIFERING_API tenants_options {
   /// Takes the bytes that have come back. Call it from any thread, at any time, or never.
   using reply_handler = std::function<void(std::string_view reply)>;
@@ -97,7 +100,8 @@ struct LIFERING_API tenants_options {
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
-  /// A tenant leaves the memory after this time without requests. Nothing else limits their number.
+  /// A tenant leaves the memory after this time without requests; 2 s to 1 year, or 0 for never.
+  /// Nothing else limits their number, and a read of an unknown key makes one too.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
   /// How long an idempotency key is remembered, at least; 1 s to 30 days. Only the time that the
@@ -165,20 +169,23 @@ struct tenants_status {
 ///     timeout has passed.
 ///   - errc::busy: `queue_max` or `answers_max` is reached.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
-///   - errc::not_found: the answer is gone, because the tenant was erased or a minute has passed.
+///   - errc::not_found: the answer is gone, because the tenant was erased, a minute has passed, or
+///     a wall clock has jumped ahead.
 ///   - errc::canceled and errc::stopped.
 class LIFERING_API tenants {
  public:
-  /// Joins the group, and returns without waiting for a store. The cluster must have been started,
-  /// and must outlive this object. The member takes tenants while its phase is `serving`, so start
-  /// it as `joining`, and let it serve when your port is open. Keep that open until the member has
-  /// left. Throws what the constructor of `ownership` throws.
+  /// Joins the group, and returns without waiting for a store. The cluster needs an
+  /// `options::service`, must have been started, and must outlive this object. The member takes
+  /// tenants while its phase is `serving`, so start it as `joining`, and let it serve when your
+  /// port is open. Keep that open until the member has left. Throws what the constructor of
+  /// `ownership` throws.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options);
 
   /// Ends the open requests with errc::stopped, and waits for their callbacks and for running calls
   /// of your functions. So declare what those use before this object. No change is lost if the
-  /// process ends without it, but after cluster::leave() no request has to wait for a lease.
+  /// process ends without it, but after cluster::leave() no request has to wait for a lease. A
+  /// callback may destroy this object only after the member has ended.
   ~tenants();
 
   tenants(const tenants&) = delete;
@@ -193,7 +200,8 @@ class LIFERING_API tenants {
   pending_call change(std::string_view key, std::string_view request,
                       const request_options& options, callback<result<std::string>> done);
 
-  /// Calls tenant::read() at the key's holder. For a tenant in memory it needs no store.
+  /// Calls tenant::read() at the key's holder. A tenant in memory needs no call of the state
+  /// store, but the read waits for a save that is under way, and for a load after one that failed.
   result<std::string> read(std::string_view key, std::string_view request,
                            const request_options& options = {});
   pending_call read(std::string_view key, std::string_view request,

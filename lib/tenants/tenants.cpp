@@ -73,9 +73,9 @@ std::optional<problem> tenants_options::validate() const {
     return "tenants_options::send is empty; give a function that brings a message to "
            "tenants::receive() of another member";
   });
-  check.merge(ownership_options{
-      .name = name, .shard_bits = shard_bits, .lease = lease, .idle_timeout = idle_timeout}
-                  .validate());
+  check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
+  // A ticket ends when its tenant leaves the memory, so that must take longer than a round trip.
+  check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("request_max", request_max, 1 << 10, 256 << 20);
   check.range("state_max", state_max, 1 << 10, 256 << 20);

@@ -138,6 +138,7 @@ TEST_CASE("Bad options and requests get an error that names the value") {
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
   CHECK(tenants_options{}.validate().value().text.starts_with("tenants_options::send is empty"));
+  CHECK_THROWS(all.add("c", {.idle_timeout = 50ms}));
   CHECK_THROWS_WITH(all.add("b", {.state_max = 1}), "state_max is 1; it must be 1024 to 268435456");
 }
 
