@@ -302,8 +302,8 @@ class LIFERING_API cluster {
   ///
   /// We are ready if our phase is `serving`, and parts such as `ownership` can answer requests,
   /// except:
-  ///   - until our first join has ended, for 10 s after start() at most, and then for as long as
-  ///     our seeds turn us away, as for a wrong encryption key. We would own every key;
+  ///   - until our first join has ended, for 10 s after start() at most. If a seed with our cluster
+  ///     id has refused that join, as for a wrong encryption key, then until the refusals end;
   ///   - while our peers refuse us, or our protocol is more than 3 s behind its schedule;
   ///   - with `options::serve_alone` off, while we are isolated or all our peers have failed,
   ///     unless we hold keys by a lease of `ownership`.

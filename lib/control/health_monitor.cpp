@@ -34,8 +34,12 @@ verdict health_monitor::latest(scope asked, std::chrono::milliseconds patience) 
   const bool is_running = monitor(cluster_).running();
   base::unique_lock lock(mutex_);
   if (is_running && !refreshing_since_ && clock::now() >= due_[static_cast<std::size_t>(asked)]) {
-    refresher_ = base::start_thread("lifering-http", [this, asked] { refresh(asked); });
-    refreshing_since_ = clock::now();
+    try {
+      refresher_ = base::start_thread("lifering-http", [this, asked] { refresh(asked); });
+      refreshing_since_ = clock::now();
+    } catch (const std::system_error&) {
+      // A process that is out of threads needs its metrics most, so the last survey has to do.
+    }
   }
   if (refreshing_since_) {
     refreshed_.wait_until(lock, *refreshing_since_ + patience,

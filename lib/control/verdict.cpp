@@ -182,8 +182,7 @@ verdict judge(cluster& asker, const survey& heard, const member_list& members, a
   add_fault_of(made, "failed", missed[member_state::failed], " has failed", " have failed");
   member_names silent = heard.silent;
   std::erase_if(silent, [&](const std::string& name) {
-    const member* present = members.find(name);
-    return !present || present->weight.owns_nothing() || made.unhealthy.contains(name);
+    return !members.find(name) || made.unhealthy.contains(name);
   });
   add_fault_of(made, "silent", silent, " does not answer", " do not answer");
   add_conditions(made, asker, heard);

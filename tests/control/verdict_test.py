@@ -19,7 +19,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 from servers import HOST, PATIENCE, eventually, freeze
 
 AGENT = sys.argv.pop(1)
-LIFERING = sys.argv.pop(1) if "/" in sys.argv[1] else None
+LIFERING = sys.argv.pop(1) if sys.argv[1:] and "/" in sys.argv[1] else None
 
 
 class Agent:
@@ -112,7 +112,7 @@ class Verdicts(Case):
         self.check_verdict(a)
         c.post("/leave")
         self.check_verdict(a, "only 2 of the 3 members")
-        self.assertIn("But the cluster is unhealthy", eventually(lambda: a.why("b")["findings"][0]["explanation"]))
+        eventually(lambda: "But the cluster is unhealthy" in a.why("b")["findings"][0]["explanation"])
 
     @unittest.skipIf(b"__ubsan" in pathlib.Path(AGENT).read_bytes(), "that sanitizer needs descriptors to check a type")
     def test_a_fault_that_only_a_peer_knows_of(self):
@@ -133,6 +133,12 @@ class Verdicts(Case):
         self.assertEqual(a.why("c")["findings"][0]["cause"], "process_gone")
         a.post("/forget?name=c")
         eventually(lambda: a.get("/status")["well"])
+
+    def test_an_observer_that_hangs_is_not_taken_for_a_fault_of_its_neighbour(self):
+        a, b, c = self.trio(own=lambda name: ("--weight", "0") if name == "c" else ())
+        freeze(c.process, True)
+        self.addCleanup(freeze, c.process, False)
+        eventually(lambda: b.get("/status")["problems"] == ['"c" does not answer'], lambda: b.get("/status"))
 
     def test_no_member_owns_keys(self):
         agents = self.trio()

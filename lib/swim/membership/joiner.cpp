@@ -140,8 +140,7 @@ void joiner::report(const endpoint& address, const stream_outcome& how) {
   report(address.to_string(), how.error && !how.met_ourselves ? how.why() : "");
   if (how.met_ourselves || !is_refusal(how)) return;
   refusal_ = how.error;
-  // A member that is alone tries its seeds at least five times in this period; see pause().
-  refusal_counts_until_ = shared_.now + 60 * shared_.probe_interval();
+  reconnects_since_refusal_ = 0;
 }
 
 /// Records why a seed failed. An empty reason removes the seed's report.
@@ -454,6 +453,8 @@ void joiner::advance() {
 }
 
 void joiner::reconnect() {
+  // This counts attempts and not time, since a pause of our process says nothing about the seeds.
+  if (refusal_ && ++reconnects_since_refusal_ > 5) refusal_.clear();
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.others() == 0;
   missing_ = failed != no_row || is_alone || shared_.is_refused() || awaits_bootstrap();

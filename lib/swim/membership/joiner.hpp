@@ -96,9 +96,7 @@ class joiner {
 
   /// The error with which a seed of our own cluster has lately turned us away, such as wrong_key.
   /// It outlasts a restart of that seed, but not its disappearance.
-  std::error_code recent_refusal() const noexcept {
-    return shared_.now < refusal_counts_until_ ? refusal_ : std::error_code();
-  }
+  std::error_code recent_refusal() const noexcept { return refusal_; }
 
   /// Whether the pending join has sent a view_compare to this address.
   bool awaits_answer_from(const endpoint& address) const noexcept;
@@ -166,7 +164,7 @@ class joiner {
   record_ptr seen_alone_;
   std::vector<seed_report> reports_;
   std::error_code refusal_;
-  base::time_point refusal_counts_until_{};
+  unsigned reconnects_since_refusal_ = 0;
   /// The seeds whose addresses we contact when they become known. A lookup may take longer than a
   /// whole join, and than the pause between reconnects.
   std::set<std::string> lookups_pending_;
