@@ -14,7 +14,7 @@ using namespace std::chrono_literals;
 
 constexpr duration start_pause_min = 50ms;
 constexpr duration start_pause_max = 2s;
-constexpr duration start_trouble_shown_for = 5s;
+constexpr duration trouble_shown_for = 5s;
 
 /// A key whose `release` has failed is served for this long before the next attempt.
 constexpr duration served_pause_min = 1s;
@@ -23,18 +23,19 @@ constexpr duration served_pause_max = 20s;
 constexpr duration unserved_pause_min = 20ms;
 constexpr duration unserved_pause_max = 500ms;
 
-/// A `release` that fails quickly may just have met a stale connection. So it is repeated once
-/// before it defers the move of a whole shard.
+/// One failure of `release` must not send the released keys of a whole shard back into service. So
+/// the call is made up to this often, as long as it fails quickly or other calls succeed.
+constexpr unsigned release_attempts_max = 3;
 constexpr duration quick_failure_max = 300ms;
 
 /// For about how long a draining shard keeps new requests out at first; see keeper::turn_gate().
 constexpr duration first_gate_period = 80ms;
 
-/// No call is taken for hung sooner than this; see keeper::hangs_at().
-constexpr duration hung_after_min = 250ms;
-/// For each lane, how many calls can be hung. Each may have a thread, so further ones keep their
-/// places. Only those of `acquire` can outnumber the keys that we hold.
-constexpr std::array<std::size_t, 3> hung_calls_max{8192, 8192, 1024};
+/// Each hung call may have a thread. So urgent calls make way no faster than one in this time.
+constexpr duration time_per_hung_call = 1ms;
+constexpr duration first_hung_after = 1s;
+/// Clients choose the keys, so further hung calls of `acquire` keep their places.
+constexpr std::size_t hung_acquires_max = 1024;
 
 std::string name_of(handler_kind kind) {
   return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
@@ -55,6 +56,7 @@ keeper::keeper(const settings& given, leases& shards, base::rng random)
       worn_out_(given.shard_bits) {}
 
 void keeper::backoff::fail(time_point now, duration least, duration most) {
+  ++failures;
   pause = std::min(std::max(2 * pause, least), most);
   until = now + pause;
 }
@@ -87,7 +89,8 @@ void keeper::keep_active(std::string_view key, time_point now) {
 void keeper::deactivate(std::string_view key, time_point now) {
   key_state& state = find_or_add(key);
   state.is_kept = false;
-  if (state.tenure) state.tenure->is_deactivated = true;
+  if (state.tenure && !std::exchange(state.tenure->is_deactivated, true))
+    state.tenure->release_backoff = {};
   step(state, now);
 }
 
@@ -114,14 +117,17 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
         end_tenure(key);
         break;
       }
-      if (++counters_.acquired == 1) start_trouble_ = {};
-      if (tenure.standing == standing::lost) ++counters_.lost;
-      held.is_live ? call(key, stage::starting, now) : end_turn(tenure, stage::paused, now);
+      if (tenure.standing != standing::lost && ++counters_.acquired == 1) trouble_ = {};
+      if (held.is_live) {
+        call(key, stage::starting, now);
+      } else {
+        end_turn(tenure, stage::paused, now);
+      }
       break;
     case stage::starting:
       if (!outcome) {
         note_start_failure(key, outcome, now);
-        call(key, stage::pausing, now);
+        call(key, stage::stopping, now);
         break;
       }
       end_turn(tenure, stage::active, now);
@@ -130,16 +136,16 @@ void keeper::finished(const holding& held, const result<>& outcome, time_point n
       // The requests that have waited for it get in, even if the key has to go again by now.
       if (held.is_live && shards_[key.shard].phase != shard_phase::closing) admit_all(key);
       break;
-    case stage::stopping:
-      held.is_live&& has_to_go(key, now) ? call(key, stage::releasing, now)
-                                         : end_turn(tenure, stage::paused, now);
-      break;
     case stage::releasing:
       if (outcome) return release_succeeded(key, now);
-      release_failed(key, now);
+      release_failed(key, outcome, now);
       break;
     default:
-      end_turn(tenure, stage::paused, now);
+      if (tenure.lane == release_lane && held.is_live && has_to_go(key, now)) {
+        call(key, stage::releasing, now);
+      } else {
+        end_turn(tenure, stage::paused, now);
+      }
   }
   step(key, now);
 }
@@ -151,7 +157,7 @@ time_point keeper::advance(time_point now) {
   if (now >= gives_up_at()) give_up(now);
   while (!timers_.empty() && timers_.begin()->first <= now)
     step(*timers_.begin()->second, now);
-  for (const lane_id id : {job_lane, release_lane, acquire_lane}) {
+  for (const lane_id id : {stop_lane, restart_lane, release_lane, acquire_lane}) {
     for (lane& its = lanes_[id]; now >= hangs_at(id); ++its.hung)
       its.places.extract(its.places.begin()).mapped()->tenure->place.reset();
   }
@@ -164,7 +170,7 @@ time_point keeper::advance(time_point now) {
   const shard_set going = leases_.to_give(now) | worn_out_;
   for (auto each = moving_.begin(); each != moving_.end();)
     wake_at(advance_move(*each++, going, now));  // That may erase the shard from the set.
-  for (const lane_id id : {job_lane, release_lane, acquire_lane}) {
+  for (const lane_id id : {stop_lane, restart_lane, release_lane, acquire_lane}) {
     fill_places(id, now);
     wake_at(hangs_at(id));
   }
@@ -185,10 +191,11 @@ time_point keeper::advance(time_point now) {
 // --- The lease and the shards ---
 
 /// Calls `change` with each key of the shard that has a tenure, and steps all keys.
-void keeper::visit_keys(shard& home, time_point now, auto change) {
+template <class Change>
+void keeper::visit_keys(shard& home, time_point now, Change change) {
   for (auto each = home.keys.begin(); each != home.keys.end();) {
     key_state& key = (each++)->second;  // step() may erase it.
-    if (key.tenure) change(key);
+    if (key.tenure) static_cast<void>(change(key));
     step(key, now);
   }
 }
@@ -220,17 +227,17 @@ void keeper::follow_lease(time_point now) {
   followed_revision_.reset();
   for (shard& home : shards_) {
     if (home.phase == shard_phase::closing) home.since = now;  // No release could run meanwhile.
-    visit_keys(home, now, [](key_state&) {});
+    visit_keys(home, now);
   }
 }
 
 void keeper::follow_shards(time_point now) {
   for (shard_id id = 0; id < shards_.size(); ++id) {
     shard& home = shards_[id];
-    if (const route way = leases_.route_of(id, has_lease_);
-        home.holder != (way.needs_fresh_list ? nullptr : way.to)) {
+    const route way = leases_.route_of(id, has_lease_);
+    if (const auto holder = way.needs_fresh_list ? nullptr : way.to; holder != home.holder) {
       const base::unique_lock lock(home.mutex);
-      home.holder = way.needs_fresh_list ? nullptr : way.to;
+      home.holder = holder;
     }
     const std::uint64_t epoch = leases_.epoch(id);
     if (std::exchange(home.epoch, epoch) == epoch) continue;
@@ -298,10 +305,10 @@ void keeper::begin_moves(time_point now) {
   };
   const lane& releases = lanes_[release_lane];
   // Outside a leave, a database that hangs must not take one key after the other out of service.
-  const std::size_t hung = is_leaving() ? 0 : releases.hung;
+  const std::size_t hung = has_deadline() ? 0 : releases.hung;
   const std::size_t places = free_places(release_lane, now);
   const std::size_t keys_max =
-      std::max(pace_.limit(now).keys, is_leaving() ? settings_.calls_max : 0);
+      std::max(pace_.limit(now).keys, has_deadline() ? settings_.calls_max : 0);
   const auto is_full = [&] {
     const std::size_t waiting =
         releases.queues[awaited].size() + releases.queues[ordinary].size() + hung;
@@ -314,7 +321,7 @@ void keeper::begin_moves(time_point now) {
 
   (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
     const shard& home = shards_[id];
-    const bool may_begin = is_leaving() ? home.is_served() : home.phase == shard_phase::open;
+    const bool may_begin = has_deadline() ? home.is_served() : home.phase == shard_phase::open;
     if (!may_begin || (home.holdings > 0 && (is_full() || !has_lease_))) return;
     begin_move(id, now);
     count(home);
@@ -347,7 +354,8 @@ time_point keeper::advance_move(shard_id id, const shard_set& going, time_point 
     leases_.released(id);
     return base::never;
   }
-  if (is_leaving() || !has_lease_) return base::never;
+  if (leases_.is_leaving()) moving_.erase(id);  // Until its last key has gone.
+  if (has_deadline() || !has_lease_) return base::never;
 
   // The limit grows by the slowest release, so a shard moves in the end however slow its keys are.
   const time_point deadline = home.since + settings_.release_timeout + home.slowest_release;
@@ -397,7 +405,6 @@ time_point keeper::drain(shard_id id, time_point now) {
   visit_keys(home, now, [&](key_state& key) {
     key.tenure->release_backoff = {};
     if (key.tenure->stage != stage::acquiring) return end_guards(key);
-    mark_stuck(key, now);
     mark_lost(key, now);  // It has no state yet that would be worth waiting for.
   });
   return base::never;
@@ -418,7 +425,7 @@ void keeper::turn_gate(shard& home, time_point now) {
           : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
   ++home.gate_turns;
   set_shut(home, !home.is_shut || now >= half_time);
-  visit_keys(home, now, [](key_state&) {});
+  visit_keys(home, now);
 }
 
 void keeper::defer_move(key_state& blocker, time_point now) {
@@ -428,7 +435,7 @@ void keeper::defer_move(key_state& blocker, time_point now) {
   shard& home = shards_[blocker.shard];
   set_phase(blocker.shard, shard_phase::deferred, now);
   home.blocker = &blocker;
-  visit_keys(home, now, [](key_state&) {});
+  visit_keys(home, now);
 }
 
 // --- One key ---
@@ -482,7 +489,7 @@ void keeper::step_tenure(key_state& key, time_point now) {
 
   const bool is_active = tenure.stage == stage::active && tenure.held->is_live;
   const bool is_draining = home.phase == shard_phase::draining;
-  const bool is_deactivating = tenure.is_deactivated && !tenure.release_backoff.has_failed();
+  const bool is_deactivating = tenure.is_deactivated && tenure.release_backoff.failures == 0;
   if (is_active && (is_deactivating || (is_draining && home.is_shut))) tell_to_stop(tenure);
   set_open(key, is_active && !is_deactivating &&
                     (is_draining || (home.is_served() && tenure.standing == standing::good)));
@@ -557,10 +564,9 @@ void keeper::mark_lost(key_state& key, time_point now) {
   tell_to_stop(tenure);
   tenure.standing = standing::lost;
   tenure.held->is_live = false;
-  shard& home = shards_[key.shard];
-  --home.holdings;
+  drop_holding(key.shard);
   // Its job gets as much time to stop as it would have had at the end of the lease.
-  if (tenure.stage != stage::paused) home.kept_until = now + settings_.lease / 8;
+  if (tenure.stage != stage::paused) shards_[key.shard].kept_until = now + settings_.lease / 8;
   if (tenure.stage == stage::acquiring) return;
   ++counters_.lost;
   if (leases_.is_leaving()) ++counters_.lost_in_leave;
@@ -569,9 +575,13 @@ void keeper::mark_lost(key_state& key, time_point now) {
 void keeper::end_tenure(key_state& key) {
   key.tenure->held->is_live = false;
   tell_to_stop(*key.tenure);
-  if (key.tenure->standing != standing::lost) --shards_[key.shard].holdings;
+  if (key.tenure->standing != standing::lost) drop_holding(key.shard);
   key.tenure.reset();
   --counters_.active;
+}
+
+void keeper::drop_holding(shard_id id) {
+  if (--shards_[id].holdings == 0 && shards_[id].phase == shard_phase::closing) moving_.insert(id);
 }
 
 time_point keeper::next_step_of(const key_state& key, time_point now) const {
@@ -582,7 +592,7 @@ time_point keeper::next_step_of(const key_state& key, time_point now) const {
   at(key.start_backoff.until);
   if (!key.tenure) {
     // The pause grows only if the next attempt still finds it.
-    if (key.start_backoff.has_failed()) at(key.start_backoff.until + 2 * start_pause_max);
+    if (key.start_backoff.failures > 0) at(key.start_backoff.until + 2 * start_pause_max);
     return next;
   }
   const tenure_state& tenure = *key.tenure;
@@ -598,8 +608,8 @@ time_point keeper::next_step_of(const key_state& key, time_point now) const {
 
 std::optional<handler_kind> keeper::handler_in(stage current) {
   using enum handler_kind;
-  constexpr std::array<std::optional<handler_kind>, 8> by_stage{
-      acquire, start, std::nullopt, std::nullopt, stop, release, stop, std::nullopt};
+  constexpr std::array<std::optional<handler_kind>, 7> by_stage{
+      acquire, start, std::nullopt, std::nullopt, stop, release, std::nullopt};
   return by_stage.at(static_cast<std::size_t>(current));
 }
 
@@ -633,21 +643,25 @@ void keeper::note_start_failure(key_state& key, const result<>& error, time_poin
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept)) return;
   const char* const what = key.is_kept ? "the job doesn't start for "
                                        : "acquire has never succeeded here, and fails for ";
-  start_trouble_ = {what + base::quoted(*key.name) + ": " + error.message,
-                    now + start_trouble_shown_for};
+  trouble_ = {what + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
 }
 
-void keeper::release_failed(key_state& key, time_point now) {
+void keeper::release_failed(key_state& key, const result<>& error, time_point now) {
   tenure_state& tenure = *key.tenure;
+  backoff& retry = tenure.release_backoff;
   const duration took = now - tenure.since;
   end_turn(tenure, stage::paused, now);
   if (!tenure.held->is_live) return;  // The end of the lease may have been the cause.
-  const bool is_closing = shards_[key.shard].phase == shard_phase::closing;
-  const bool is_mishap = took < quick_failure_max && !tenure.release_backoff.has_failed();
-  if (is_closing && (is_leaving() || is_mishap))
-    return tenure.release_backoff.fail(now, unserved_pause_min, unserved_pause_max);
-  tenure.release_backoff.fail(now, std::max(took, served_pause_min), served_pause_max);
-  if (is_closing) defer_move(key, now);
+  const shard& home = shards_[key.shard];
+  const bool may_be_chance = retry.failures + 1 < release_attempts_max &&
+                             (took < quick_failure_max || pace_.succeeded_at() > now - took);
+  if (home.phase == shard_phase::closing && (has_deadline() || may_be_chance))
+    return retry.fail(now, unserved_pause_min, unserved_pause_max);
+  retry.fail(now, std::max(took, served_pause_min), served_pause_max);
+  if (home.phase == shard_phase::closing) defer_move(key, now);
+  if (home.phase == shard_phase::open)
+    trouble_ = {"release fails for " + base::quoted(*key.name) + ": " + error.message,
+                retry.until + trouble_shown_for};
 }
 
 void keeper::release_succeeded(key_state& key, time_point now) {
@@ -683,22 +697,23 @@ auto keeper::due_queue(const key_state& key, time_point now) const
   const tenure_state& tenure = *key.tenure;
   if (tenure.stage != stage::active && tenure.stage != stage::paused) return std::nullopt;
   const bool is_paused = tenure.stage == stage::paused;
-  if (is_paused ? may_start : !tenure.held->is_live) return {{job_lane, rank}};
+  if (is_paused && may_start) return {{restart_lane, rank}};
+  if (!is_paused && !tenure.held->is_live) return {{stop_lane, rank}};
   if (has_lease_ && has_to_go(key, now) && !(is_paused && tenure.held->has_valid_guards())) {
     const bool goes_last =
-        tenure.release_backoff.has_failed() && (is_leaving() || home.is_served());
+        tenure.release_backoff.failures > 0 && (has_deadline() || home.is_served());
     return {{release_lane, goes_last ? repeated : rank}};
   }
   if (!is_paused && tenure.standing != standing::good && home.is_served())
-    return {{job_lane, rank}};
+    return {{stop_lane, rank}};
   return std::nullopt;
 }
 
 std::size_t keeper::free_places(lane_id id, time_point now) {
   std::size_t limit = settings_.calls_max;
-  if (id == release_lane && !is_leaving()) limit = std::min(limit, pace_.limit(now).calls);
-  const lane& its = lanes_[id];
-  const std::size_t taken = its.places.size() + its.hung - std::min(its.hung, hung_calls_max[id]);
+  if (id == release_lane && !has_deadline()) limit = std::min(limit, pace_.limit(now).calls);
+  std::size_t taken = lanes_[id].places.size();
+  if (id == acquire_lane) taken += std::max(lanes_[id].hung, hung_acquires_max) - hung_acquires_max;
   return limit - std::min(limit, taken);
 }
 
@@ -706,18 +721,22 @@ std::size_t keeper::free_places(lane_id id, time_point now) {
 time_point keeper::hangs_at(lane_id id) const {
   if (lanes_[id].places.empty()) return base::never;
   const time_point began_at = lanes_[id].places.begin()->first;
-  if (id != release_lane) return began_at + settings_.handler_timeout;
-  // A leave can't wait long for that. If other calls have succeeded meanwhile, and all of them much
-  // sooner, then this one is in no queue, but its database is silent.
-  const bool is_overtaken = is_leaving() && pace_.succeeded_at() > began_at;
+  const duration soon = static_cast<int>(settings_.calls_max) * time_per_hung_call;
+  // Another member may be about to start the jobs that wait for `stop`.
+  if (id != release_lane) return began_at + (id == stop_lane ? soon : settings_.handler_timeout);
+  // A leave can't wait either. If other calls succeed, and all of them much sooner, then this one
+  // is in no queue, but its database is silent. Only the first such call gets the benefit of the
+  // doubt.
+  const duration in_leave = lanes_[id].hung > 0 ? soon : std::max(soon, first_hung_after);
+  const bool is_left_behind = has_deadline() && pace_.succeeded_at() + 4 * soon > began_at;
   return began_at +
-         std::max(3 * pace_.slowest(), is_overtaken ? hung_after_min : settings_.release_timeout);
+         std::max(3 * pace_.slowest(), is_left_behind ? in_leave : settings_.release_timeout);
 }
 
 void keeper::fill_places(lane_id id, time_point now) {
   for (const priority rank : {awaited, ordinary, repeated}) {
     // Repeats may hang, and must leave places for the keys whose guards haven't ended yet.
-    const std::size_t reserved = rank == repeated && is_leaving() ? settings_.calls_max / 4 : 0;
+    const std::size_t reserved = rank == repeated && has_deadline() ? settings_.calls_max / 4 : 0;
     for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
       key_state& key = *queue.front();
       // Much may have happened while it was waiting. Keys whose requests have given up leave the
@@ -751,9 +770,9 @@ void keeper::begin_turn(key_state& key, lane_id id, time_point now) {
   if (id == acquire_lane) return call(key, stage::acquiring, now);
   if (tenure.stage == stage::paused) {
     tenure.held->is_live = true;
-    return call(key, id == job_lane ? stage::starting : stage::releasing, now);
+    return call(key, id == restart_lane ? stage::starting : stage::releasing, now);
   }
-  if (id == job_lane) return call(key, stage::pausing, now);
+  if (id == stop_lane) return call(key, stage::stopping, now);
   tenure.stage = stage::draining;
   tenure.since = now;
 }
@@ -843,8 +862,8 @@ std::vector<std::string> keeper::unreleased_keys() const {
   return keys;
 }
 
-std::string keeper::start_trouble(time_point now) const {
-  return now < start_trouble_.second ? start_trouble_.first : "";
+std::string keeper::trouble(time_point now) const {
+  return now < trouble_.second ? trouble_.first : "";
 }
 
 std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const {
@@ -859,7 +878,7 @@ std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const
   };
   const auto is_unreleased = [this](const key_state& key) {
     return shards_[key.shard].blocker == &key ||
-           (key.tenure->is_deactivated && key.tenure->release_backoff.has_failed());
+           (key.tenure->is_deactivated && key.tenure->release_backoff.failures > 0);
   };
   const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
   std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
@@ -867,8 +886,8 @@ std::vector<held_key> keeper::list_keys(std::size_t limit, time_point now) const
   });
   keys.erase(shown, keys.end());
 
-  constexpr std::array stage_names{"acquiring", "starting",  "active",  "draining",
-                                   "stopping",  "releasing", "pausing", "paused"};
+  constexpr std::array stage_names{"acquiring", "starting",  "active", "draining",
+                                   "stopping",  "releasing", "paused"};
   std::vector<held_key> rows;
   for (const key_state* key : keys) {
     const tenure_state& tenure = *key->tenure;

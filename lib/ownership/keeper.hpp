@@ -5,14 +5,11 @@
 // A tenure goes through these stages. A handler runs in those that are marked with a star.
 //
 //     acquiring* --> starting* --> active --> draining --> stopping* --> releasing* --> (ended)
-//                      ^   | fails   | told to stop                        | fails
-//                      |   v         v                                     |
-//                      |   pausing* <-                                     |
-//                      |   v                                               |
-//                      +-- paused <----------------------------------------+
+//                        ^                                     | need not go   | fails
+//                        +------------- paused <---------------+---------------+
 //
-// Both `stopping` and `pausing` call the handler `stop`. A paused key goes to `releasing` directly
-// when it has to go. A lost key is paused like any other, and then ends.
+// A key also goes to `stopping` if `start` fails, if its lease runs out, and if it is lost. A
+// paused key goes to `releasing` directly when it has to go, and ends if it is lost.
 //
 // Invariant: a holding is valid only while `leases` holds its shard with the same epoch, and the
 // lease has not ended. It holds because a shard is reported as released only when none of its keys
@@ -26,6 +23,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <lifering/detail/extension.hpp>
 #include <lifering/error.hpp>
 #include <map>
@@ -121,8 +119,8 @@ class keeper {
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_; }
   /// For each shard whose move is deferred, the key that could not be released.
   std::vector<std::string> unreleased_keys() const;
-  /// Names a job that doesn't start, or says that `acquire` has never succeeded. Else empty.
-  std::string start_trouble(time_point now) const;
+  /// Names a key whose handler keeps failing although no move waits for it. Else empty.
+  std::string trouble(time_point now) const;
   /// At most `limit` keys: the stuck and unreleased ones first, then others in a change, each the
   /// oldest first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
@@ -133,7 +131,7 @@ class keeper {
 
   /// See the picture above. A `draining` key takes no requests, and waits for its guards. A
   /// `paused` one has its state in memory, and its job is stopped.
-  enum class stage { acquiring, starting, active, draining, stopping, releasing, pausing, paused };
+  enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
 
   /// A key that was told to stop is served again only after `stop` and `start`, with a new token.
   enum class standing : std::uint8_t { good, told_to_stop, lost };
@@ -141,7 +139,8 @@ class keeper {
   /// A key waits for a place in a lane, and keeps it for a *turn*, which ends when it is `active`
   /// or `paused`. Each lane has its own places, so calls that hang in one don't hold up the others.
   enum lane_id : std::uint8_t {
-    job_lane,      ///< Pauses a key, or starts a paused one.
+    stop_lane,     ///< Calls `stop` for a key that is not being released.
+    restart_lane,  ///< Calls `start` for a paused key.
     release_lane,  ///< Waits for the guards, and calls `stop` and `release`.
     acquire_lane,  ///< Calls `acquire` and `start`.
     lane_count
@@ -157,9 +156,9 @@ class keeper {
 
   /// The pauses between the calls of a handler that keeps failing.
   struct backoff {
-    bool has_failed() const { return pause != duration{}; }
     void fail(time_point now, duration least, duration most);
 
+    unsigned failures = 0;
     duration pause{};
     time_point until{};
   };
@@ -242,12 +241,13 @@ class keeper {
   void follow_shards(time_point now);
   void set_phase(shard_id id, shard_phase phase, time_point now);
   void set_shut(shard& home, bool is_shut);
-  void visit_keys(shard& home, time_point now, auto change);
+  template <class Change = std::identity>
+  void visit_keys(shard& home, time_point now, Change change = {});
 
   // Moves.
   time_point gives_up_at() const;
   /// Whether our shards have to go even if their keys can't be released.
-  bool is_leaving() const { return gives_up_at() != base::never; }
+  bool has_deadline() const { return gives_up_at() != base::never; }
   void give_up(time_point now);
   void begin_moves(time_point now);
   void begin_move(shard_id id, time_point now);
@@ -271,6 +271,7 @@ class keeper {
   std::string describe_stuck(const key_state& key, time_point now) const;
   void mark_lost(key_state& key, time_point now);
   void end_tenure(key_state& key);
+  void drop_holding(shard_id id);
   time_point next_step_of(const key_state& key, time_point now) const;
 
   // Its handlers.
@@ -278,7 +279,7 @@ class keeper {
   time_point handler_deadline(const tenure_state& tenure) const;
   void call(key_state& key, stage next, time_point now);
   void note_start_failure(key_state& key, const result<>& error, time_point now);
-  void release_failed(key_state& key, time_point now);
+  void release_failed(key_state& key, const result<>& error, time_point now);
   void release_succeeded(key_state& key, time_point now);
 
   // The lanes.
@@ -308,7 +309,7 @@ class keeper {
   std::optional<std::uint64_t> followed_revision_;
 
   std::vector<shard> shards_;
-  std::set<shard_id> moving_;  ///< Deferred, draining or closing.
+  std::set<shard_id> moving_;  ///< Those that advance_move() has to look at.
   shard_set worn_out_;         ///< Those that have used up their epoch.
 
   keys_by_time timers_;
@@ -316,7 +317,7 @@ class keeper {
   release_pace pace_;
   std::size_t running_calls_ = 0;
   std::set<std::string, std::less<>> stuck_;
-  std::pair<std::string, time_point> start_trouble_;  ///< The last one, and until when to show it.
+  std::pair<std::string, time_point> trouble_;  ///< The last one, and until when to show it.
   std::map<request_id, waiting_request> requests_;
   std::set<std::pair<time_point, request_id>> request_deadlines_;
 };

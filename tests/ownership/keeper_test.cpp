@@ -126,7 +126,7 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
     const handler_behaviour sick =
         any_of(handler_behaviour{2ms, false}, handler_behaviour{3s, false}, handler_behaviour{1h});
     const duration healthy = any_of(1ms, 20ms, 100ms);
-    const std::size_t calls_max = any_of(64U, 256U);
+    const std::size_t calls_max = any_of(healthy < 100ms ? 16U : 64U, 256U);
     world.jobs = simulator::numbered("job-", keys);
     auto& only = *world.start_group(1, {.shard_bits = 8, .calls_max = calls_max}).front();
     release_as(world, [=](int key) { return key % one_in ? handler_behaviour{healthy} : sick; });
@@ -410,6 +410,7 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
   world.start_clients({"job-0"}, 100ms);
   world.run_for(100s);
   CHECK(only.keys.list_keys(1, world.clock_of(only)).at(0).stage == "unreleased");
+  CHECK(only.keys.trouble(world.clock_of(only)).starts_with("release fails for \"job-0\""));
   world.application = {};
   world.run_for(21s);
   CHECK(only.keys.count().released == 1);
@@ -427,7 +428,7 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
   world.run_for(5s);
   world.stores[0].is_down = false;
   world.run_for(30s);
-  CHECK(only.keys.start_trouble(world.clock_of(only)) ==
+  CHECK(only.keys.trouble(world.clock_of(only)) ==
         "the job doesn't start for \"job-0\": the database is down");
   world.request(only, "job-0");
   world.run_for(20ms);
@@ -441,6 +442,42 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
     CHECK(time_to_leave(world, only) < 1s);
     CHECK(only.keys.count().released == world.jobs.size());
   }
+}
+
+TEST_CASE("a shard with many keys moves although some releases fail by chance") {
+  const duration fails_after = GENERATE(2ms, 350ms);
+  simulator world(1);
+  world.jobs = simulator::numbered("job-", 400);
+  simulator::process& giver = *world.start_group(1, {.shard_bits = 2}).front();
+  release_as(world, [&](int) {
+    return world.random.chance(1, 10) ? handler_behaviour{fails_after, false} : handler_behaviour{};
+  });
+  giver.phase = lifering::member_phase::draining;
+  world.gossip_soon();
+  world.run_until([&] { return giver.shards.held().empty(); }, 30s);
+  CHECK(giver.keys.count().acquired < 2 * world.jobs.size());
+}
+
+TEST_CASE("calls of start or stop that hang don't keep other jobs running without a lease") {
+  const handler_kind hanging = GENERATE(handler_kind::start, handler_kind::stop);
+  simulator world(1);
+  simulator::process& only = *world.start_group(1, {.calls_max = 4}).front();
+  const auto outage = [&] {
+    world.stores[0].is_down = true;
+    world.run_for(4s);
+  };
+  outage();
+  int starts = 0, stops = 0;
+  world.job_control = [&](handler_kind kind, const std::string&) {
+    const bool hangs =
+        kind == hanging && (kind == handler_kind::start ? ++starts > 10 : ++stops < 9);
+    return hangs ? handler_behaviour{1h} : handler_behaviour{};
+  };
+  world.stores[0].is_down = false;
+  world.run_for(2s);
+  REQUIRE(only.running_jobs.size() > 10);
+  outage();
+  CHECK(std::ranges::includes(only.running_handlers, only.running_jobs));
 }
 
 TEST_CASE("a stop that hangs defers the move, and costs no state") {
@@ -581,11 +618,11 @@ TEST_CASE("after a failed acquire callers get its error, for a pause of at most 
   CHECK(world.clients.errors.back() == "the database is down");
   CHECK(world.calls(handler_kind::acquire) <= 16);
   CHECK(world.clients.longest_wait < 10ms);
-  CHECK(only.keys.start_trouble(world.clock_of(only)).ends_with(": the database is down"));
-  CHECK(only.keys.start_trouble(world.clock_of(only) + 10s).empty());
+  CHECK(only.keys.trouble(world.clock_of(only)).ends_with(": the database is down"));
+  CHECK(only.keys.trouble(world.clock_of(only) + 10s).empty());
   world.application = {};
   CHECK(world.run_until([&] { return world.clients.served > 0; }) <= 2050ms);
-  CHECK(only.keys.start_trouble(world.clock_of(only)).empty());
+  CHECK(only.keys.trouble(world.clock_of(only)).empty());
 }
 
 TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
