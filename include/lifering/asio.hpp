@@ -1,28 +1,17 @@
-// Completion tokens for standalone Asio from 1.18 on, and for Boost.Asio from 1.74 on. Include a
-// header of your Asio before this one, which then uses the same. Otherwise it takes standalone Asio
-// if that is installed. The library's own copy of Asio is private, so any version will do.
+// Completion tokens for standalone Asio from 1.18 on, and Boost.Asio from 1.74 on. Include your
+// Asio before this header, which otherwise prefers standalone Asio.
 //
-//     #include <boost/beast.hpp>
-//     #include <lifering/asio.hpp>
-//
-//     // In a coroutine:
-//     const auto entered = co_await lifering::async_enter(tenants, key, asio::use_awaitable);
 //     const auto price = co_await lifering::async_get(prices, item, asio::use_awaitable);
 //
-// Each `async_` function calls the callback form of the function with the same name (see
-// <lifering/callback.hpp>), and keeps Asio's rules:
-//   - The completion signature is `void(Result)`, with what the blocking form returns. So neither a
-//     future nor a coroutine throws. What the blocking form would throw, such as errc::not_started,
-//     is an error in the result here.
-//   - The handler is never called from within the `async_` function. It is posted to its associated
-//     executor, on which the operation counts as work. A plain function has none, and would run on
-//     a thread of Asio's system_executor, so pass it through asio::bind_executor().
-//   - From Asio 1.19 and Boost 1.77 on, a cancellation of any type through the handler's slot has
-//     the effect of pending_call::cancel().
-//   - The object must live until the operation has begun. With use_awaitable, that is when you
+// Each `async_` function wraps the callback form of the same name (<lifering/callback.hpp>):
+//   - The completion signature is `void(Result)`. What the blocking form would throw is an error in
+//     the result.
+//   - The handler is always posted to its associated executor, on which the operation counts as
+//     work. Give a plain function one with asio::bind_executor().
+//   - From Asio 1.19 and Boost 1.77 on, the handler's cancellation slot calls
+//     pending_call::cancel().
+//   - The object must live until the operation has begun, which with use_awaitable is when you
 //     await it. The other arguments are copied.
-//
-// async_call() does the same for a callback form that has no function of its own here.
 #pragma once
 
 #include <utility>  // Boost 1.74 needs it, and doesn't include it.
@@ -114,8 +103,8 @@ template <class Result>
 struct initiation {
   template <class Handler, class Begin>
   void operator()(Handler handler, Begin begin) const {
-    // The slot is filled first, because the handler may run on another thread as soon as the call
-    // has begun.
+    // The cancellation slot is filled first, because the handler may run on another thread as soon
+    // as the call has begun.
     std::shared_ptr<pending_call> to_cancel;
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
     if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {

@@ -1,28 +1,21 @@
-// Using lifering from an event loop. Every function of a member that can wait has a second form,
-// which takes a callback as its last argument and returns at once. It needs no Asio, so it suits
-// gRPC, libuv or a loop of your own. <lifering/asio.hpp> adapts it to completion tokens.
+// For event loops, functions that can wait have a second form, which takes a callback and returns
+// at once. <lifering/asio.hpp> adapts it to completion tokens.
 //
-//     tenants.enter(key, [request](lifering::result<lifering::entry> entered) {
+//     keys.enter(key, [request](lifering::result<lifering::entry> entered) {
 //       request->continue_with(std::move(entered));  // Quickly, or post it to your loop.
 //     });
 //
 // The callback is called exactly once, with what the blocking form would return:
-//   - If the answer is ready, as for a tenant that is held here or a hit in this member's memory,
-//     the callback runs inside the call, and the call allocates no more than the blocking form.
-//   - Otherwise it runs later on the member's thread "lifering-calls", which does nothing else. So
-//     no listener, handler or loader can hold it up. We never call it under a lock of ours.
-//   - A callback may make the next call. When 16 callbacks are nested on a thread, the next ready
-//     answer goes to "lifering-calls" too, so that a chain of any length can't overflow the stack.
-//   - An object that is destroyed ends its pending calls with an error, and waits for their
-//     callbacks and chains, unless a callback destroys it. So end a chain at errc::stopped.
+//   - If the answer is ready, as for a local cache hit, it runs inside the call. So don't hold a
+//     lock that it takes.
+//   - Otherwise it runs on the member's thread "lifering-calls", under no lock. Don't block there,
+//     since all later callbacks would wait.
+//   - A callback may make the next call. Such a chain can't overflow the stack.
+//   - A destructor fails its object's pending calls and waits for their callbacks, unless it runs
+//     in one. So end a chain at errc::stopped.
 //
-// What you must observe:
-//   - Don't hold a lock across the call if the callback takes that lock, since it may run inside
-//     the call. For the same reason, finish setting up what the callback uses before the call.
-//   - Don't block in a callback. All later answers of this member would wait behind it.
-//   - What the blocking form would throw, the callback form throws too, and the callback is then
-//     not called. An exception from your callback passes to the caller if it runs inside the call.
-//     On "lifering-calls" it is caught, logged and counted.
+// What the blocking form throws, this form throws too, without calling back. An exception from a
+// callback reaches the caller if it runs inside the call, and is otherwise logged.
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -33,9 +26,9 @@
 
 namespace lifering {
 
-/// The type of the last parameter of a callback form. Pass any function or function object that
-/// accepts a `Result`; it need not be copyable. It is moved or copied to the heap only if the
-/// answer comes later. This class only refers to your argument, so don't make variables of it.
+/// The parameter type for callbacks. Pass any callable that accepts a `Result`, even a move-only
+/// one. It goes to the heap only if the answer comes later. This class only refers to your
+/// argument, so don't store it.
 template <class Result>
 class callback {
  public:
@@ -58,16 +51,16 @@ class callback {
   std::unique_ptr<async_detail::kept_function<Result>> (*keep_)(void* function);
 };
 
-/// The handle of a call whose callback has yet to run. You need it only to cancel the call:
-/// destroying it changes nothing. Copies refer to the same call, and may outlive everything else.
+/// The handle by which a call with a callback can be canceled. Destroying it changes nothing. It
+/// may be copied, and may outlive the call.
 class pending_call {
  public:
-  /// A handle of no call, as it is returned when the callback has run inside the call.
+  /// An empty handle, as returned when the callback has already run.
   pending_call() = default;
 
-  /// Ends the call with errc::canceled, unless it has its answer already. Either way the callback
-  /// is called once, and never from within this function. What the call has begun may go on: a
-  /// join, a leave, a load or a change is not undone. Safe from any thread, and more than once.
+  /// Ends the call with errc::canceled, unless it already has its answer. The callback still runs
+  /// once, never inside this function. Work that has begun is not undone. Thread-safe and
+  /// idempotent.
   void cancel() const {
     if (const auto call = call_.lock()) call->cancel();
   }

@@ -1,41 +1,21 @@
-// Placements that agree with other systems. With them, a ring names the same owner for every key as
-// nginx, HAProxy, a memcached client, Envoy, Redis Cluster or a Kafka producer does. This is a
-// separate library: link `lifering::compat`, or `lifering-compat` with pkg-config.
+// *Foreign placements* name the same owner for every key as nginx, HAProxy, a memcached client,
+// Envoy, Redis Cluster or Kafka does. Link `lifering::compat`.
 //
-//     lifering::compat::haproxy proxy;                     // hash-type consistent
-//     lifering::hash_ring ring{proxy.placement()};
+//     lifering::hash_ring ring{lifering::compat::haproxy{}.placement()};
 //     ring.assign({{"10.0.0.1:80"}, {"10.0.0.2:80"}});
-//     ring.owner("user:12345");                            // the server that HAProxy chooses
+//     ring.owner("user:12345");  // The server that HAProxy chooses.
 //
-// A placement can also be given as text, for example on a command line:
+// They inherit the other system's weaknesses. With weighted ketama, envoy_ring, maglev and all
+// modulo methods, adding or removing a node also moves keys between the others. A small weight may
+// get no keys. Every change of the nodes rebuilds the whole ring.
 //
-//     lifering::hash_ring ring{lifering::compat::parse("haproxy:hash=crc32,avalanche=on")};
-//
-// We call these foreign placements. Views, snapshots, replicas, diff() and clusters work with them
-// as with lifering's own, but they inherit the weaknesses of the other system:
-//   - Adding or removing one node may move keys between other nodes. This happens with weighted
-//     ketama, envoy_ring, maglev, and every method that takes a hash modulo the number of servers.
-//   - A node may get no keys at all, if its weight is rounded down to no points.
-//   - Every change rebuilds the whole ring, which is slower; see examples/guide/placements.md.
-//
-// Keys. Pass exactly the bytes that the other system hashes. If it first cuts a part out of a URI,
-// picks a header or changes the case, you must do the same. An empty key has no owner here, even if
-// it has one in the other system.
-//
-// Names. A node's name must be what the other system calls that server. If it can't be, map the
-// names with the field `ids`.
-//
-// Order. In some systems the owners depend on the order in which the servers are configured. The
-// field `order` gives that order, and nodes that it doesn't list follow, sorted by name. In a
-// cluster, whose members come and go, it is easiest to leave `order` empty and to sort the servers
-// by name in the other system's configuration. As with any placement, all members must use the same
-// parameters, or they are refused when they join.
-//
-// Weights. The other systems have whole-number weights. A node's weight there is its weight here
-// times the field `unit`: with a unit of 10, the weights 0.5 and 2 become 5 and 20. If the product
-// is not a whole number, the ring rounds it to the nearest one, but to at least 1.
-// placement_options::validate(nodes) reports such a weight, since the other system can't be
-// configured with it.
+// To get the same owners:
+//   - Pass exactly the bytes that the other system hashes. An empty key has no owner here.
+//   - Name each node as the other system does, or map the names with `ids`.
+//   - Give the configured order of the servers in `order`. Unlisted nodes follow by name, so in a
+//     cluster it is easiest to sort the other system's configuration by name.
+//   - Choose `unit` so that each weight times `unit` is the other system's whole-number weight.
+//     Fractions are rounded, to at least 1, and placement_options::validate(nodes) reports them.
 #pragma once
 
 #include <array>
@@ -62,17 +42,11 @@ struct server_id {
   friend bool operator==(const server_id&, const server_id&) = default;
 };
 
-/// The directives `hash KEY consistent` and `hash KEY` of nginx 1.22, and Perl's
-/// Cache::Memcached::Fast.
+/// The `hash` directive of nginx 1.22, and Perl's Cache::Memcached::Fast.
 ///
-/// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" are different
-/// servers. With `consistent`, adding or removing a server moves only that server's keys. The order
-/// of the servers then matters only if two of them have a point in common, which is very rare.
-/// owners(key, n) gives the order in which nginx tries the servers. Note that nginx doesn't hash at
-/// all if the key is empty or the upstream has only one server.
-///
-/// Beware of large weights: a server has 160 points for each unit of weight, so weight=1000000
-/// would fill the memory. A ring refuses more than 67,108,864 points.
+/// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" differ. owners()
+/// gives the order in which nginx tries the servers. Each unit of weight costs 160 points, so avoid
+/// huge weights.
 struct LIFERING_API nginx {
   /// The forms of nginx's `hash` directive.
   enum class methods : std::uint8_t {
@@ -85,31 +59,25 @@ struct LIFERING_API nginx {
   methods method = methods::consistent;  ///< The form to agree with.
   friend constexpr auto names_of(methods) { return std::array{"consistent", "modulo"}; }
 
-  /// The number of points of a server of weight 1, from 1 to 65536. nginx always uses 160. In the
-  /// Perl client this is `ketama_points`; only that client accepts fractional weights.
+  /// Points for each unit of weight, 1 to 65536. nginx always uses 160; the Perl client calls it
+  /// `ketama_points`.
   std::uint32_t points = 160;
 
   std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose `server` line differs from their name.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
 /// HAProxy's `hash-type consistent`, in versions 2.6 to 2.9 and from 3.3 on. Versions 3.0.0, 3.1.0
 /// and 3.2.0 compute different points for `key = id`; use `addr_port` with those.
 ///
-/// A key belongs to the nearest point, whether that lies before or after it. A server's points are
-/// computed from its number, its address or its GUID, and never from its name. ring_table::pick()
-/// with a factor of 1500 behaves like `hash-balance-factor 150`; the load limits then depend on the
-/// order of the servers, as they do in HAProxy.
-///
-/// When a key's owner is removed, the nearest point may be the one before the key. That point's
-/// server then becomes the first in the list of replicas, and with zones it may push another server
-/// out of that list.
+/// A server's points come from its number, address or GUID, never from its name. ring_table::pick()
+/// with a factor of 1500 behaves like `hash-balance-factor 150`, and then depends on `order`.
 struct LIFERING_API haproxy {
-  /// The hash functions that the other system offers.
+  /// The available hash functions.
   enum class hashes : std::uint8_t {
     sdbm,
     djb2,
@@ -131,8 +99,7 @@ struct LIFERING_API haproxy {
     /// The server's number. Two servers whose numbers are equal modulo 2^20 get the same points.
     id,
 
-    /// The server's IP address. Servers on the same address would get the same points, and some of
-    /// them no keys, so placement_options::validate(nodes) refuses them.
+    /// The server's IP address, which no other server may share.
     addr,
     addr_port,  ///< The server's IP address and port.
     guid,       ///< Since HAProxy 3.4. The server's GUID, as text.
@@ -145,13 +112,12 @@ struct LIFERING_API haproxy {
 
   /// How a server gets its number, from 1 to 2147483647, if `ids` doesn't give one.
   enum class numbers : std::uint8_t {
-    /// Servers are numbered from 1 in their order, as HAProxy does where no `id` is configured.
-    /// Beware: removing a server renumbers all that follow it, which moves about half of all keys.
+    /// Servers are numbered from 1 in order, as by HAProxy without `id`. Removing one renumbers
+    /// those after it, which moves about half of all keys.
     position,
 
-    /// The number is 1 + crc32(name) mod 1048575, or the next free one. Adding or removing a server
-    /// then moves only its own keys. Choose this if you generate HAProxy's configuration from the
-    /// members, and take each server's `id` from haproxy_numbers().
+    /// The number is 1 + crc32(name) mod 1048575, or the next free one, so a change moves only that
+    /// server's keys. Configure HAProxy with the ids from haproxy_numbers().
     name,
   };
   numbers number = numbers::position;  ///< How servers are numbered.
@@ -161,22 +127,19 @@ struct LIFERING_API haproxy {
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
-/// Returns each node's name and its server number, in the placement's order of servers, so that you
-/// can write HAProxy's configuration. The placement must come from haproxy::placement() (checked).
-/// Numbers that are not given in `ids` are all different.
+/// Returns each node's name and server number, in order, for HAProxy's configuration. Aborts unless
+/// the placement comes from haproxy::placement().
 LIFERING_API std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
     const placement_options& placement, std::span<const ring_node> nodes);
 
 /// The ketama placement of the memcached clients libmemcached 1.1 and twemproxy (nutcracker) 0.5.
 ///
-/// Name each node "HOST:PORT". As in those clients, only "HOST" is hashed if the port is 11211. If
-/// twemproxy's configuration gives a server a name, use that name instead. In the weighted form,
-/// the number of a server's points depends on all servers, so adding or removing one also moves
-/// some keys between the others.
+/// Name each node "HOST:PORT", or by its name in twemproxy's configuration if it has one. As in
+/// those clients, the port 11211 is not hashed.
 struct LIFERING_API ketama {
   /// The memcached clients that can be matched.
   enum class clients : std::uint8_t {
@@ -196,7 +159,7 @@ struct LIFERING_API ketama {
   distributions distribution = distributions::ketama;
   friend constexpr auto names_of(distributions) { return std::array{"ketama", "modula"}; }
 
-  /// The hash functions that the other system offers.
+  /// The available hash functions.
   enum class hashes : std::uint8_t {
     /// The client's default. For libmemcached that is md5 if `weighted` is set, and otherwise
     /// one_at_a_time. For twemproxy it is fnv1a_64.
@@ -204,9 +167,8 @@ struct LIFERING_API ketama {
     one_at_a_time,
     md5,
 
-    /// libmemcached's `crc` and twemproxy's `crc32`, which keep only 15 bits of the CRC-32. In the
-    /// weighted form that sends every key to the same server, so it is refused unless `allow_crc`
-    /// is set.
+    /// libmemcached's `crc` and twemproxy's `crc32`, which keep 15 bits. In the weighted form that
+    /// sends all keys to one server, so it needs `allow_crc`.
     crc,
     crc16,
     crc32a,  ///< The whole CRC-32.
@@ -220,8 +182,7 @@ struct LIFERING_API ketama {
     jenkins,
   };
 
-  /// The hash of keys. Some of these functions treat bytes from 0x80 up as negative on x86. We do
-  /// the same on every processor.
+  /// The hash function for keys. Bytes from 0x80 up are treated as on x86.
   hashes hash = hashes::automatic;
   friend constexpr auto names_of(hashes) {
     return std::array{"automatic", "one_at_a_time", "md5",      "crc",     "crc16",
@@ -229,47 +190,38 @@ struct LIFERING_API ketama {
                       "hsieh",     "murmur",        "murmur3",  "jenkins"};
   }
 
-  /// For libmemcached if `weighted` is false: the hash for the servers' points. libmemcached uses
-  /// the hash that was selected at the time when the servers were added. `automatic` means the same
-  /// as `hash`.
+  /// For unweighted libmemcached: the hash function for the servers' points, which is the one
+  /// selected when they were added. `automatic` means `hash`.
   hashes ring_hash = hashes::automatic;
 
   bool allow_crc = false;  ///< Accepts `crc`, to reproduce a client that is set up that way.
   bool spy = false;        ///< libmemcached's KETAMA_SPY, whose labels are "/HOST:PORT-i".
 
-  /// twemproxy's hash_tag: two bytes such as "{}". If a key contains them, only the text between
-  /// them is hashed. Empty means that whole keys are hashed.
+  /// twemproxy's hash_tag: empty, or two bytes such as "{}". If a key contains them, only the text
+  /// between them is hashed.
   std::string hash_tag;
 
   std::uint32_t unit = 1;  ///< Multiplies the weights, 1 to 1000.
 
-  /// For libmemcached only: node names in the order of the configuration. The order matters for
-  /// `modula`, and where two servers have a point in common.
+  /// For libmemcached only: node names in the order of the configuration.
   std::vector<std::string> order;
   std::vector<server_id> ids;  ///< "HOST:PORT", or the names in twemproxy's configuration.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
 /// The ring_hash load balancer of Envoy and of gRPC, for requests whose only hash policy is the
 /// key.
 ///
-/// Envoy identifies a server by the string "IP:PORT", unless the endpoint's metadata sets a
-/// `hash_key`. Name each node by that string, or give the string in `ids`. With any other names,
-/// the owners will not agree with Envoy's.
-///
-/// If the points can't be divided evenly, the order of the servers decides which of them get one
-/// point more. gRPC-Go sorts the servers by name, which is our default order. The number of a
-/// server's points depends on all servers, so adding or removing one may also move keys between the
-/// others.
+/// Name each node "IP:PORT", or by the `hash_key` in its endpoint's metadata. The order decides
+/// which servers get a spare point. gRPC-Go sorts by name, which is the default here.
 struct LIFERING_API envoy_ring {
   std::uint64_t minimum = 1024;  ///< minimum_ring_size, from 1 to `maximum`.
 
-  /// maximum_ring_size, up to 8388608. gRPC's default is 4096. If there are more servers than this,
-  /// some get no point and no requests.
+  /// maximum_ring_size, up to 8388608. gRPC's default is 4096.
   std::uint64_t maximum = 8'388'608;
-  /// The hash functions that the other system offers.
+  /// The available hash functions.
   enum class hashes : std::uint8_t {
     xxhash64,
     murmur2,  ///< Envoy's MURMUR_HASH_2. It is used for both points and keys.
@@ -281,19 +233,13 @@ struct LIFERING_API envoy_ring {
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose name is not the string that Envoy hashes.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
-/// Envoy's Maglev load balancer (Eisenbud et al. 2016). It has a table of slots, and the servers
-/// take turns to claim a free slot, each following its own pseudo-random order.
-///
-/// Shares are equal to within one or two slots. Adding or removing a server also moves a few keys
-/// between the others: about one key in 200, with fifty servers and the default size. If you can
-/// accept that, it is a good placement even without Envoy.
-///
-/// The servers take their turns sorted by their ids, so there is no `order`. owners(key, n) lists
-/// the owners of the following slots, which is not the order of Envoy's retries.
+/// Envoy's Maglev load balancer (Eisenbud et al. 2016). Shares are equal to within two slots of its
+/// table. Adding or removing one of fifty servers also moves about one key in 200 between the
+/// others. owners() doesn't give the order of Envoy's retries.
 struct LIFERING_API maglev {
   /// The number of slots: a prime up to 5000011. Allow at least 100 slots for each server.
   std::uint32_t size = 65537;
@@ -301,7 +247,7 @@ struct LIFERING_API maglev {
   std::uint32_t unit = 1;      ///< Multiplies the weights, 1 to 1000.
   std::vector<server_id> ids;  ///< As for envoy_ring.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
@@ -322,26 +268,21 @@ struct LIFERING_API redis_slots {
     friend bool operator==(const range&, const range&) = default;
   };
 
-  /// The ranges as CLUSTER SLOTS lists them; they must not overlap. A slot has no owner if it is in
-  /// no range, or if its node is not in the ring, just as when a Redis node is down.
+  /// The ranges as CLUSTER SLOTS lists them, without overlap. A slot has no owner if its range or
+  /// node is missing.
   ///
-  /// If this is empty, the slots are spread evenly over the nodes, as `redis-cli --cluster create`
-  /// does. Adding or removing a node then moves slots of all nodes. Weights are ignored, except
-  /// that a node of weight 0 gets no slots.
+  /// If the list is empty, the slots are spread evenly over all nodes of positive weight, as by
+  /// `redis-cli --cluster create`. Every change of the nodes then moves slots of all nodes.
   std::vector<range> ranges;
 
   std::vector<std::string> order;  ///< Node names in the order in which slots are spread.
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
-/// Kafka: a key belongs to the consumer that reads the key's partition.
-///
-/// The partition is the one that a producer's partitioner chooses for a non-null key. The
-/// partitions are assigned to the nodes, sorted by name, as Kafka's RangeAssignor or
-/// RoundRobinAssignor assigns them to consumers with the same subscription. Weights are ignored,
-/// except that a node of weight 0 gets no partitions.
+/// Kafka: a key belongs to the consumer that reads its partition. The partitions go to the nodes of
+/// positive weight, sorted by name, as with RangeAssignor or RoundRobinAssignor.
 struct LIFERING_API kafka {
   std::uint32_t partitions = 0;  ///< The topic's partitions, 1 to 1000000. Must be set.
 
@@ -366,12 +307,12 @@ struct LIFERING_API kafka {
   assignments assign = assignments::range;  ///< The consumers' assignor.
   friend constexpr auto names_of(assignments) { return std::array{"range", "round_robin"}; }
 
-  /// These settings as a placement, for a hash_ring or for `options::placement`.
+  /// The placement with these settings.
   placement_options placement() const;
 };
 
-/// Reads a placement from the text "NAME[:option=value,...]". NAME is one of the structs above, and
-/// the options are its fields. placement_options::text() writes this form. Examples:
+/// Reads "NAME[:option=value,...]", as placement_options::text() writes it. NAME is one of the
+/// structs above, and the options set its fields:
 ///
 ///     nginx:method=modulo
 ///     haproxy:key=addr-port
@@ -383,30 +324,24 @@ struct LIFERING_API kafka {
 /// Booleans are `on` or `off`. Lists are written `order=A;B` and `ids=NAME@ID;NAME@ID`. In a name,
 /// write \xHH for each of the characters `\,;@` and for every byte outside 0x21 to 0x7e.
 ///
-/// Throws std::system_error with errc::invalid_placement, and a message that says what is wrong, if
-/// the text is malformed or placement_options::validate() would refuse the result.
+/// Throws errc::invalid_placement if the text is malformed or the placement invalid.
 LIFERING_API placement_options parse(std::string_view text);
 
 /// Whether the text begins with the name of a foreign placement.
 LIFERING_API bool is_name(std::string_view text) noexcept;
 
-/// Returns a copy of a foreign placement (checked) in which `order` and `ids` are replaced. A list
-/// is ignored if it is empty, or if the placement has no such field. This is for programs that read
-/// the placement and its servers from different sources.
+/// Returns a copy of a foreign placement with `order` and `ids` replaced. A list is ignored if it
+/// is empty or the placement has no such field. Aborts for other placements.
 LIFERING_API placement_options with_servers(const placement_options& placement,
                                             std::vector<std::string> order,
                                             std::vector<server_id> ids);
 
-/// Returns the key's Redis Cluster slot, its slot in Maglev's table, or its Kafka partition. None
-/// of these depends on the nodes, and the empty key has one too. Returns nothing for other
+/// Returns the key's Redis Cluster slot, Maglev slot or Kafka partition, and nothing for other
 /// placements.
 LIFERING_API std::optional<std::uint32_t> slot(const placement_options& placement,
                                                std::string_view key);
 
-/// These functions write values in the form that parse() reads, and `std::cout << value` prints the
-/// same text. They take one of the structs above ("nginx:method=modulo"), one of their enumerators
-/// ("modulo"), a server's id ("NAME@ID"), or a range of slots ("0-8191@NAME"). In each struct,
-/// names_of() lists how an enum's values are written.
+/// Writes a placement, an enumerator, a server's id or a range of slots as parse() reads it.
 template <class System, class = decltype(std::declval<System>().placement().foreign)>
 std::string to_string(const System& system) {
   return system.placement().text();

@@ -1,22 +1,14 @@
-// An HTTP interface through which operators inspect and control a running member. Link
-// lifering::control, and give the member an address to listen on:
+// The HTTP interface through which operators inspect and control a member. Link lifering::control,
+// and set an address:
 //
 //     options.control = "/run/lifering/shop.sock";   // or "127.0.0.1:7947"
 //
-// That starts a built-in server, and needs nothing from this header. It serves a status page at /,
-// a readiness probe at /ready, Prometheus' metrics at /metrics, the ring's table for clients and
-// proxies, and all that the command `lifering` asks. examples/guide/http.md describes the routes,
-// their JSON and the server's limits. Include this header only to serve the same routes from an
-// HTTP server of your own; see control::handler.
+// The built-in server then serves a status page at /, a readiness probe at /ready, Prometheus'
+// metrics at /metrics, and the routes of the `lifering` program. You need this header only to serve
+// those routes from your own HTTP server.
 //
-// Whoever controls one member can drain any other, and rotate the cluster's key. So use a Unix
-// socket, whose file mode decides who may connect, or set `options::control_token`. Without a
-// token, other hosts get only /ready and /metrics, but every user of this host may do everything.
-// examples/guide/security.md says exactly who may ask what.
-//
-// Threads: the thread "lifering-http" serves all connections, and starts a short-lived thread for
-// each authorised request that may have to wait, and for each health check. The cluster's
-// destructor cancels such requests and waits for their threads.
+// Whoever controls one member can drain any other, and rotate the encryption key. So use a Unix
+// socket, or set `options::control_token`. Otherwise every user of this host may do everything.
 #pragma once
 
 #include <chrono>
@@ -33,9 +25,8 @@ namespace lifering {
 
 class cluster;  // <lifering/cluster.hpp>
 
-/// The HTML of the status page. The text stays valid until the program ends. In the browser, the
-/// page fetches `overview`, `services`, `owner` and `events` relative to its own URL, so you can
-/// serve it under any path that ends in a slash.
+/// The HTML of the status page, as a static string. Its requests use relative URLs, so serve it
+/// under any path that ends in a slash.
 LIFERING_API std::string_view to_html() noexcept;
 
 namespace control {
@@ -45,8 +36,7 @@ struct context;
 /// An HTTP request, as your server has parsed it.
 struct request {
   std::string method;  ///< "GET", "HEAD" or "POST".
-  /// The route, such as "/members": without the query, and without any prefix that your server
-  /// mounts the routes under.
+  /// The route, such as "/members", without the query or your server's prefix.
   std::string path;
   /// The parameters of the query, already percent-decoded.
   std::map<std::string, std::string, std::less<>> query{};
@@ -64,10 +54,9 @@ struct response {
   std::string content_type = "application/json";
   std::string body{};
 
-  /// Empty, except in the response to /events, which is an endless stream. Send `body` first, then
-  /// call this function repeatedly and send what it returns: the events since the last call, or an
-  /// empty string if none came within `wait`. Call it from one thread at a time, and only while the
-  /// handler exists.
+  /// Set only for /events, an endless stream. After `body`, call it repeatedly and send what it
+  /// returns: new events, or an empty string after `wait`. Call it from one thread at a time, while
+  /// the handler exists.
   std::function<std::string(std::chrono::milliseconds wait)> more{};
 };
 
@@ -75,17 +64,14 @@ struct response {
 /// your server must decide who may call it.
 class LIFERING_API handler {
  public:
-  /// Construct the handler before the cluster is started; otherwise /events lacks the events that
-  /// came before. The cluster must outlive the handler.
+  /// Construct it before cluster::start(), or /events misses the first events. The cluster must
+  /// outlive it.
   explicit handler(cluster& member);
   ~handler();
 
-  /// Answers one request, and reports errors in the response instead of throwing. May be called
-  /// from any number of threads at once.
-  ///
-  /// GET /ready and GET /metrics never block. The other routes, and /metrics?wait, may. For those
-  /// the callback form takes a thread, "lifering-http", and answers 503 if 64 are at work. A call
-  /// that is canceled gets 503 too. The destructor waits for the requests that have begun.
+  /// Answers one request, with any error in the response. Thread-safe. GET /ready and GET /metrics
+  /// without `wait` never block. For other routes the callback form starts a thread, and answers
+  /// 503 if 64 are running or the call is canceled. The destructor waits for running requests.
   response operator()(const request& asked) const;
   pending_call operator()(request asked, callback<response> done) const;
 
@@ -101,9 +87,8 @@ inline std::string to_string(const response& answer) {
 }
 using lifering::operator<<;
 
-/// Reads a value for `options::control_token` or `control_read_token` from a file that holds one
-/// word. Like a key file, it must belong to this user or to root, and be closed to other users.
-/// Errors: invalid_option, with a message that names the file and never its content.
+/// Reads a bearer token from a file that holds one word. The file's permissions must be as for
+/// keyring::add_file(). Errors: invalid_option.
 LIFERING_API result<std::string> read_token_file(const std::string& path);
 
 }  // namespace control

@@ -1,22 +1,15 @@
-// How lifering reports errors. There is one rule:
+// How lifering reports errors:
 //
-//   - What the network, a peer, a client or a file can cause is returned, as a `result`. Examples
-//     are a seed that doesn't answer, a member that has just left, and a key that is empty or too
-//     long. Correct programs meet these errors.
-//   - What only the caller can cause is thrown, as std::system_error. Examples are an invalid
-//     option and join() before start().
+//   - What the network, a peer, a client or a file can cause is returned as a `result`, such as a
+//     silent seed or an empty key.
+//   - What only the caller can cause is thrown as std::system_error, such as an invalid option.
+//     cluster::start() also throws if it can't use its address.
 //
-// cluster::start() counts the setup of your own host as yours. It throws if the port is taken, or
-// if the name in `options::advertise` doesn't resolve, because a service must not overlook that.
-//
-// Either way you get an error code to compare with `errc`, and a message for people that names the
-// wrong value and says what would be right.
+// Either way you get a code to compare with `errc`, and a message that names the wrong value.
 //
 //     if (const auto joined = cluster.join({"10.0.0.1:7946"}); !joined) {
 //       if (joined.error != lifering::errc::no_seed_answered) std::cerr << joined.message << '\n';
 //     }
-//
-// Malformed packets are not reported as errors. They are dropped and counted; see metrics.hpp.
 #pragma once
 
 #include <lifering/detail/config.hpp>
@@ -38,7 +31,7 @@ enum class errc {
   zone_too_long,        ///< See member::zone for the limit.
   service_too_long,     ///< See member::service and service_map for the limits.
   metadata_too_large,   ///< See member::metadata for the limit.
-  message_too_large,    ///< A message is too large for the function that was to send it.
+  message_too_large,    ///< A message, key or value is too large.
   invalid_address,      ///< Not an address that a member can have.
   invalid_seed,         ///< Not `HOST:PORT`, `HOST`, `[IPV6]:PORT`, `srv:SERVICE`.
   invalid_weight,       ///< A number that `weight` can't hold.
@@ -52,7 +45,7 @@ enum class errc {
   not_found,            ///< The loader of a cache says that the key has no value.
 
   // The state of the cluster object.
-  not_started,      ///< `start()` comes first.
+  not_started,      ///< `start()` has not been called.
   already_started,  ///< `start()` was called before.
   stopped,          ///< The object was stopped; this operation did nothing.
   busy,             ///< A queue or limit is full at the moment; try again later.
@@ -67,30 +60,30 @@ enum class errc {
   not_a_member,      ///< The process at that address speaks another protocol.
 
   // A seed refused the join. Except after name_in_use, the member stays alone and keeps trying.
-  wrong_cluster,     ///< The seed belongs to a cluster with another id.
-  wrong_version,     ///< We have no protocol version in common with the seed.
+  wrong_cluster,     ///< The seed belongs to another cluster.
+  wrong_version,     ///< The seed speaks no common protocol version.
   wrong_placement,   ///< The seed has different `options::placement`.
-  name_in_use,       ///< A running member has our name. We stop, and do not retry.
+  name_in_use,       ///< A running member, or a local component, already has this name.
   too_many_members,  ///< The cluster is at its limit of members.
-  wrong_key,         ///< We share no key with the seed, or only one side encrypts.
+  wrong_key,         ///< No encryption key is shared, or only one side encrypts.
 
   // A member refused a message.
   not_listening,  ///< The receiving application has no message listener.
 
-  // Pins, claims and named rings.
+  // Pins, claims and service rings.
   invalid_claim,    ///< A pinned key or a claimed segment is outside its range.
-  too_many_claims,  ///< The member's record has no room for more pins or claims.
+  too_many_claims,  ///< The member has no room for more pins or claims; see claim_map.
   pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
-  too_many_rings,   ///< This member keeps as many named rings as cluster::ring() allows.
+  too_many_rings,   ///< The limit of service rings is reached; see cluster::ring().
 
   // Ownership.
   keys_lost,  ///< The member has left, but had to drop the state of some keys without storing it.
 };
 
-/// The category of errc; its name is "lifering". Safe from any thread.
+/// The category of errc, named "lifering".
 LIFERING_API const std::error_category& error_category() noexcept;
 
-/// Makes errc usable where an std::error_code is expected (found by argument-dependent lookup).
+/// Makes errc convertible to std::error_code.
 inline std::error_code make_error_code(errc e) noexcept {
   return {static_cast<int>(e), error_category()};
 }
@@ -100,8 +93,8 @@ inline std::string to_string(errc code) {
   return make_error_code(code).message();
 }
 
-/// An invalid setting, as found by the `validate()` functions. They let a program check its
-/// configuration without an exception; using the same setting would throw this code and text.
+/// An invalid setting, as a `validate()` function reports it. Using the setting would throw this
+/// code and text.
 struct problem {
   errc code{};       ///< The kind of problem.
   std::string text;  ///< An error message that names the value and says what would be right.
@@ -117,8 +110,7 @@ LIFERING_API void throw_if(const std::optional<problem>& found);
 template <class Value = void>
 struct result;
 
-/// The outcome of an operation that the network, a peer or a file can make fail. It converts to
-/// true on success. The compiler warns if you ignore it; cast it to void if you mean to.
+/// The outcome of an operation that can fail. It converts to true on success.
 template <>
 struct [[nodiscard]] result<void> {
   std::error_code error{};  ///< Empty on success. Usually an `errc`, else an error of the system.
@@ -131,9 +123,8 @@ struct [[nodiscard]] result<void> {
   LIFERING_API void or_throw() const;
 };
 
-/// An outcome with a value. It also has `error`, `message` and the conversion to bool of
-/// `result<void>`. The value can be read after an error too: it then holds what was
-/// achieved, such as the members that had not agreed in time, or is default-constructed.
+/// An outcome with a value, besides `error` and `message`. After an error, the value is a partial
+/// result or default-constructed.
 template <class Value>
 struct [[nodiscard]] result : result<void> {
   Value value{};  ///< What the operation has produced.

@@ -1,32 +1,23 @@
 // A consistent-hash ring, which says which node owns a key. It can be used without a cluster.
 //
-//     lifering::hash_ring ring;                       // places keys as a cluster does
+//     lifering::hash_ring ring;
 //     ring.add({"10.0.0.1:6379"});
 //     ring.add({"10.0.0.2:6379"});
 //
-//     auto view = ring.view();                        // takes no lock
+//     auto view = ring.view();
 //     if (const auto* node = view.owner("user:12345")) send_to(node->name);
 //
-// Every key is hashed to a 32-bit number, its token. The tokens form a circle, and the ring's
-// placement (<lifering/ring/placement.hpp>) divides that circle among the nodes.
+// Every key has a 32-bit hash. The hashes form a circle, which a *placement*
+// (<lifering/ring/placement.hpp>) divides among the nodes. Each change of a `hash_ring` atomically
+// publishes a new immutable *state*. A `ring_view` borrows a state for one request, and a
+// `ring_snapshot` keeps one. Both have the queries of `ring_table`.
 //
-// A `hash_ring` holds the set of nodes. Each change builds a new immutable state, which replaces
-// the previous state in one atomic step. You query a state through the functions of `ring_table`,
-// and there are two ways to get one:
-//   - A `ring_view` borrows the current state for a short time. It is the cheapest way, and meant
-//     for handling a request.
-//   - A `ring_snapshot` shares ownership of a state, and can be copied and kept as long as you
-//     like.
-//
-// What you can rely on:
-//   - Rings with the same nodes and placement name the same owner for every key, on any machine,
-//     and in whatever order the nodes came.
-//   - When a node is added or removed, only the keys that it gains or had change their owner. The
+// Guarantees:
+//   - Rings with the same nodes and placement name the same owners, on any machine and whatever the
+//     order of the changes.
+//   - When a node is added or removed, only the keys that it gains or loses change their owner. The
 //     placements of <lifering/compat.hpp> may move more.
-//   - Readers never wait, and a reader that sleeps while it holds a view blocks nobody.
-//
-// "Checked" in the comments below means that a violation ends the process with a message, in
-// release builds too.
+//   - Readers never wait, and block nobody.
 #pragma once
 
 #include <atomic>
@@ -53,45 +44,40 @@ class snapshot;
 class ring_writer;
 }  // namespace ring_detail
 
-/// A node of the ring. The names, weights and claims of the nodes decide who owns a key. Their
-/// zones only influence which nodes hold the key's other replicas.
+/// A node of the ring. In a cluster, it stands for one member.
 struct ring_node {
   std::string name;           ///< Any 1 to 255 bytes. The ring hashes this name.
   lifering::weight weight{};  ///< Its relative share of the keys. With 0 it owns none.
   std::string zone{};         ///< A failure domain, such as a rack. 0 to 64 bytes.
 
-  /// Tells the instances of one node apart; in a cluster it is member::epoch. With a new epoch, the
-  /// node may have restarted and lost what it held in memory. Changing the epoch moves no key and
-  /// leaves the fingerprint as it is, but it does make a new state, and diff() reports the restart.
+  /// Changes when the node restarts; see member::epoch. It affects neither owners nor the
+  /// fingerprint, but diff() reports it.
   std::uint64_t epoch = 0;
 
-  ring_claims claims{};  ///< Its exceptions to the hash; see <lifering/ring/claims.hpp>.
+  ring_claims claims{};  ///< Its overrides of the placement.
 
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
 
-/// A segment whose owner is decided by a pin or by claims instead of the hash.
+/// A segment whose owner is set by a pin or a claim; see <lifering/ring/claims.hpp>.
 struct claimed_segment {
   std::uint32_t segment = 0;  ///< Its number; see ring_table::segment().
-  bool pinned = false;        ///< Whether a pin decides it. It then has exactly one claimant.
+  bool pinned = false;        ///< Whether it is pinned, and so has exactly one node.
 
-  /// The nodes that serve it, the owner first. If there are several, the segment is *shared*.
+  /// The nodes that serve the segment, the owner first.
   std::span<const ring_node* const> claimants{};
 };
 
 /// Decides whether diff() counts a node that has restarted as the same owner as before.
 enum class diff_by : std::uint8_t {
-  /// Nodes with the same name are the same owner, so a restart moves nothing. Choose this for
-  /// routing, and for data on disk.
+  /// Owners are compared by name, so a restart moves nothing. For routing and for data on disk.
   name,
 
-  /// Nodes must also have the same epoch, so all ranges of a restarted node count as moved. Choose
-  /// this for data in memory.
+  /// Epochs are compared too, so a restarted node's ranges count as moved. For data in memory.
   instance,
 };
 
-/// Refers to a callable of yours that takes a node, without copying the callable or allocating.
-/// Pass a lambda wherever one is expected. It is called only during the call that you pass it to.
+/// A non-owning reference to a callable that takes a node. Pass a lambda.
 template <class Result>
 class node_function {
  public:
@@ -123,66 +109,51 @@ class ring_diff;
 class ring_snapshot;
 class ring_table;
 
-/// Finds the ranges of tokens whose owner differs between two states. The states may belong to
-/// different rings and have different placements. Time and memory grow with the size of the rings,
-/// so don't call this for every request.
+/// Finds the ranges of hashes whose owner differs between two states, even of different placements.
+/// Time and memory grow with the size of the rings.
 LIFERING_API ring_diff diff(const ring_table& before, const ring_table& after,
                             diff_by identity = diff_by::name);
 
-/// The queries on one state of a ring: the common base of ring_view and ring_snapshot.
+/// The queries on one state of a ring: the base of ring_view and ring_snapshot. Pointers to nodes
+/// stay valid while any object holds that state.
 ///
-/// All answers of one object come from the same state, even if the hash_ring changes meanwhile. A
-/// pointer to a node stays valid as long as this object, or another that holds the same state,
-/// exists.
-///
-/// Any number of threads may call these functions at once, and none of them waits. Unless its
-/// comment says otherwise, a function allocates nothing and doesn't throw.
+/// Any number of threads may query at once, and none waits. Functions that are `noexcept` don't
+/// allocate.
 class LIFERING_API ring_table {
  public:
   // Owners.
 
-  /// Returns the owner of a key. Returns null if the key is empty, or if the ring has no node of
-  /// positive weight.
-  ///
-  /// Takes constant time: it hashes the key and reads from two or three arrays. Only where
-  /// very many points lie close together is a binary search needed.
+  /// Returns the owner of a key, normally in constant time. Returns null if the key is empty or no
+  /// node has a positive weight.
   const ring_node* owner(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Looks up many keys at once, and writes the owner of `keys[i]` to `out[i]`. For eight keys or
-  /// more this is faster than single lookups, because the memory reads overlap. `out` must be as
-  /// long as `keys` (checked).
+  /// Writes the owner of `keys[i]` to `out[i]`, which beats single lookups from eight keys on.
+  /// Aborts if the sizes differ.
   void owner(std::span<const std::string_view> keys,
              std::span<const ring_node*> out) const noexcept;
 
-  /// Returns the key's token: its position on the circle, from 0 to 2^32 - 1.
-  ///   - `classic`: the CRC-32 of the key, or your custom hash of it.
-  ///   - `mixed` and `slots`: mix32() of that hash.
-  ///   - A foreign placement: the other system's hash or slot number, scaled to 32 bits. For a
-  ///     64-bit hash, the token is the upper 32 bits. In the rare case that those bits alone would
-  ///     give the wrong owner, the token is adjusted slightly, and is then valid for this state
-  ///     only.
+  /// Returns the key's 32-bit hash, which is its position on the circle. That is the CRC-32 or your
+  /// custom hash for `classic`, and mix32() of it for `mixed` and `slots`. With a placement of
+  /// <lifering/compat.hpp> that hashes to 64 bits, the result may be valid only for this state.
   std::uint32_t token(std::string_view key) const noexcept;
 
-  /// Returns the owner of a token, or null. This is for callers that store tokens instead of keys.
-  /// `owner_at(token(key)) == owner(key)` holds for every key except the empty one, which has a
-  /// token but no owner.
+  /// Returns the owner of a hash, or null. `owner_at(token(key)) == owner(key)` unless the key is
+  /// empty.
   const ring_node* owner_at(std::uint32_t token) const noexcept LIFERING_LIFETIMEBOUND;
 
   /// Whether the node of that name owns the key.
   bool owns(std::string_view name, std::string_view key) const noexcept;
 
-  // Pins and claims; see <lifering/ring/claims.hpp>. All other functions take them into account
-  // too.
+  // Pins and claims, which all other queries respect too.
 
-  /// Returns the node to which a request for this key should go. That is owner(), unless several
-  /// nodes share the key's segment. Then it is the claimant at position `request_number` modulo
-  /// their count, so pass a random number, or a counter of this key's requests. Takes logarithmic
-  /// time in the number of claimed segments.
+  /// Like owner(), but if several nodes share the key's segment, `request_number` selects one. Pass
+  /// a random number, or a counter of this key's requests. Logarithmic in the number of claimed
+  /// segments.
   const ring_node* route(std::string_view key,
                          std::uint64_t request_number) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Returns the number of the key's segment, which is the top `placement().segments` bits of its
-  /// token. Only the placement `slots` has segments (checked).
+  /// Returns the key's segment: the top `placement().segments` bits of its hash. Aborts unless the
+  /// placement is `slots`.
   std::uint32_t segment(std::string_view key) const noexcept;
 
   /// All pinned and claimed segments, in ascending order.
@@ -193,70 +164,52 @@ class LIFERING_API ring_table {
 
   // Replicas.
 
-  /// Writes the key's preference list to `out`: the distinct nodes that should hold its replicas,
-  /// starting with `owner(key)`. Returns how many nodes were written. That is `out.size()` unless
-  /// the ring has fewer nodes of positive weight, and 0 for an empty key. A shorter list is always
-  /// a prefix of a longer one.
+  /// Writes the key's preference list to `out`: the distinct nodes for its replicas, the owner
+  /// first. Returns their number, which is `out.size()` unless too few nodes are eligible, and 0
+  /// for an empty key. A shorter list is a prefix of a longer one.
   ///
-  /// Without zones, the nodes are listed in the order in which they follow the key on the circle
-  /// (`classic`, `mixed`), or in the order of their scores (`slots`). The claimants of the key's
-  /// segment come before all others. A node that takes only its pins or claims is in no other list.
+  /// Nodes that claim the key's segment come first. A node that takes only its pins or claims is in
+  /// no other list. Replicas are spread evenly over zones: the best node of every zone comes before
+  /// the second best of any. So nodes in small zones hold more replicas. Nodes without a zone count
+  /// as one zone.
   ///
-  /// With zones, that order is rearranged so that the replicas are spread over the zones as evenly
-  /// as possible: first comes the best node of every zone, then the second best of every zone, and
-  /// so on. Four replicas in two zones are thus two in each, unless one zone has only a single
-  /// node. All nodes without a zone count as one zone. Zones never change a key's owner, but the
-  /// nodes of a small zone hold more replicas than others. The only node of a zone holds every key
-  /// as soon as there are as many replicas as zones.
+  /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. Without
+  /// zones, the second node becomes the owner. With zones, the new owner may come from outside the
+  /// list.
   ///
-  /// When a node or a whole zone is removed, each replica that it held goes to one other node, and
-  /// all other replicas stay where they are. Without zones, the second node of the list becomes the
-  /// owner. With zones, the new owner may be a node that was not in the list, because it is in the
-  /// same zone as the removed owner. A foreign placement may move more; see <lifering/compat.hpp>.
-  ///
-  /// The time grows with the number of nodes (`slots`) or with the number of points passed
-  /// (`classic`, `mixed`). With zones, every node passed is also compared with those before it.
-  /// Allocates only if more than sixteen nodes must be examined, which happens for long lists and
-  /// for very small zones.
+  /// The time grows with the number of nodes (`slots`) or of points passed (`classic`, `mixed`).
+  /// Allocates only to examine more than sixteen nodes.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out) const;
 
-  /// Like the function above, but leaves out the nodes for which `skip` returns true. Use it to
-  /// pass over nodes that you know to be unhealthy, without building another ring.
+  /// Like owners(), but leaves out the nodes for which `skip` returns true, such as unhealthy ones.
   std::size_t owners(std::string_view key, std::span<const ring_node*> out, node_filter skip) const;
 
-  /// Like the two functions above, but return the first `n` nodes as a vector.
+  /// Like the other owners(), but returns the first `n` nodes as a vector.
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n) const;
   std::vector<const ring_node*> owners(std::string_view key, std::size_t n, node_filter skip) const;
 
-  /// The preference list of a token, for callers that store tokens or go through the ranges of a
-  /// diff(). `owners_at(token(key), n) == owners(key, n)` holds for every key except the empty one.
+  /// Like owners(), for a key's hash as token() returns it.
   std::size_t owners_at(std::uint32_t token, std::span<const ring_node*> out) const;
   std::vector<const ring_node*> owners_at(std::uint32_t token, std::size_t n) const;
 
-  /// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018). Returns the
-  /// key's owner, unless that is overloaded, and otherwise the first node in the order of owners()
-  /// that is not. A pinned key always gets its owner. Returns null if the key has no owner.
+  /// Consistent hashing with bounded loads (Mirrokni et al. 2018). Returns the first node of
+  /// owners() that is not overloaded. Returns the owner if all are overloaded or the key is pinned,
+  /// and null if there is no owner.
   ///
   /// `load` returns a node's current load, such as its requests in progress, and `total` is the sum
-  /// of all loads. A node is overloaded when its load has reached `factor` / 1000 times its fair
-  /// share, by weight, of `total + 1`. `factor` must be above 1000 (checked). With 1250, no node
-  /// gets more than 1.25 times its share, rounded up. A lower factor spreads the load more evenly,
-  /// and sends more keys to nodes other than their owners.
-  ///
-  /// The loads may change during the call. If all nodes seem overloaded, because of that or because
-  /// `total` is wrong, the owner is returned. The `haproxy` placement uses HAProxy's own formula
-  /// for the limits (hash-balance-factor), and ignores zones. The time is that of owners() for as
-  /// many nodes as are tried.
+  /// of all loads. With a `factor` of 1250, no node gets more than 1.25 times its share by weight,
+  /// rounded up. Aborts unless `factor` exceeds 1000. The `haproxy` placement uses HAProxy's own
+  /// formula, and ignores zones.
   const ring_node* pick(std::string_view key, node_load load, std::uint64_t total,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
-  /// Like the function above, but computes `total` by calling `load` once for every node.
+  /// Like the other pick(), but computes `total` by calling `load` once for every node.
   const ring_node* pick(std::string_view key, node_load load,
                         std::uint32_t factor) const LIFERING_LIFETIMEBOUND;
 
   // Nodes, size and identity.
 
-  /// All nodes, including those of weight 0, sorted by name. Names are compared as unsigned bytes.
+  /// All nodes, including those of weight 0, sorted bytewise by name.
   std::span<const ring_node* const> nodes() const noexcept LIFERING_LIFETIMEBOUND;
 
   /// Returns the node of that name, or null. Takes logarithmic time.
@@ -272,36 +225,29 @@ class LIFERING_API ring_table {
   /// The memory that this state occupies, in bytes, including its nodes.
   std::size_t bytes() const noexcept;
 
-  /// A 64-bit hash of the placement and of every node's name, weight, zone and claims. It is the
-  /// same on every machine. Two rings with equal fingerprints give the same owner and the same
-  /// replicas for every key, unless the hashes collide, which has a probability of 2^-64.
+  /// The ring's checksum, over the placement and every node's name, weight, zone and claims. Rings
+  /// with equal checksums name the same owners and replicas, on any machine.
   std::uint64_t fingerprint() const noexcept;
 
-  /// The number of changes that the hash_ring had gone through when this state was made. A new ring
-  /// has version 0.
+  /// The number of changes of the hash_ring before this state, from 0.
   std::uint64_t version() const noexcept;
 
   /// The algorithm and the parameters with which the ring is computed.
   const placement_options& placement() const noexcept;
 
-  /// For each node, in the order of nodes(), the exact number of tokens that it owns. There are
-  /// 2^32 tokens in all. Goes through the whole ring once, and temporarily allocates 8 bytes for
-  /// each point.
+  /// How many of the 2^32 hashes each node owns, in the order of nodes(). Linear in points().
   std::vector<std::uint64_t> shares() const;
 
-  /// The number of tokens that one node owns, or 0 for an unknown name. Costs as much as shares().
+  /// How many hashes one node owns, or 0 for an unknown name. Costs as much as shares().
   std::uint64_t share(std::string_view name) const;
 
   // Other states.
 
-  /// Returns the state that would result if `node` were added, or replaced the node of the same
-  /// name. Use it, for example, to fetch a node's keys before it starts to serve. The hash_ring is
-  /// not changed, and the result has the version() of this state. Costs as much as
-  /// hash_ring::add(), and throws the same errors for an invalid node.
+  /// Returns the state as it would be with `node` added or replaced, for example to prefetch that
+  /// node's keys. It has the same version(). Costs and validates as hash_ring::add() does.
   ring_snapshot with(const ring_node& node) const;
 
-  /// Returns the state that would result if the node of that name were removed. If there is no such
-  /// node, the result is this state.
+  /// Returns the state as it would be without the node of that name, which need not exist.
   ring_snapshot without(std::string_view name) const;
 
   /// Returns a snapshot of this state, which you can keep. Costs one atomic increment.
@@ -318,18 +264,14 @@ class LIFERING_API ring_table {
   const ring_detail::snapshot* state_;
 };
 
-/// A state of a ring, borrowed for a short time. This is the cheapest way to read a ring.
+/// A state of a ring, borrowed for one request. Keep the view in a variable while you use its
+/// nodes:
 ///
-/// Keep the view in a variable for as long as you use a node that it has returned:
+///     const auto ring = cluster.ring();
+///     const auto* owner = ring.owner(key);  // cluster.ring().owner(key) would dangle.
 ///
-///     if (const auto ring = cluster.ring(); const auto* owner = ring.owner(key)) ...
-///
-/// Don't write `const auto* owner = cluster.ring().owner(key);`. That view ends at the semicolon,
-/// and leaves the pointer dangling.
-///
-/// A view is meant to live on the stack while one request is handled, but it can be moved, also to
-/// another thread. It keeps its state in memory, and doesn't prevent changes of the ring. It must
-/// be destroyed before its hash_ring (checked).
+/// A view may move to another thread, and doesn't prevent changes of the ring. It must be destroyed
+/// before its hash_ring, or the process aborts.
 class LIFERING_API ring_view : public ring_table {
  public:
   ring_view(ring_view&& other) noexcept
@@ -362,9 +304,8 @@ class LIFERING_API ring_view : public ring_table {
   std::atomic<const void*>* hazard_;
 };
 
-/// A state of a ring, with shared ownership. It can be copied, and may outlive its hash_ring. Use
-/// it where you need a state for longer than one request, as for diff() or a report. A snapshot
-/// that was moved from may only be destroyed or assigned to.
+/// A state of a ring with shared ownership, which may outlive its hash_ring. After a move it may
+/// only be destroyed or assigned to.
 class LIFERING_API ring_snapshot : public ring_table {
  public:
   /// A ring without nodes, of the classic placement and version 0.
@@ -379,40 +320,36 @@ class LIFERING_API ring_snapshot : public ring_table {
   std::shared_ptr<const ring_detail::snapshot> owner_;
 };
 
-/// A range of tokens that has changed its owner: from `from` to `to`, both included, with `from <=
-/// to`. `old_owner` or `new_owner` is null if the range had no owner in that state.
+/// A range of hashes that has changed its owner.
 struct moved_range {
-  std::uint32_t from;          ///< The first token.
-  std::uint32_t to;            ///< The last token.
-  const ring_node* old_owner;  ///< The owner in the earlier state.
-  const ring_node* new_owner;  ///< The owner in the later state.
+  std::uint32_t from;          ///< The first hash.
+  std::uint32_t to;            ///< The last hash, which is included.
+  const ring_node* old_owner;  ///< The earlier owner, or null.
+  const ring_node* new_owner;  ///< The later owner, or null.
 
-  /// The number of tokens in the range.
+  /// The number of hashes in the range.
   std::uint64_t size() const noexcept { return std::uint64_t{to} - from + 1; }
 };
 
-/// The result of diff(): the ranges of tokens that changed their owner. It holds both states, so
-/// the pointers to nodes in its ranges stay valid as long as it exists.
+/// The result of diff(). It holds both states, so its pointers stay valid while it exists.
 class LIFERING_API ring_diff {
  public:
-  /// All ranges, sorted by token and without overlap. Adjacent ranges with the same old and new
-  /// owner are merged, except that no range wraps around from the last token to 0.
+  /// The moved ranges, sorted and disjoint. Adjacent ones with the same owners are merged, but none
+  /// wraps around.
   std::span<const moved_range> ranges() const& noexcept { return ranges_; }
   std::span<const moved_range> ranges() && = delete;  // It would dangle.
 
-  /// moved_to() returns the ranges that a node gains, whose data it must fetch. moved_from()
-  /// returns the ranges that it loses, whose data it must hand over.
+  /// The ranges that a node gains (moved_to) or loses (moved_from).
   std::vector<moved_range> moved_to(std::string_view name) const&;
   std::vector<moved_range> moved_to(std::string_view name) && = delete;
   std::vector<moved_range> moved_from(std::string_view name) const&;
   std::vector<moved_range> moved_from(std::string_view name) && = delete;
 
-  /// The nodes that have restarted: both states have them, but with different epochs. The pointers
-  /// are into the later state, and sorted by name.
+  /// The nodes of the later state whose epoch has changed, sorted by name.
   std::span<const ring_node* const> restarted() const& noexcept { return restarted_; }
   std::span<const ring_node* const> restarted() && = delete;
 
-  /// The number of tokens in all ranges together, out of 2^32.
+  /// The number of hashes in all ranges, out of 2^32.
   std::uint64_t moved() const noexcept;
 
  private:
@@ -432,68 +369,50 @@ struct ring_change {
   std::uint64_t version = 0;      ///< ring_table::version() after the change.
   std::uint64_t fingerprint = 0;  ///< ring_table::fingerprint() after the change.
   std::size_t nodes = 0;          ///< The number of nodes after the change.
-  std::uint64_t moved = 0;        ///< The number of tokens that changed owner, out of 2^32.
+  std::uint64_t moved = 0;        ///< How many hashes changed owner, out of 2^32.
 
   /// `moved` as a fraction from 0 to 1, for display.
   double moved_share() const noexcept { return static_cast<double>(moved) / 4294967296.0; }
 };
 
-/// A consistent-hash ring that several threads may change and read at the same time.
+/// A thread-safe consistent-hash ring. Changes take a lock, and readers never do. A reader sees the
+/// state before a change or after it.
 ///
-/// Every function may be called from any thread. Changes take a lock, so that they happen one at a
-/// time, but readers never take it. A reader sees either the state before a change or the state
-/// after it, and never a mixture.
+/// Invalid arguments throw std::system_error, and any exception leaves the ring unchanged. An
+/// invalid node gives errc::empty_name, name_too_long, zone_too_long, invalid_claim,
+/// too_many_points, or invalid_placement if it has claims and the placement is not `slots`.
 ///
-/// A change with an invalid argument throws std::system_error, whose code is named at the function
-/// and whose message names the node. A change may also throw std::bad_alloc. After an exception the
-/// ring is as it was before.
-///
-/// Adding or removing one node copies the ring's table, so it takes time in proportion to
-/// ring_table::bytes(). Many changes in one assign() cost at most as much as building the ring
-/// once. With a foreign placement, every added or removed node causes a full build. A change of
-/// zones or epochs alone copies only the list of nodes.
-///
-/// Reading threads may start and end at any time. After fork(), the child may read, change and
-/// destroy the ring, provided that no other thread was changing the ring during the fork. States
-/// that the parent's other threads were viewing stay allocated in the child until the ring is
-/// destroyed.
+/// Adding or removing a node takes time in proportion to ring_table::bytes(), so batch changes with
+/// assign(). After fork(), the child may use the ring if no change was in progress.
 class LIFERING_API hash_ring {
  public:
-  /// An empty ring with the default placement of a cluster, placement_options::slots(). So it names
-  /// the same owners as a cluster whose members have the same names and weights. For the ring of
-  /// most other programs, pass placement_options::classic().
+  /// An empty ring with a cluster's default placement, placement_options::slots().
   hash_ring();
 
-  /// An empty ring with that placement. Throws std::system_error with errc::invalid_placement if
-  /// `options.validate()` finds a problem.
+  /// An empty ring. Throws errc::invalid_placement if the options are invalid.
   explicit hash_ring(placement_options options);
 
-  /// All views of the ring must have been destroyed. This is checked, except in a child process
-  /// made by fork().
+  /// Aborts if a view of the ring still exists, except in a forked child.
   ~hash_ring();
 
-  /// No other thread may be using either ring during a move. Views of the source ring stay valid.
-  /// The target of an assignment must have no views (checked). A ring that was moved from may only
-  /// be destroyed or assigned to.
+  /// A move is not thread-safe. Views of the source stay valid, and the target must have none. The
+  /// source may then only be destroyed or assigned to.
   hash_ring(hash_ring&&) noexcept;
   hash_ring& operator=(hash_ring&&) noexcept;
 
-  // Changes. An invalid node is refused with errc::empty_name, name_too_long, zone_too_long
-  // or invalid_claim, and claims under a placement other than `slots` with invalid_placement.
-  // Weights that would need more points than a ring can have are refused with too_many_points.
+  // Changes.
 
-  /// Adds a node. Throws errc::duplicate_node if the ring already has a node of that name.
+  /// Adds a node. Throws errc::duplicate_node if its name is taken.
   ring_change add(ring_node node);
 
-  /// Removes a node. Throws errc::unknown_node if the ring has no node of that name, and
-  /// errc::empty_name if the name is empty.
+  /// Removes a node. Throws errc::unknown_node or empty_name.
   ring_change remove(std::string_view name);
 
-  /// Changes a node's weight. Keys move only to that node or away from it. Throws as remove() does.
+  /// Changes a node's weight. Throws as remove() does.
   ring_change set_weight(std::string_view name, lifering::weight value);
 
-  /// Replaces all nodes by these, in a single change. Work is done only for the nodes that differ,
-  /// and least if they are sorted by name. Throws errc::duplicate_node if two have the same name.
+  /// Replaces all nodes in one change, fastest if they are sorted by name. Throws
+  /// errc::duplicate_node if two have the same name.
   ring_change assign(std::vector<ring_node> nodes);
 
   /// Removes all nodes.
@@ -501,19 +420,15 @@ class LIFERING_API hash_ring {
 
   // Reading.
 
-  /// Borrows the current state; see ring_view. Taking or releasing a view takes no lock and does no
-  /// atomic read-modify-write on shared memory. If the ring changes at that very moment, the call
-  /// tries again. It allocates nothing, except that a thread's first view, and the ninth that it
-  /// holds at the same time, may allocate about 200 bytes. If that fails, the process ends.
+  /// Borrows the current state, without a lock. Only a thread's first view, or one of more than
+  /// eight at once, may allocate, and aborts if that fails.
   ring_view view() const noexcept;
 
-  /// Returns the current state as a snapshot that you can keep; see ring_snapshot.
+  /// Returns the current state as a snapshot that you can keep.
   ring_snapshot snapshot() const;
 
-  // Shortcuts for the functions of ring_table with the same names. Each takes a view of its own and
-  // returns copies. If several answers must come from the same state, take one view instead.
-
-  /// The name of the key's owner, or nothing if the key has no owner.
+  /// Shortcuts for the queries of ring_table with the same names. Each reads the current state and
+  /// returns a copy. If several answers must come from one state, use view().
   std::optional<std::string> owner(std::string_view key) const;
   std::vector<std::string> owners(std::string_view key, std::size_t n) const;
   std::vector<ring_node> nodes() const;
@@ -528,7 +443,7 @@ class LIFERING_API hash_ring {
   std::unique_ptr<ring_detail::ring_writer> writer_;
 };
 
-/// Short descriptions for logs and test reports. `std::cout << value` prints the same text.
+/// A description for logs.
 LIFERING_API std::string to_string(const ring_node& node);
 LIFERING_API std::string to_string(const claimed_segment& claimed);
 LIFERING_API std::string to_string(const ring_table& ring);

@@ -1,6 +1,4 @@
-// A network in memory, for testing a service with several members in one process and without
-// sockets. It can partition the members and lose packets. For <lifering/ownership.hpp> there is a
-// lease store in memory, and a test for a store of your own.
+// An in-memory network and lease store, for testing several members in one process.
 //
 //     using lifering::testing::eventually;
 //     lifering::testing::network network;
@@ -13,9 +11,8 @@
 //     network.heal();
 //     assert(eventually([&] { return a.ring().size() == 3; }));
 //
-// To simulate a crash, call stop() on a member or destroy it. The members run the real protocol on
-// their usual threads and by the real clock, so a failure takes about a second to be detected. Wait
-// for a condition with eventually(), and not for a fixed time.
+// To simulate a crash, stop or destroy a member. The real protocol runs on the real clock, so
+// detecting a failure takes about a second. Wait with eventually(), not for a fixed time.
 #pragma once
 
 #include <chrono>
@@ -29,36 +26,32 @@
 
 namespace lifering::testing {
 
-/// Carries the gossip and the messages of members, and the traffic of the cache,
-/// without delay. Your service's own connections do not pass through it. Thread-safe. It may be
-/// destroyed before or after its members.
+/// Carries the members' gossip, messages and cache traffic, without delay. Your application's own
+/// connections don't use it. It is thread-safe, and may be destroyed before its members.
 class LIFERING_API network {
  public:
   network();
   network(const network&) = delete;
   network& operator=(const network&) = delete;
 
-  /// Options for a member on this network: options::local() with this name, the cluster id "test"
-  /// and logging turned off, passed through attach(). Call it once for each cluster object.
+  /// Options for one cluster object on this network: options::local() with this name, the cluster
+  /// "test" and no logging, passed through attach().
   lifering::options options(std::string name);
 
-  /// Returns your own options with `transport` set to this network. Each name gets an address, and
-  /// keeps it when you attach it again, as for a restart. The address is `bind` if that has a
-  /// specific IP address and port, and otherwise 10.0.0.1:7946, 10.0.0.2:7946 and so on. If `seeds`
-  /// is empty, it is set to the addresses of all names so far, so start() joins these members.
+  /// Returns the options with this network as their `transport`. A name keeps its address when it
+  /// is attached again. That is `bind` if it is specific, and otherwise 10.0.0.1:7946,
+  /// 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
   lifering::options attach(lifering::options given);
 
-  /// Cuts the named members off from all others. They can still reach each other. Packets across
-  /// the cut vanish without an error, also on open connections. Call it again to make more parts.
-  /// Throws std::system_error with errc::unknown_member for a name that was never attached.
+  /// Silently cuts these members off from all others. Call it again for further partitions. Throws
+  /// errc::unknown_member for a name that was never attached.
   void partition(const std::vector<std::string>& names);
 
-  /// Ends all partitions, and resets the connections that have lost bytes in them. It does not
-  /// change the packet loss.
+  /// Ends all partitions, and resets the connections that have lost bytes.
   void heal();
 
-  /// Drops this share of all datagrams at random, from 0 (none, the default) to 1 (all). As with
-  /// TCP, connections lose nothing. Throws std::system_error with errc::invalid_option otherwise.
+  /// Drops this share of all datagrams at random. Connections lose nothing. Throws
+  /// errc::invalid_option unless it is 0 to 1.
   void lose_packets(double share);
 
   struct state;  ///< Internal.
@@ -67,15 +60,15 @@ class LIFERING_API network {
   const std::shared_ptr<state> state_;
 };
 
-/// A lease store in memory, with outages. Give one object to all members, or give each its own
-/// connect(), so that they can fail apart. Thread-safe.
+/// A thread-safe lease store in memory. Share one object among the members, or give each its own
+/// connect() for separate outages.
 class LIFERING_API memory_lease_store final : public lease_store {
  public:
   /// An empty store.
   memory_lease_store();
   ~memory_lease_store() override;
 
-  /// Another way to the same records. It is down while it or this object has been stopped.
+  /// Another client of the same records. It is down while it or this object is stopped.
   std::shared_ptr<memory_lease_store> connect();
 
   /// From now on all calls fail with errc::unreachable. The records are kept.
@@ -104,32 +97,24 @@ class LIFERING_API memory_lease_store final : public lease_store {
   std::shared_ptr<link> link_;
 };
 
-/// Tests whether a store keeps the rules of <lifering/ownership/lease_store.hpp>, and returns a
-/// message for each rule that it breaks, so an empty list if it passes. `connect` must return a new
-/// client of the same store each time. The test makes about 3000 calls, on up to four threads, in
-/// groups with random names, and erases its records afterwards.
+/// Tests a store against the rules of lease_store, and returns a message for each that it breaks.
+/// `connect` must return a new client of the same store. The test makes about 3000 calls on four
+/// threads, and erases its records afterwards.
 ///
-///     for (const auto& fault : lifering::testing::check_lease_store([] { return my_store(); }))
-///       std::cerr << fault << '\n';
+/// To test timeouts too, give `freeze`: `freeze(true)` must silence the server, as SIGSTOP does,
+/// and `freeze(false)` must resume it.
 ///
-/// Only a server that doesn't answer shows whether calls keep their timeout. So give `freeze` if
-/// you can: `freeze(true)` must make the server silent, as SIGSTOP or `docker pause` does, and
-/// `freeze(false)` must let it go on. That adds 2 s to a test that passes.
-///
-/// The test finds races by trying, so run it on the real server, and more than once. It can't find
-/// these mistakes, which you must rule out by reading:
-///   - a write that is acknowledged before it is durable, or that a failover can undo;
-///   - a version that comes again after a restart or a restore, as a counter's does;
-///   - a record that expires or is evicted later;
-///   - a read from a replica that happens not to lag during the test;
-///   - a write that the client repeats after a broken connection, and then reports as refused;
-///   - without `freeze`, a timeout that is ignored only while the server is silent.
+/// Run it repeatedly on the real server. It can't detect:
+///   - writes that a crash or failover undoes;
+///   - versions that repeat after a restart or restore;
+///   - records that expire later;
+///   - reads from a replica that happens not to lag;
+///   - a write that the client retries, and then reports as refused.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_lease_store(
     const std::function<std::shared_ptr<lease_store>()>& connect,
     const std::function<void(bool is_frozen)>& freeze = {});
 
-/// Evaluates `condition` every few milliseconds until it is true. Returns false if it is still
-/// false after the timeout. The default is generous, because only a failing test waits that long.
+/// Polls `condition` until it is true. Returns false after the timeout.
 [[nodiscard]] LIFERING_API bool eventually(
     const std::function<bool()>& condition,
     std::chrono::milliseconds timeout = std::chrono::seconds(30));

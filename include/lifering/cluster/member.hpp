@@ -23,16 +23,16 @@ namespace cluster_detail {
 class published_ring;
 }  // namespace cluster_detail
 
-/// A member's state in SWIM. Alive and suspect members are *present*. Failed and left members are
-/// kept as tombstones for a while, so that a delayed update can't bring them back.
+/// A member's state in SWIM. Alive and suspect members are *present*. The others are remembered as
+/// tombstones for a while.
 enum class member_state : std::uint8_t {
   alive,    ///< It answers probes, directly or through another member.
   suspect,  ///< It has missed probes, but may still prove to be alive. It keeps its keys.
-  failed,   ///< It was declared dead. It comes back by itself if it was only slow or cut off.
-  left,     ///< It has called leave(). Only a restart or a new join() brings it back.
+  failed,   ///< It was declared failed. It returns by itself if it was only slow or cut off.
+  left,     ///< It has called leave(). Only a restart brings it back.
 };
 
-/// Whether a present member takes keys. The member decides that itself, and gossip spreads it.
+/// Whether a member takes keys. Each member sets its own phase.
 enum class member_phase : std::uint8_t {
   serving,   ///< It owns its share of the keys.
   joining,   ///< It is warming up, and owns no keys until it calls serve().
@@ -41,38 +41,34 @@ enum class member_phase : std::uint8_t {
 
 /// Whether the other members count this process as one of them.
 enum class connectivity : std::uint8_t {
-  alone,     ///< We have no peers, because we have not joined yet or all others are gone.
-  joined,    ///< The peers that answer us count us as a member. This is the normal state.
-  refused,   ///< Peers answer, but don't admit us. We use their ring, in which we own no keys.
-  isolated,  ///< We know two or more peers, and none of them answers.
+  alone,     ///< This member has not joined yet, or all its peers are gone.
+  joined,    ///< The peers that answer accept this member. This is the normal state.
+  refused,   ///< Peers answer, but don't admit this member, so it owns no keys.
+  isolated,  ///< This member knows two or more peers, and none answers.
 };
 
 LIFERING_API std::string_view to_string(connectivity value) noexcept;
 LIFERING_API std::string_view to_string(member_state state) noexcept;
 LIFERING_API std::string_view to_string(member_phase phase) noexcept;
 
-/// Service addresses by name, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255 bytes, and an
-/// address up to 255. All names and addresses, plus 2 bytes for each pair, may have 512 bytes.
+/// Named services and their addresses, such as {"http", "10.0.0.1:8080"}. A name has 1 to 255
+/// bytes, and an address up to 255. All together may take 512 bytes, counting 2 extra for each
+/// pair.
 using service_map = std::map<std::string, std::string, std::less<>>;
 
-/// What is known about one member at one moment. It is a copy, which later changes don't affect.
+/// A copy of what is known about one member.
 struct member {
-  /// Unique in the cluster, and the same after a restart. 1 to 255 bytes. The ring hashes the name
-  /// and not the address, so a member that restarts at another address gets its keys back.
+  /// Unique in the cluster, 1 to 255 bytes. The ring hashes the name, so a member that restarts at
+  /// another address gets its keys back.
   std::string name;
 
-  /// Orders the instances of this name; a greater epoch replaces a smaller one, and only that order
-  /// has a meaning. Every start of a process begins a new instance. A running process begins one
-  /// too, and so raises its epoch, in three cases:
-  ///   - it meets members that remember a greater epoch of its name, usually at its first join;
-  ///   - it joins again after leave();
-  ///   - it returns after it was given up with monitor::forget().
-  /// So an equal epoch proves that a process has not restarted, but a greater one doesn't prove
-  /// that it has. Don't keep your own epoch from before the join.
+  /// Identifies one life of the member; a later one has a greater epoch. An equal epoch proves that
+  /// the process has not restarted. A running process also raises its epoch if its peers remember a
+  /// greater one, usually when it joins, or after monitor::forget().
   std::uint64_t epoch = 0;
 
-  /// SWIM's incarnation number, which tells newer gossip about this member from older. Only the
-  /// member itself raises it, when it refutes a suspicion or changes one of the fields below.
+  /// SWIM's incarnation number. The member raises it when it refutes a suspicion or changes a field
+  /// below.
   std::uint64_t incarnation = 0;
 
   member_state state = member_state::alive;    ///< Whether it is alive, suspected or gone.
@@ -81,43 +77,39 @@ struct member {
   /// The member's gossip address (UDP and TCP on one port).
   endpoint address;
 
-  /// The member's share of the keys, relative to the weights of the others. A member of weight 0
-  /// is an observer: it knows the ring and can route requests, but owns no keys.
+  /// The member's relative share of the keys. With weight 0 it is an *observer*, which can route
+  /// requests but owns no keys.
   lifering::weight weight{};
 
-  /// Where other members send your service's requests, such as "10.0.0.1:8080". lifering only
-  /// passes this text on, so it may have any form. Up to 255 bytes, or empty.
+  /// The service address, to which peers send your application's requests. Any text of up to 255
+  /// bytes, such as "10.0.0.1:8080".
   std::string service;
 
-  /// Further addresses by name, for the member's roles and for libraries beside the application.
-  /// An entry also puts the member into the named ring of that service; see cluster::ring().
+  /// Further addresses by name. Each entry puts the member into that name's service ring; see
+  /// cluster::ring().
   service_map services{};
 
-  /// The rack or availability zone of the member. owners() prefers members of different zones for
-  /// the replicas of a key. Up to 64 bytes, or empty.
+  /// The member's rack or availability zone, up to 64 bytes. owners() spreads replicas over zones.
   std::string zone;
 
-  /// Up to 512 bytes that the application chooses. To share more, put a version number here and let
-  /// other members ask for the rest with a query.
+  /// Up to 512 bytes that the application chooses.
   std::string metadata;
 
-  /// The member's pins and claims; see <lifering/ring/claims.hpp>. Only the entry of the main ring
-  /// says whether the member is `dedicated`, and that applies to all rings.
+  /// The member's pins and claims. The cluster ring's `dedicated` applies to all rings.
   claim_map claims{};
 
-  /// The version of lifering that the member runs, such as "0.1.0"; up to 32 bytes. It is there for
-  /// operators, and the library decides nothing by it. Your own version belongs into `metadata`.
+  /// The member's version of lifering, such as "0.1.0". Only for operators.
   std::string version{};
 
-  /// The claims with which the member takes part in a named ring, or in the main ring.
+  /// The member's pins and claims on a service ring, by default on the cluster ring.
   LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 
-  /// Whether the member is alive or suspected, and not failed or left.
+  /// Whether the member is alive or suspected.
   bool present() const noexcept {
     return state == member_state::alive || state == member_state::suspect;
   }
 
-  /// Whether the member takes keys on a named ring, or on the main ring, while it is present: it is
+  /// Whether the member takes keys on a service ring, by default on the cluster ring: it is
   /// serving, has a weight, and offers that service.
   bool takes_keys(std::string_view ring = {}) const noexcept {
     return phase == member_phase::serving && !weight.owns_nothing() &&
@@ -127,12 +119,9 @@ struct member {
   friend bool operator==(const member&, const member&) = default;
 };
 
-/// A member that is borrowed from a cluster object, or none: what cluster::owner() returns. Use it
-/// like a `const std::optional<member>`. The member doesn't change while you hold the view.
-///
-/// A view is meant to be held while one request is handled. It can be moved, also to another
-/// thread, and may outlive the cluster object. It keeps the whole ring from which it came in
-/// memory, so store a copy of the member instead of storing views.
+/// The result of cluster::owner(). Use it like a `const std::optional<member>`. It may move to
+/// another thread and outlive the cluster object. It keeps a whole ring in memory, so hold it for
+/// one request, and copy the member to keep it.
 class member_view {
  public:
   /// A view of no member.
@@ -141,7 +130,7 @@ class member_view {
   member_view(member_view&& other) noexcept
       : member_(std::exchange(other.member_, nullptr)),
         hazard_(std::exchange(other.hazard_, nullptr)) {}
-  /// Releases our member, and takes over from `other`.
+  /// Takes over from `other`.
   member_view& operator=(member_view other) noexcept {
     std::swap(member_, other.member_);
     std::swap(hazard_, other.hazard_);
@@ -161,7 +150,7 @@ class member_view {
 
   /// The member. Throws std::bad_optional_access if there is none.
   const member& value() const LIFERING_LIFETIMEBOUND {
-    // The standard library throws for us, so that this header compiles with -fno-exceptions too.
+    // The standard library throws, so that this header compiles with -fno-exceptions too.
     if (member_ == nullptr) static_cast<void>(std::optional<int>().value());
     return *member_;
   }
@@ -179,8 +168,8 @@ class member_view {
   std::atomic<const void*>* hazard_ = nullptr;
 };
 
-/// All present members at one moment, sorted by the unsigned bytes of their names. The list never
-/// changes. Copies share it, so copying is cheap, and any number of threads may read it.
+/// An immutable list of members, sorted bytewise by name. It is cheap to copy, and any thread may
+/// read it.
 class LIFERING_API member_list {
  public:
   /// The types that a standard container has.
@@ -189,7 +178,7 @@ class LIFERING_API member_list {
 
   /// An empty list.
   member_list();
-  /// `members` must be sorted by name. Otherwise an assertion ends the process.
+  /// Aborts unless `members` is sorted by name.
   explicit member_list(std::vector<member> members);
 
   /// Access as in a constant std::vector. Each call takes constant time.
@@ -199,8 +188,8 @@ class LIFERING_API member_list {
   bool empty() const noexcept { return members_->empty(); }
   const member& operator[](std::size_t index) const noexcept { return (*members_)[index]; }
 
-  /// The member with that name, or null. The pointer is valid for as long as this list lives, so
-  /// keep the list in a variable. Takes logarithmic time.
+  /// The member with that name, or null. The pointer is valid while this list lives. Takes
+  /// logarithmic time.
   const member* find(std::string_view name) const noexcept LIFERING_LIFETIMEBOUND;
 
  private:

@@ -18,9 +18,9 @@
 
 namespace lifering {
 
-/// Observes and operates a cluster object. It is only a reference to that object, which must
-/// outlive it, so it costs nothing to make or to copy. The rules of `cluster` for threads,
-/// listeners and errors apply here too. Only the functions that have a callback form wait.
+/// Observes and operates a member. It is a cheap reference to a cluster object, which must outlive
+/// it, and follows the rules of `cluster` for threads and errors. Only functions with a callback
+/// form wait.
 class LIFERING_API monitor {
  public:
   /// Refers to a cluster object, which need not have been started.
@@ -28,7 +28,7 @@ class LIFERING_API monitor {
 
   // This member.
 
-  /// Whether start() has succeeded, and neither stop() nor the event `superseded` has followed.
+  /// Whether the member has started and not yet stopped.
   bool running() const;
 
   /// The options as they were given to the constructor.
@@ -37,29 +37,23 @@ class LIFERING_API monitor {
   /// The address that start() has bound, with the port that the system chose if you asked for 0.
   endpoint local_address() const;
 
-  /// Whether we are alone, have joined, are refused or are isolated. Takes no lock.
+  /// Whether this member is alone, joined, refused or isolated. Takes no lock.
   lifering::connectivity connectivity() const noexcept;
 
-  /// How often we have learned that our peers had declared us failed and taken over our keys, as
-  /// after a long pause. Data that we stored before may then be stale. The number rises at once,
-  /// even if a slow listener delays the event `declared_failed`, so a request can compare it with
-  /// the number at which its data was stored. Takes no lock.
+  /// How often this member has learned that its peers declared it failed, as after a long pause.
+  /// Data stored under a lower count may be stale. It rises before the event `declared_failed` is
+  /// delivered. Takes no lock.
   std::uint64_t times_declared_failed() const noexcept;
 
-  /// How far the protocol is behind its schedule. It has a task that is due once a second, and this
-  /// is how long that task is overdue. So the value is normally 0, and starts to grow within a
-  /// second after the protocol's thread has stopped making progress for any reason. Use it for a
-  /// liveness check; see also cluster::readiness(). It is 0 before start() and after stop(). Takes
-  /// no lock.
+  /// How far the protocol's thread is behind its schedule, for a liveness check. It is normally 0,
+  /// and starts to grow within a second of a stall. Takes no lock.
   std::chrono::milliseconds protocol_lag() const noexcept;
 
-  /// The counters and gauges of the cluster object and of all parts that are built on it, such as
-  /// `ownership`, the cache and the balancer. Those of the protocol are at most a second old.
+  /// The metrics of the member and its components. Those of the protocol are at most a second old.
   std::vector<metric> stats() const;
 
-  /// Reports whether the application can serve. After reports have been bad for `health.bad_for`,
-  /// this member gives its keys away; see health_options. A report holds until the next one. Good
-  /// health does not undo drain().
+  /// Reports whether the application is healthy, until the next report; see health_options. A
+  /// healthy report doesn't undo drain().
   void set_health(bool good) const;
 
   /// Replaces `options::level`, from the next log line on.
@@ -67,31 +61,28 @@ class LIFERING_API monitor {
 
   // The other members.
 
-  /// Waits until at least `n` members are present, ourselves included. Returns false if there are
-  /// fewer when the timeout has passed, the object stops or the call is canceled.
+  /// Waits until at least `n` members are present, including this one. Returns false after a
+  /// timeout, a stop or a cancellation.
   [[nodiscard]] bool wait_for(std::size_t n, std::chrono::milliseconds timeout) const;
   pending_call wait_for(std::size_t n, std::chrono::milliseconds timeout,
                         callback<bool> done) const;
 
-  /// The failed and left members that we still remember, sorted by name. `limits.tombstones` and
-  /// `protocol.tombstone_time` say how many and for how long. The list is at most a second old.
+  /// The failed and left members that are still remembered, sorted by name. At most a second old.
   std::vector<member> tombstones() const;
 
-  /// Which peers have the same ring as we do, with the round-trip time to each and when we last
-  /// heard from it. Linear in the number of members. The data is at most a second old, and newer
-  /// just after cluster::agreed() or a query.
+  /// Which peers have the same ring, with their round-trip times. At most a second old. Linear in
+  /// the number of members.
   ring_agreement agreement() const;
 
   // Failures.
 
-  /// Probes a member now instead of in its turn, for example after your own connection to it broke.
-  /// This is only a hint: a member that answers is not suspected. Errors: unknown_member, also for
-  /// our own name.
+  /// Probes a peer now, for example after your own connection to it broke. A peer that answers is
+  /// not suspected. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
-  /// Tells the whole cluster that a failed member will not return, so that it counts as having left
-  /// and nobody tries to reconnect to it (Serf's force-leave). Waits until tombstones() shows that.
-  /// Errors: unknown_member if no failed member has this name.
+  /// Force-leave: tells the cluster that a failed member won't return, so that it counts as having
+  /// left. Waits until tombstones() shows that. Errors: unknown_member if no failed member has this
+  /// name.
   result<> forget(std::string_view name) const;
   pending_call forget(std::string_view name, callback<result<>> done) const;
 

@@ -1,16 +1,5 @@
-// The settings of a cluster object: a plain struct with defaults.
-//
-// Most programs set `name`, `cluster`, `bind`, `seeds` and `service`, and leave the rest alone:
-//
-//     lifering::options options;  // Or a preset: options::lan(), wan() or local().
-//     options.name = "cache-1";
-//     options.cluster = "shop";
-//     options.bind = "10.0.0.1:7946";
-//     options.seeds = {"10.0.0.1:7946", "10.0.0.2:7946"};
-//     options.service = "10.0.0.1:8080";
-//
-// If you use designated initializers, C++ requires the order in which the fields are declared
-// below. The constructor of `cluster` calls validate(), and throws if that finds a problem.
+// The options of a cluster object. Most applications set only `name`, `cluster`, `bind`, `seeds`
+// and `service`. Designated initializers must follow the order of the fields below.
 #pragma once
 
 #include <chrono>
@@ -34,71 +23,60 @@ class cluster;    // <lifering/cluster.hpp>
 class keyring;    // <lifering/cluster/keyring.hpp>
 class transport;  // <lifering/cluster/transport.hpp>
 
-/// The timing of the protocol. Give all members the same values, except during a rollout, because
-/// each member judges its peers by its own settings.
+/// The timing of the protocol. Give all members the same values, except during a rollout.
 struct protocol_options {
-  /// Once in each interval, every member probes one other member, in a shuffled order. On average
-  /// a dead member is therefore probed within one interval, whatever the size of the cluster.
-  /// Halving the interval halves that time and doubles the idle traffic. 10 ms to 1 min.
-  ///
-  /// To save wake-ups, probes start only when the machine's monotonic clock is at a multiple of a
-  /// fifth of the interval. Several members on one machine then wake it at the same moments.
+  /// How often each member probes one peer. A crashed member is probed within one interval on
+  /// average, whatever the cluster's size. 10 ms to 1 min.
   std::chrono::milliseconds probe_interval{500};
 
-  /// How long a direct ping may take before other members are asked to try. Below probe_interval;
-  /// set it above the 99th percentile of the round trip. The ping itself is repeated sooner, after
-  /// twice the round trip measured to that peer. A peer that is known to be slower gets more time.
+  /// How long a direct ping may take before indirect probes begin. Set it above the 99th percentile
+  /// of the round trip, and below `probe_interval`. Peers that are known to be slower get more
+  /// time.
   std::chrono::milliseconds probe_timeout{200};
 
-  /// How many members are asked for an indirect probe after an unanswered ping. 0 to 16.
+  /// How many peers are asked to probe a member that didn't answer. 0 to 16.
   unsigned indirect_probes = 3;
 
-  /// Sets the shortest time for which a member is suspected before it is declared failed:
-  /// suspicion_multiplier x max(1, log10(members)) x probe_interval. That time applies when enough
-  /// other members suspect it too. 1 to 100. Raise it if whole networks stall for seconds.
+  /// Scales how long a member is suspected before it is declared failed. If enough peers confirm
+  /// the suspicion, that is suspicion_multiplier x max(1, log10(members)) x probe_interval. 1 to
+  /// 100. Raise it if whole networks stall for seconds.
   unsigned suspicion_multiplier = 2;
 
-  /// If no other member confirms a suspicion, it lasts this many times as long as the shortest one
-  /// (memberlist's SuspicionMaxTimeoutMult). 1 to 100.
+  /// An unconfirmed suspicion lasts this many times as long as a confirmed one. 1 to 100.
   unsigned suspicion_stretch = 6;
 
-  /// A host that is silent for no longer than this, as in a live migration, is not declared failed.
-  /// A host that stays silent and accepts no connection is known to all members as failed about
-  /// half a second after this time. It does not delay the detection of a crashed process on a
-  /// running host, because that host reports the closed port. 0 to 1 h.
+  /// How long a host may be silent, as in a live migration, without being declared failed. It
+  /// doesn't delay the detection of a crashed process whose host reports the closed port. 0 to 1 h.
   std::chrono::milliseconds tolerated_outage{2000};
 
-  /// While there are updates to spread, a member sends them to `gossip_peers` random members once
-  /// in each interval. A failure, a leave or a refutation is sent at once the first time. The
-  /// interval is 1 ms to 1 min, and the number of peers 1 to 100.
+  /// While a member has updates to spread, it sends them to `gossip_peers` random peers (1 to 100)
+  /// in each `gossip_interval` (1 ms to 1 min).
   std::chrono::milliseconds gossip_interval{200};
   unsigned gossip_peers = 3;
 
   /// Each member sends an update multiplier x ceil(log10(members + 1)) times. 1 to 100.
   unsigned retransmit_multiplier = 4;
 
-  /// How often a member compares its whole view with that of a random peer, to repair what gossip
-  /// has missed (anti-entropy). Above 32 members the interval grows with log2 of their number.
-  /// 100 ms to 1 day, or 0 for never. In addition, every probe carries a hash of the sender's view,
-  /// and two members whose hashes differ compare their views without waiting for this interval.
+  /// How often a member exchanges its whole member list with a random peer (anti-entropy). Above 32
+  /// members, the interval grows logarithmically. 100 ms to 1 day, or 0 for never. A probe that
+  /// reveals a difference also triggers an exchange.
   std::chrono::milliseconds push_pull_interval{30000};
 
-  /// The time limit for one exchange over TCP, such as a join or a reliable message. These
-  /// connections are called streams, since a custom transport may replace TCP. 10 ms to 10 min.
+  /// The time limit for one *stream*, which is an exchange over TCP such as a join or a reliable
+  /// message. 10 ms to 10 min.
   std::chrono::milliseconds stream_timeout{10000};
 
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
-  /// How long a failed or left member counts as missing, unless a new member replaces it sooner.
-  /// Raise it if hosts that reboot must hold up `lifering rolling` for longer. 0 to 7 days, in
-  /// whole seconds.
+  /// How long a failed or left member that has not been replaced makes `lifering status` call the
+  /// cluster unhealthy. Raise it if a rebooting host must hold up `lifering rolling` for longer. 0
+  /// to 7 days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
-  /// Flap damping. A member that fails twice within five times this duration stays out of the ring
-  /// for this long after it is back. Each further failure doubles the time, up to 16 times.
-  /// Restarts don't count, nor do failures of a quarter of the cluster at once. 0 (off), or 1 s to
-  /// 1 h.
+  /// Flap damping: a member that fails twice within five times this duration stays out of the ring
+  /// this long after it returns. Further failures double the time, up to 16-fold. Restarts and mass
+  /// failures don't count. 0 (off), or 1 s to 1 h.
   std::chrono::milliseconds hold_down{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -107,41 +85,33 @@ struct protocol_options {
 /// Bounds on the memory and sockets that input from the network can take up.
 struct limit_options {
   std::size_t datagram = 1400;    ///< Bytes of UDP payload, 512 to 65507. Below the path's MTU.
-  std::size_t members = 16384;    ///< Present members, 2 to 1,000,000.
+  std::size_t members = 16384;    ///< Alive or suspected members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
-  /// TCP connections that are open at once, 4 to 10,000. Incoming connections may use three
-  /// quarters of this number, so that we can always open our own. Connections from hosts without a
-  /// known member may use five eighths, so that they can't lock members out.
+  /// The limit for open TCP connections, 4 to 10,000. Incoming connections may use three quarters
+  /// of it, and those from hosts without a known member five eighths.
   std::size_t streams = 192;
-  /// Streams that one source (an IPv4 address or an IPv6 /64) may have open to us, 1 to 10,000.
-  /// Members behind one address share the limit. Keep it well below `streams`, so that one host
-  /// can't use up all streams.
+  /// The limit for incoming connections from one IPv4 address or IPv6 /64, 1 to 10,000. Members
+  /// behind one NAT share it. Keep it well below `streams`.
   std::size_t streams_per_source = 64;
 
-  /// Bytes of messages waiting for the application, each counted as its payload plus 128. 64 KiB to
-  /// 1 GiB. A direct or broadcast message that doesn't fit is dropped and counted; a reliable one
-  /// is refused, and its sender gets errc::busy.
+  /// The limit for received messages that wait for the application, in bytes, 64 KiB to 1 GiB.
+  /// Further messages are dropped, and the sender of a reliable one gets errc::busy.
   std::size_t message_queue = std::size_t{16} << 20;
 
   friend bool operator==(const limit_options&, const limit_options&) = default;
 };
 
-/// How a member reacts to monitor::set_health(). Probes show only that the process runs, but its
-/// disk may be full. A member whose application is unhealthy stays in the cluster, and gives its
-/// keys away until the application is healthy again.
+/// How a member reacts to monitor::set_health(). While its application is unhealthy, it stays in
+/// the cluster but gives its keys away.
 ///
-/// Moving keys is expensive, so there are two delays. A short fault moves nothing, and a fault that
-/// comes and goes moves the keys at most once in `bad_for + good_for`.
-///
-/// Report only faults of this process or its machine. If you report a fault that all members share,
-/// such as a database that is down, all of them give their keys away and no key has an owner.
+/// Report only local faults, such as a full disk. If all members report a shared fault, such as a
+/// database outage, no key has an owner.
 struct health_options {
-  /// The keys are given away after reports have been bad for this long. 0 to 1 day; set it above
-  /// the length of faults that a request survives.
+  /// How long the application must be unhealthy before its keys move away. 0 to 1 day.
   std::chrono::milliseconds bad_for{3000};
 
-  /// The keys are taken back after reports have been good for this long. 0 to 1 day; set it well
-  /// above `bad_for`.
+  /// How long the application must be healthy before its keys return. 0 to 1 day; set it well above
+  /// `bad_for`.
   std::chrono::milliseconds good_for{10000};
 };
 
@@ -150,33 +120,27 @@ enum class log_level : std::uint8_t { debug, info, warning, error, off };
 
 LIFERING_API std::string_view to_string(log_level level) noexcept;
 
-/// Receives one log line without a newline. It is called on the thread "lifering-log", one call at
-/// a time, and must not call into the cluster object. If it throws, the line is lost.
+/// Receives log lines without a newline, one at a time, on a thread of its own. It must not call
+/// the cluster object. It may block: 256 KiB of lines are queued meanwhile, and further lines are
+/// dropped and counted.
 ///
-/// The sink may block, and the protocol never waits for it. Up to 256 KiB of lines are queued
-/// meanwhile; further lines are dropped, and counted in the metric `log_lines_dropped`.
-///
-/// stop() and the cluster's destructor wait up to 2 s for the queued lines, and no call begins
-/// after the destructor has returned. The destructor also waits for a call that is running, unless
-/// that call has lasted for 2 s. It then continues on its own, and the sink object lives until it
-/// returns. So a sink that can block for that long must own what it uses, for example by capturing
-/// a std::shared_ptr instead of a reference.
+/// stop() and the cluster's destructor wait up to 2 s for the sink. A slower call outlives the
+/// cluster object, so a sink that can block must own what it uses.
 using log_sink = std::function<void(log_level, std::string_view)>;
 
-/// The type of `options::control`. Assign a string to it. The conversion from a string is defined
-/// in the library lifering::control, so if the linker misses `control_address::control_address`,
-/// link that library.
+/// The type of `options::control`. Assign a string to it. If the linker can't find its constructor,
+/// link lifering::control.
 class LIFERING_API control_address {
  public:
   control_address() = default;
-  /// From `IP:PORT` or the path of a Unix socket. The text is checked by cluster::start().
+  /// From `IP:PORT` or the path of a Unix socket.
   control_address(std::string text);
   control_address(const char* text) : control_address(std::string(text)) {}
 
   /// The address as it was given, or empty.
   const std::string& text() const noexcept { return text_; }
 
-  /// Internal. cluster::start() calls it to start the HTTP server, which runs while `server` lives.
+  /// Internal. Starts the HTTP server, which runs while `server` lives.
   std::optional<problem> open(cluster& member, std::shared_ptr<void>& server) const {
     return text_.empty() ? std::nullopt : open_(member, server);
   }
@@ -197,126 +161,100 @@ struct LIFERING_API options {
   std::string name{};     ///< Required. 1 to 255 bytes, unique in the cluster, kept over restarts.
   std::string cluster{};  ///< Required. 1 to 64 bytes; packets of other clusters are dropped.
 
-  /// `IP:PORT` or `[IPV6]:PORT` to listen on, UDP and TCP. Port 0 lets the system choose. The
-  /// default, [::], stands for all IPv6 and IPv4 addresses of the host, and works on a host that
-  /// has only one of the two. 0.0.0.0 stands for its IPv4 addresses; start() refuses it on a host
-  /// that has only IPv6 addresses.
+  /// `IP:PORT` or `[IPV6]:PORT` to listen on, for UDP and TCP. Port 0 lets the system choose. [::]
+  /// stands for all of the host's addresses, and 0.0.0.0 for its IPv4 addresses.
   std::string bind = "[::]:7946";
 
-  /// `IP:PORT` or `HOST:PORT` at which peers reach us, if that differs from `bind`, as behind NAT.
-  /// The port defaults to the bound one. start() resolves a host name once, and waits for that.
-  /// An IPv6 address needs brackets only if a port follows. Wildcard, multicast and broadcast
-  /// addresses are refused.
+  /// `IP:PORT` or `HOST:PORT` at which peers reach this member, if that differs from `bind`, as
+  /// behind NAT. The port defaults to the bound one. A seed probes this address before it admits
+  /// the member.
   ///
-  /// If this is empty, we advertise the bound address. If that is a wildcard (0.0.0.0 or [::]), we
-  /// advertise the local address of the route to the seeds. With a wildcard bind, if our host later
-  /// loses the address that we chose or resolved, we choose a new one and tell the peers.
-  ///
-  /// A seed probes this address before it admits us. If it gets no answer within about five
-  /// seconds, join() fails with errc::invalid_address.
+  /// Empty means the bound address. For a wildcard, that is the local address of the route to the
+  /// seeds, which is chosen anew if the host loses it.
   std::string advertise{};
 
-  /// Members through which start() joins the cluster. One running seed is enough, and up to 32 are
-  /// tried at once. Our own address is skipped, so all members can have the same list. A seed is:
+  /// The members through which start() joins the cluster. One running seed is enough. A member
+  /// skips its own address, so all can have the same list. A seed is:
   ///   - `IP:PORT` or `[IPV6]:PORT`;
-  ///   - `HOST:PORT`, which stands for all addresses of that name, and is looked up again for later
-  ///     attempts;
-  ///   - `srv:NAME`, or a name such as `_lifering._udp.example.com`, which stands for the targets
-  ///     of its SRV records.
-  /// Without a port, 7946 is used. If the list is empty, we stay alone until another member joins
-  /// us or you call join().
+  ///   - `HOST:PORT`, for all addresses of that name, which is looked up again for later attempts;
+  ///   - `srv:NAME`, or a name such as `_lifering._udp.example.com`, for its SRV records.
+  ///
+  /// The default port is 7946. Without seeds, the member stays alone until it is joined or you call
+  /// join().
   std::vector<std::string> seeds{};
 
-  /// A file in which we keep the addresses of up to 64 peers. After a restart we try them beside
-  /// the seeds until we have joined, so that we can join even if all seeds are down. Give each
-  /// member a file of its own. Empty: no file.
-  ///
-  /// A separate thread replaces the file atomically, within 2 s of a change and at most every 2 s;
-  /// the destructor waits for that thread. A file that is missing, truncated, out of date or from
-  /// another cluster does no harm.
+  /// A file in which the member keeps up to 64 peers' addresses, so that it can rejoin after a
+  /// restart even if all seeds are down. Each member needs its own. A missing, damaged or outdated
+  /// file does no harm. Empty: no file.
   std::string peers_file{};
 
-  /// The networks from which we accept packets and connections, such as `10.0.0.0/8`,
-  /// `2001:db8::/32` or a single address. Everything else is dropped unread, and counted. We also
-  /// ignore gossip about members whose addresses are outside these networks, so give all members
-  /// the same list. TCP clients of `control` must be in the list too, also those on loopback,
-  /// except for GET /ready. Empty: every network.
+  /// The networks from which packets and connections are accepted, such as `10.0.0.0/8` or a single
+  /// address. Gossip about members outside them is ignored, so give all members the same list. It
+  /// also applies to TCP clients of `control`, even on loopback, except for GET /ready. Empty:
+  /// every network.
   std::vector<std::string> allow{};
 
   /// Carries packets and streams instead of the library's sockets; see
-  /// lifering/cluster/transport.hpp. The transport decides our address and takes `bind` as a hint.
-  /// Seeds, `advertise` and `allow` refer to its addresses. Null: sockets.
+  /// <lifering/cluster/transport.hpp>. If null, sockets are used.
   std::shared_ptr<lifering::transport> transport{};
 
-  /// `IP:PORT` (IPv4) of the name server to ask for the names of seeds and for SRV records. Without
-  /// a port, the usual port 53 is used. If this is empty, host names are resolved by the system
-  /// (getaddrinfo), and SRV records come from the servers of /etc/resolv.conf.
+  /// The DNS server for the names of seeds, as IPv4 `IP` or `IP:PORT`. Empty: the system's
+  /// resolver.
   std::string name_server{};
 
   // Encryption and authentication.
 
-  /// The keys with which packets are encrypted; see <lifering/cluster/keyring.hpp>. If null,
-  /// nothing is encrypted, and encrypted packets are dropped. With a keyring, every datagram
-  /// reserves room for encryption even in mode `off`, so that the mode can be changed at run time.
+  /// The encryption keys; see <lifering/cluster/keyring.hpp>. If null, nothing is encrypted, and
+  /// encrypted packets are dropped.
   std::shared_ptr<keyring> keys{};
 
-  // What peers learn about us.
+  // What peers learn about this member.
 
   std::string service{};      ///< See member::service. Up to 255 bytes.
-  service_map services{};     ///< Further addresses by name; see service_map for the limits.
+  service_map services{};     ///< Named services; see member::services.
   std::string zone{};         ///< See member::zone. Up to 64 bytes. It can't be changed later.
   std::string metadata{};     ///< See member::metadata. Up to 512 bytes.
   lifering::weight weight{};  ///< See member::weight. 0, or 0.01 to 1000000.
 
-  /// Set it to `joining` if the application must warm up: we then own no keys until serve().
+  /// The initial phase. With `joining`, the member owns no keys until cluster::serve().
   member_phase phase = member_phase::serving;
 
-  /// Slow start: whenever we begin to serve, as after start() or serve(), we take a tenth of our
-  /// weight, and raise it in equal steps until we have all of it after this time. Keys move only to
-  /// us meanwhile, and pins apply at once. member::weight shows the current step. 0 (off), or
-  /// 100 ms to 1 day.
+  /// Slow start: whenever the member begins to serve, its weight rises from a tenth to the full
+  /// value over this time. Pins apply at once. 0 (off), or 100 ms to 1 day.
   std::chrono::milliseconds warm_up{0};
 
-  /// The keys that are pinned to this member from its start, such as `{{"big-tenant"}}`; see
-  /// <lifering/ring/claims.hpp>. routing::pin() and unpin() can change them while the process runs.
-  /// They apply again at every start, except for a key that has been pinned to another member.
+  /// Keys to pin to this member at every start, such as `{{"big-tenant"}}`, unless they have since
+  /// been pinned to another member; see <lifering/ring/claims.hpp>.
   std::vector<pinned_key> pins{};
 
   /// Whether this member takes only the keys that are pinned to it, on every ring.
   bool dedicated = false;
 
-  /// A file in which we keep the keys that routing::pin() has pinned to this member, and whether
-  /// routing::dedicate() has dedicated it, so that both survive a restart. They apply in addition
-  /// to `pins` and `dedicated`. Give each member a file of its own. Empty: no file.
-  ///
-  /// A separate thread replaces the file atomically before those calls return. If the file can't be
-  /// written, we log a warning. If it is damaged or belongs to another member, we log a warning and
-  /// start without its pins, and the next change of a pin replaces it.
+  /// A file that preserves the effects of routing::pin() and routing::dedicate() on this member
+  /// over a restart. Each member needs its own. A damaged or unwritable file causes only a warning.
+  /// Empty: no file.
   std::string pins_file{};
 
-  /// Whether we own keys before we have joined another member. True suits a cache, which is useful
-  /// without peers. Choose false if a member that can't reach its seeds must not take all keys. Our
-  /// phase then stays `joining` until we have joined once, or have founded a new cluster. We found
-  /// one when all seeds have led only to ourselves for five seconds (or ten probe intervals, if
-  /// that is less), however late that begins. The first member of a new cluster with several seeds
-  /// therefore owns nothing until a second member has started.
+  /// Whether the member owns keys before it has joined a peer. Choose false if a member that can't
+  /// reach its seeds must not take all keys. It then stays `joining` until it has joined once or
+  /// has bootstrapped a new cluster. This is no protection against a later partition.
   ///
-  /// This protects only the start. It does not keep two members from owning one key during a later
-  /// partition, so the ring alone is not a lock. <lifering/ownership.hpp> gives a key one holder.
+  /// A member bootstraps when all its seeds have led only to itself for five seconds, or ten probe
+  /// intervals if that is less. With several seeds, the first member therefore owns nothing until a
+  /// second one starts.
   bool serve_alone = true;
 
-  /// The number of members with which a new cluster begins, as in Consul. Our phase stays `joining`
-  /// until that many members with a weight above 0 are present, ourselves included, or until we
-  /// have joined a cluster that is serving already. Later the cluster may shrink below this number,
-  /// and then goes on serving, though `lifering status` no longer calls it well.
-  /// Unless it is 0, it replaces the rules for the start that `serve_alone` describes.
+  /// How many members bootstrap a new cluster, as in Consul. The member stays `joining` until that
+  /// many with a weight above 0 are present, including itself, or until it joins a serving cluster.
+  /// This replaces the rule of `serve_alone`. A cluster that later shrinks below it keeps serving,
+  /// but `lifering status` calls it unhealthy.
   ///
-  /// Give all members the same value. More than half of your planned size rules out that two groups
-  /// found a cluster each. 0 (off) to `limits.members`.
+  /// Give all members the same value. More than half of the planned size prevents two separate
+  /// bootstraps. 0 (off) to `limits.members`.
   unsigned bootstrap_expect = 0;
 
-  /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. It must be the
-  /// same on all members. A seed refuses a member with another placement.
+  /// The algorithm that assigns keys to members; see <lifering/ring/placement.hpp>. A seed refuses
+  /// a member whose placement differs.
   placement_options placement{};
 
   protocol_options protocol{};  ///< Intervals and timeouts.
@@ -324,30 +262,26 @@ struct LIFERING_API options {
 
   health_options health{};  ///< When an unhealthy application gives its keys away.
 
-  /// What we do when no peer answers any more. If false, we assume that the fault is ours, keep the
-  /// ring as it is, and declare no peer failed. If true, we declare all peers failed after the
-  /// longest suspicion time, and then own every key.
+  /// If true, a member that no peer answers declares them all failed after the longest suspicion
+  /// time, and owns every key. If false, it assumes a local fault and keeps its ring.
   bool take_all_when_isolated = false;
 
-  /// Where this member answers HTTP, for the `lifering` program, curl, Prometheus, probes and
-  /// browsers: `IP:PORT`, or the path of a Unix socket, which contains a `/` or ends in `.sock`.
-  /// start() checks and opens it, and the destructor closes it. Needs the library
-  /// lifering::control; see <lifering/control.hpp>. Empty: nowhere.
+  /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix
+  /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: nowhere.
   control_address control{};
 
-  /// The named ring that a request to `control` means if it names none. Set it if the application
-  /// places all its keys by one named ring, so that operators and outside clients are not answered
-  /// from a ring that it doesn't use. It doesn't affect cluster::ring(). Empty: the main ring.
+  /// The service ring for requests to `control` that name no ring. Set it if the application routes
+  /// all its keys by that ring. Empty: the ring that `ownership_options::is_default_ring` selects,
+  /// or else the cluster ring.
   std::string control_ring{};
 
-  /// The secret that a TCP client of `control` needs for everything but GET /ready and GET
-  /// /metrics, also on loopback. It has 16 to 255 visible ASCII characters, which should be random.
-  /// It travels unencrypted. If this and `control_read_token` are empty, clients on loopback may do
-  /// everything, and other hosts get only those two routes.
+  /// The bearer token that TCP clients of `control` need, except for GET /ready and GET /metrics:
+  /// 16 to 255 random visible ASCII characters. It travels unencrypted. Without any bearer token,
+  /// clients on loopback may do everything, and others get only those two routes.
   std::string control_token{};
 
-  /// A second token, for dashboards and for people who only watch: it opens the GET routes, and
-  /// none that changes anything. It has the form of `control_token`, and must differ from it.
+  /// A read-only bearer token, for the GET routes. It has the form of `control_token`, and must
+  /// differ from it.
   std::string control_read_token{};
 
   // Logging.
@@ -358,35 +292,30 @@ struct LIFERING_API options {
   static options lan();
   /// The preset for members on several continents, with round trips of up to a second.
   static options wan();
-  /// The preset for members on one machine, as in tests. It probes often, but tolerates that a
-  /// process on a busy machine does not run for most of a second.
+  /// The preset for members on one machine, as in tests.
   static options local();
 
-  /// Returns the first option that is out of range or conflicts with another, or nothing if all are
-  /// valid. Does not use the network.
+  /// The first option that is out of range or conflicts with another, if any.
   [[nodiscard]] std::optional<problem> validate() const;
 };
 
-/// Reads the environment variables of `lifering-agent` over `defaults`. Its `--help` lists them
-/// all: the flag `--key-file` is LIFERING_KEY_FILE, and so on. A service usually needs these:
+/// Reads the environment variables of `lifering-agent` over `defaults`. Each flag of its `--help`
+/// has one: `--key-file` is LIFERING_KEY_FILE. The usual ones are:
 ///
-///     LIFERING_NAME, LIFERING_CLUSTER   `name` and `cluster`; required unless `defaults` has them
-///     LIFERING_JOIN                     `seeds`, with commas between them
-///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL   the addresses
-///     LIFERING_KEY_FILE                 a file with the encryption keys
-///     LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN   `control_token` and `control_read_token`
+///     LIFERING_NAME, LIFERING_CLUSTER   required unless `defaults` has them
+///     LIFERING_JOIN                     `seeds`, separated by commas
+///     LIFERING_BIND, LIFERING_ADVERTISE, LIFERING_SERVICE, LIFERING_CONTROL
+///     LIFERING_KEY_FILE, LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
 ///
-/// An empty variable counts as not set. The phase of the result is always `joining`, for
-/// cluster::serve_when_joined(). The placements of <lifering/compat.hpp> must be set in code.
-///
-/// Throws std::system_error with errc::invalid_option, which names the wrong value, or a file that
-/// can't be used. Link lifering::control for this function.
+/// An empty variable counts as unset. The phase is always `joining`, for
+/// cluster::serve_when_joined(). Placements of <lifering/compat.hpp> must be set in code. Throws
+/// errc::invalid_option for a wrong value or an unusable file. Link lifering::control.
 LIFERING_API options options_from_environment(options defaults = {});
 
-/// Checks how a seed is written, without looking it up. Returns nothing if it is valid.
+/// Checks a seed's syntax. Returns nothing if it is valid.
 [[nodiscard]] LIFERING_API std::optional<problem> validate_seed(std::string_view text);
 
-/// These texts summarise the main settings. They never contain a key or a token.
+/// A summary for logs, which never contains a secret.
 LIFERING_API std::string to_string(const protocol_options& timing);
 LIFERING_API std::string to_string(const limit_options& limits);
 LIFERING_API std::string to_string(const health_options& health);

@@ -1,4 +1,4 @@
-// Deciding where keys go in a running cluster: pins, dedicated members, and named rings.
+// Deciding where keys go in a running cluster: pins, dedicated members and service rings.
 //
 //     lifering::routing routing(cluster);
 //     routing.pin("big-tenant", "app-7").or_throw();  // app-7 now owns this key,
@@ -7,7 +7,7 @@
 //     lifering::routing history(cluster, "history");  // The members that offer this service.
 //     if (const auto owner = history.owner(key)) send_to(owner->services.at("history"));
 //
-// <lifering/ring/claims.hpp> has the rules for pins, and cluster::ring() describes named rings.
+// <lifering/ring/claims.hpp> has the rules for pins, and cluster::ring() describes service rings.
 #pragma once
 
 #include <chrono>
@@ -30,48 +30,41 @@ struct pin_status {
   std::string member;         ///< The member to which it is pinned.
   std::uint32_t segment = 0;  ///< The key's segment, all of whose keys move with it.
 
-  /// The member that owns the key now, or empty if none does. It differs from `member` while that
-  /// is not serving or has the weight 0, and if another member's pin of the same segment wins.
+  /// The key's current owner, if any. It differs from `member` while that takes no keys, or another
+  /// pin of the segment wins.
   std::string owner;
 };
 
-/// A short description for logs and test reports.
+/// A description for logs.
 LIFERING_API std::string to_string(const pin_status& pin);
 
-/// One ring of a cluster object: the main ring, or the named ring of a service. It is only a
-/// reference to that object, which must outlive it. The rules of `cluster` for threads, listeners
-/// and errors apply here too.
+/// One ring of a cluster object, which must outlive this cheap reference. It follows the rules of
+/// `cluster` for threads and errors.
 ///
-/// A pin is stored in the record of the member to which the key is pinned, and nowhere else. So it
-/// has no effect while that member is drained or failed. It ends with that member's process, unless
-/// the member has `options::pins_file`. The latest pin of a key wins, and a member drops its own
-/// pin as soon as it sees a later one in effect, also when it returns from a restart or a
-/// partition.
+/// A pin is stored only by the member to which the key is pinned. It has no effect while that
+/// member is drained or failed, and ends with its process unless it has `options::pins_file`. The
+/// latest pin of a key wins.
 ///
-/// pin(), unpin() and dedicate() may be called on any member. They ask the members concerned, and
-/// wait until our own ring shows the change; cluster::agreed() then waits for all others. Their
-/// errors, besides those listed: unknown_member; invalid_placement if the ring's placement is not
-/// `slots`; timed_out, after which the change may still take effect.
+/// pin(), unpin() and dedicate() work from any member, and wait until its ring shows the change;
+/// cluster::agreed() waits for the peers. They can fail with unknown_member; invalid_placement
+/// unless the placement is `slots`; or timed_out, after which the change may still take effect.
 class LIFERING_API routing {
  public:
-  /// Refers to the named ring of that service, or to the main ring if `service` is empty.
+  /// Refers to that service ring, or to the cluster ring if `service` is empty.
   explicit routing(cluster& member, std::string service = {}) noexcept
       : cluster_(&member), service_(std::move(service)) {}
 
   // Reading.
 
-  /// This ring as it is now. Unlike cluster::ring(service), this and the following functions don't
-  /// count against the limit of named rings, so the name may come from a request.
-  /// For a ring that is not kept, they take a lock, and some milliseconds after a change.
+  /// The current ring. Unlike cluster::ring(service), it doesn't count against the limit of service
+  /// rings, so the name may come from a request. It may take a lock and build the ring.
   ring_snapshot snapshot() const;
 
-  /// As cluster::owner() and cluster::owners(), but on this ring, and both return copies.
+  /// Like cluster::owner() and cluster::owners(), on snapshot().
   std::optional<member> owner(std::string_view key) const;
   std::vector<member> owners(std::string_view key, std::size_t n) const;
 
-  /// Registers a function that is called for every later change of this ring. It is the only way to
-  /// get the events of a named ring, since cluster::on_event() reports only the main ring. The
-  /// member keeps the ring from then on, as after cluster::ring(service), so this may throw
+  /// Registers a listener for the changes of this ring. Like cluster::ring(service), it may throw
   /// too_many_rings.
   listener on_change(std::function<void(const ring_event&)> function) const;
 
@@ -80,12 +73,11 @@ class LIFERING_API routing {
 
   // Pins.
 
-  /// Pins a key, and with it the key's segment, to a member. A key that is pinned elsewhere moves
-  /// directly from there to the new member, as soon as that is serving and has a weight.
+  /// Pins a key, and with it the key's segment, to a member. This replaces an earlier pin of the
+  /// key.
   ///
-  /// Errors: pin_conflict if another key of the same segment is pinned to another member, or if
-  /// somebody changes this key's pin at the same time and that change wins; too_many_claims if the
-  /// member's record is full; unknown_member also if the member doesn't offer this ring's service;
+  /// Errors: pin_conflict if another key of the segment is pinned elsewhere, or a concurrent change
+  /// wins; too_many_claims; unknown_member if the member doesn't offer this ring's service;
   /// empty_key; invalid_claim if the key is too long.
   result<> pin(std::string_view key, std::string_view member,
                std::chrono::milliseconds timeout = default_timeout) const;
@@ -93,11 +85,8 @@ class LIFERING_API routing {
   pending_call pin(std::string_view key, std::string_view member, std::chrono::milliseconds timeout,
                    callback<result<>> done) const;
 
-  /// Removes a key's pin, so that the key goes back to the member that the hash chooses. It is no
-  /// error if the key is not pinned.
-  ///
-  /// Errors: unreachable if a failed member has a pin of the key, which would return with that
-  /// member; the pins of all others are removed then. Members that have left are not considered.
+  /// Removes a key's pin, if it has one. Errors: unreachable if a failed member has the pin, which
+  /// would return with that member.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
   pending_call unpin(std::string_view key, callback<result<>> done) const;
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,

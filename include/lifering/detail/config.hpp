@@ -1,9 +1,7 @@
-// What every header of lifering needs: the version, the macro that exports a symbol from the shared
-// library, a link-time check of the standard library's ABI, and printing to streams.
+// What every header needs: the version, the export macro, an ABI check, and printing.
 //
-// The three numbers below are the only place where the version is written: the build reads them
-// from here. Until 1.0, a new minor version may change the interface and the binary layout, and the
-// soname follows it.
+// The build reads the version from here. Until 1.0, a new minor version may change the interface,
+// the binary layout and the soname.
 #pragma once
 
 #include <cstddef>  // Defines the standard library's configuration macros.
@@ -13,18 +11,16 @@
 #define LIFERING_VERSION_MINOR 1
 #define LIFERING_VERSION_PATCH 0
 
-// Symbols are hidden unless they are declared with LIFERING_API. The build defines LIFERING_SHARED
-// for the shared library and for its users. For the static library the macro is empty, so that a
-// shared object of yours that links lifering does not export lifering's symbols by accident.
+// LIFERING_API exports a symbol from the shared library. It is empty for the static library, so
+// that your shared objects don't export lifering's symbols.
 #if defined(LIFERING_SHARED)
 #define LIFERING_API __attribute__((visibility("default")))
 #else
 #define LIFERING_API
 #endif
 
-// The two macros below change the memory layout of std::vector and std::string. A program that sets
-// them differently from the library would crash. To turn that into a link error, every file that
-// includes this header refers to a symbol that only a library with the same settings defines.
+// These two macros change the layout of std::vector and std::string. Referring to a symbol that is
+// named after them turns a mismatch with the library into a link error.
 #if defined(_GLIBCXX_DEBUG)
 #define LIFERING_LAYOUT built_with_GLIBCXX_DEBUG
 #elif defined(_GLIBCXX_USE_CXX11_ABI) && !_GLIBCXX_USE_CXX11_ABI
@@ -47,9 +43,8 @@ LIFERING_API extern const char LIFERING_LAYOUT;
 
 namespace lifering {
 
-/// Prints any value type of lifering, as its to_string() does. The text is meant for people, logs
-/// and test reports. Its format may change, unless that to_string() specifies it. `member_names`
-/// and `service_map` are not covered, because they are containers of the standard library.
+/// Prints any value type of lifering as its to_string() does. The format may change, unless that
+/// function specifies it.
 template <class Traits, class Value>
 auto operator<<(std::basic_ostream<char, Traits>& out, const Value& value)
     -> decltype(static_cast<void>(to_string(value)), out) {

@@ -10,7 +10,7 @@
 namespace lifering {
 
 /// What extension::inspect() found at an address. If nothing could be tried, `udp` and `tcp` are
-/// both `busy` (16 inspections were under way) or both `stopped` (we have left).
+/// both `busy` (16 inspections were under way) or both `stopped` (this member has left).
 struct inspection {
   /// Empty if a datagram was answered; `unreachable` if the host reported a closed port; otherwise
   /// `timed_out`.
@@ -20,28 +20,28 @@ struct inspection {
   /// `wrong_cluster`, `wrong_key`, `not_a_member`, `busy` (closed without an answer),
   /// `invalid_address` (outside of `options::allow`), or an error of the system.
   std::error_code tcp{};
-  std::string detail{};        ///< If settings differ, names its values and ours.
+  std::string detail{};        ///< If settings differ, names the values on both sides.
   bool tcp_connected = false;  ///< The host accepted the connection.
-  bool udp_arrived = false;    ///< The process says that it got a datagram of ours.
+  bool udp_arrived = false;    ///< The process says that it got this member's datagram.
 
   // What the process says about itself, if it has answered.
   std::string name{};           ///< Its member's name.
   std::uint64_t epoch = 0;      ///< See member::epoch.
   endpoint advertised{};        ///< The address at which it tells peers to reach it.
-  std::uint64_t members = 0;    ///< Present members in its view.
-  bool same_placement = false;  ///< Whether its `options::placement` equals ours.
+  std::uint64_t members = 0;    ///< Present members in its member list.
+  bool same_placement = false;  ///< Whether its `options::placement` equals this member's.
   std::string join_problem{};   ///< The last seed that it failed to join, and why. Needs TCP.
 };
 
-/// A sender that this member has turned away. If `name` is empty, we know only the source address
+/// A sender that this member has turned away. If `name` is empty, it knows only the source address
 /// of its packets, which anybody can forge.
 struct rejection {
-  /// `wrong_version`, `wrong_cluster` or `wrong_key` for packets that we could not read;
+  /// `wrong_version`, `wrong_cluster` or `wrong_key` for unreadable packets;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
   std::error_code reason;
-  endpoint address;  ///< Its advertised or source address. The port is 0 if we don't know it.
+  endpoint address;  ///< Its advertised or source address. The port is 0 if it is unknown.
   std::chrono::steady_clock::time_point time;  ///< When it last tried.
-  std::string name{};                          ///< Empty for packets that we could not read.
+  std::string name{};                          ///< Empty for unreadable packets.
 };
 
 }  // namespace lifering

@@ -18,7 +18,7 @@ struct member_settings {
   std::optional<encryption_mode> encryption;  ///< Empty if --encryption wasn't given.
   bool logs_json = false;
 
-  /// The error message if a key or token file is missing or empty. The platform may still deliver
+  /// The error message if a file with a secret is missing or empty. The platform may still deliver
   /// it, so a program should exit with `exit_try_again` and not with `exit_usage`.
   std::string missing_secret;
 

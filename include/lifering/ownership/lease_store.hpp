@@ -6,11 +6,8 @@
 //   file_lease_store()            <lifering/ownership.hpp>              for members on one host
 //   testing::memory_lease_store   <lifering/testing.hpp>                for tests, with outages
 //
-// The first three keep one connection for each call that is under way. No call outlasts its
-// timeout, not even for DNS. After any failure they look up the names, connect and log in anew.
-//
-// Any database that has a conditional write can be a store. Implement the four functions below, and
-// check the result with testing::check_lease_store() of <lifering/testing.hpp>.
+// Any database with a conditional write can be a store. Implement `lease_store`, and test it with
+// testing::check_lease_store().
 #pragma once
 
 #include <chrono>
@@ -24,50 +21,41 @@ namespace lifering {
 
 /// One record of a lease store.
 struct lease_record {
-  /// Names the record within its group. 1 to 63 of the characters a-z, 0-9 and '-', and neither the
-  /// first nor the last is a '-'.
+  /// The record's name within its group: 1 to 63 of the characters a-z, 0-9 and '-', with no '-' at
+  /// either end.
   std::string key;
 
-  /// Any text that the store chooses, except the empty one, which stands for "no such record". A
-  /// key must never get a version that it has had before: not after it was erased, and not after
-  /// the store was restored from a backup. A random number of 64 bits or more will do.
+  /// Any text that the store chooses; empty means "no such record". A record name must never get
+  /// the same version twice, even after an erase or a restore. A random 64-bit number will do.
   std::string version;
 
-  /// 1 to 65,536 printable ASCII characters, usually about 400. The store doesn't interpret them.
-  /// lifering never writes the value that a record already has.
+  /// 1 to 65,536 printable ASCII characters, usually about 400. Every write changes it.
   std::string value;
 
   /// Compares all fields.
   friend bool operator==(const lease_record&, const lease_record&) = default;
 };
 
-/// Keeps small records, and changes one only if it still has the version that the caller has seen.
-/// It needs no clock, expires nothing, and notifies nobody.
+/// Keeps small records, and changes them by compare-and-swap. It needs no clock, expiry or
+/// notifications.
 ///
-/// Groups. Every call names a group, which has the same characters and length as a key. Records of
-/// different groups have nothing to do with each other. A group exists as soon as it is named. It
-/// has one record for each member, and one called "head", which stays when all members have left.
-/// That may then be deleted. The name of a group is made from the cluster's id,
-/// `ownership_options::name` and a checksum.
+/// Groups. Each ownership group has its own records, under a name with the syntax of a record name.
+/// It has one record for each member, and the group record "head", which you may delete once all
+/// members have left.
 ///
-/// Consistency. Each call must take effect at one moment between its start and its return, as seen
-/// by all clients: it must be *linearizable*. So don't read from a cache or from a replica that may
-/// lag, and don't acknowledge a write that a restart or a failover of the store could undo.
+/// Consistency. Every call must be linearizable. Don't read from a cache or a lagging replica, and
+/// don't acknowledge a write that a restart or failover could undo.
 ///
-/// Errors. Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an
-/// error. If the store can't be reached or doesn't answer, return any error code, with a message
-/// that says what is closed and where. It is logged, so keep passwords out of it. An exception
-/// counts as such an error. A write or erase that has failed may still take effect, at any later
-/// time, provided that its condition holds at that time. Don't repeat it; lifering does that.
+/// Errors. Return `{{}, value}`, or `{{code, message}, {}}` with any code; an exception counts as
+/// an error too. The message is logged, so keep passwords out. A failed write or erase may still
+/// take effect later, if its condition then holds. Don't retry it.
 ///
-/// Time. A call may block, and should return within `timeout`. That is half a lease, but at least a
-/// second, and it grows after slow calls, by default up to 6.7 s. While a call hangs the member
-/// can't renew its lease, but it still stops in time. At rest a member calls write() and get()
-/// three times each for every lease. It calls list() when members come or go, up to 100 times a
-/// second while shards are moving.
+/// Time. A call may block, and should return within `timeout`, which is at least a second. An idle
+/// member calls write() and get() three times each in a lease period. While shards move, it calls
+/// list() up to 100 times a second.
 ///
-/// Threads. One `ownership` object makes one call at a time, on a thread of its own. A store that
-/// is given to several objects must be thread-safe, as those that come with lifering are.
+/// Threads. An `ownership` object makes one call at a time. A store that several share must be
+/// thread-safe.
 class LIFERING_API lease_store {
  public:
   /// Closes the store's connection.
@@ -77,16 +65,15 @@ class LIFERING_API lease_store {
   virtual result<std::vector<lease_record>> list(const std::string& group,
                                                  std::chrono::milliseconds timeout) = 0;
 
-  /// Returns the records of these keys, in any order, and leaves out those that don't exist. There
-  /// are one or two keys, and they differ. Each may be read at a moment of its own.
+  /// Returns those of the one or two named records that exist, in any order. They need not be read
+  /// atomically.
   virtual result<std::vector<lease_record>> get(const std::string& group,
                                                 const std::vector<std::string>& keys,
                                                 std::chrono::milliseconds timeout) = 0;
 
-  /// Gives `record.key` the value `record.value`, if its version is `record.version`, and returns
-  /// the new version. An empty `record.version` creates the record, if it doesn't exist. If the
-  /// condition doesn't hold, it changes nothing and returns an empty optional, which is no error.
-  /// In particular, a write with a version must never create a record that has been erased.
+  /// Stores `record.value` if the record has `record.version`, and returns the new version. An
+  /// empty version creates a record that doesn't exist; any other must never create one. If the
+  /// condition fails, returns an empty optional, which is no error.
   virtual result<std::optional<std::string>> write(const std::string& group,
                                                    const lease_record& record,
                                                    std::chrono::milliseconds timeout) = 0;
@@ -97,7 +84,7 @@ class LIFERING_API lease_store {
                              const std::string& version, std::chrono::milliseconds timeout) = 0;
 };
 
-/// A short description for logs and test reports.
+/// A description for logs.
 inline std::string to_string(const lease_record& record) {
   return record.key + " at version " + record.version + ": " + record.value;
 }

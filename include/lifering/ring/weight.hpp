@@ -1,8 +1,5 @@
-// A weight: how much of the ring a node owns, relative to the other nodes.
-//
-// A weight is stored as a whole number of thousandths, so that every machine computes the same
-// shares. As text it is a decimal number with at most three digits after the point, such as "1",
-// "0.5" or "12.25".
+// The weight of a node or member. It is stored in thousandths, so that every machine computes the
+// same shares.
 #pragma once
 
 #include <compare>
@@ -15,29 +12,21 @@
 
 namespace lifering {
 
-/// A relative share of the keys: a node of weight 2 owns twice as many as a node of weight 1.
+/// A relative share of the keys: weight 2 owns twice as many as weight 1. It is 0, which owns none,
+/// or 0.01 to 1000000.
 ///
-/// A weight is either 0, or between 0.01 and 1000000; an object of this type can't hold anything
-/// else. The default is 1. A member of weight 0 knows the ring but owns no keys, which suits front
-/// ends and monitoring tools.
-///
-/// Choose weights by capacity, such as memory for a cache or cores for a router, or copy those of
-/// another system, such as HAProxy's 1 to 256. With the placement `slots`, large weights cost
-/// nothing, but a node whose share is smaller than one segment may get no keys;
-/// placement_options::warnings() reports that. With `classic` and `mixed`, each unit of weight
-/// costs `vnodes` points, so with the default of 150 all weights together must not exceed 447,392.
+/// Choose weights by capacity. With `slots`, large weights cost nothing, but a share below one
+/// segment may get no keys. With `classic` and `mixed`, each unit of weight costs `vnodes` points.
 class weight {
  public:
-  /// The smallest positive weight and the largest weight, in thousandths. A smaller weight would
-  /// round to no virtual nodes at all; a member that should own nothing uses 0.
+  /// The smallest positive weight and the largest weight, in thousandths.
   static constexpr std::uint32_t thousandths_min = 10;
   static constexpr std::uint32_t thousandths_max = 1'000'000'000;
 
-  /// Weight 1, which suits clusters whose machines are all alike.
+  /// Weight 1.
   constexpr weight() noexcept = default;
 
-  /// From a number, rounded to the nearest thousandth: `options.weight = 2.5`. Throws
-  /// std::system_error with errc::invalid_weight unless the number is 0 or 0.01 to 1000000.
+  /// Rounds to the nearest thousandth. Throws errc::invalid_weight if the number is out of range.
   template <class Number>
   requires(std::is_arithmetic_v<Number> &&
            !std::is_same_v<Number, bool>) constexpr weight(Number number) {
@@ -46,7 +35,7 @@ class weight {
     thousandths_ = static_cast<std::uint32_t>(value * 1000 + 0.5);
   }
 
-  /// From thousandths: 500 is 0.5. Returns nothing if the value is neither 0 nor within the bounds.
+  /// From thousandths: 500 is 0.5. Returns nothing if the value is out of range.
   static constexpr std::optional<weight> from_thousandths(std::uint64_t thousandths) noexcept {
     if (thousandths != 0 && (thousandths < thousandths_min || thousandths > thousandths_max)) {
       return std::nullopt;
@@ -56,8 +45,8 @@ class weight {
     return result;
   }
 
-  /// Reads a decimal number with at most three digits after the point, such as "2" or "0.25".
-  /// Returns nothing for any other text (a sign, an exponent, a space) and for values out of range.
+  /// Reads a plain decimal number with at most three decimals, such as "0.25". Returns nothing if
+  /// it is malformed or out of range.
   static constexpr std::optional<weight> parse(std::string_view text) noexcept {
     std::uint64_t value = 0;
     unsigned places = 0;
@@ -84,7 +73,7 @@ class weight {
   /// The weight times 1000.
   constexpr std::uint32_t thousandths() const noexcept { return thousandths_; }
 
-  /// A node of weight 0 is known to the ring and owns no key.
+  /// Whether the weight is 0.
   constexpr bool owns_nothing() const noexcept { return thousandths_ == 0; }
 
   friend constexpr auto operator<=>(const weight&, const weight&) noexcept = default;
