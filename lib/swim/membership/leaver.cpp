@@ -6,18 +6,15 @@
 namespace lifering::swim {
 
 void leaver::leave(const leave_command& asked) {
-  if (pending_) deadline_ = std::min(deadline_, shared_.now + asked.deadline);
-  if (pending_ || !shared_.running()) {
-    shared_.out->push(completed{asked.id, pending_ ? errc::busy : errc::stopped, 0,
-                                pending_ ? "another leave is under way" : "this member has left"});
-    return;
+  if (is_leaving()) {
+    deadline_ = std::min(deadline_, shared_.now + asked.deadline);
+    return shared_.out->push(completed{asked.id, errc::busy, 0, "another leave is under way"});
   }
+  if (!shared_.running())
+    return shared_.out->push(completed{asked.id, errc::stopped, 0, "this member has left"});
   local_.announce_leave();
-  pending_ = true;
   id_ = asked.id;
   deadline_ = shared_.now + asked.deadline;
-  acknowledged_ = rounds_ = 0;
-  notices_.clear();
   wanted_ = std::min<std::uint32_t>(shared_.settings.leave_acks, reachable(false));
   if (wanted_ == 0) return finish({});
   notify_peers();
@@ -36,7 +33,7 @@ std::uint32_t leaver::reachable(bool with_suspects) const {
 }
 
 void leaver::on_port_closed(const endpoint& address) {
-  if (!pending_) return;
+  if (!is_leaving()) return;
   for (notice& each : notices_) {
     const record_ptr& peer = shared_.table.at(each.to).subject;
     if (peer && peer->address == address) each.refused = true;
@@ -80,16 +77,12 @@ bool leaver::on_ack(std::uint64_t sequence) {
   const bool counted = std::ranges::any_of(
       notices_, [&](const notice& n) { return n.to == found->to && n.acknowledged; });
   found->acknowledged = true;
-  if (!counted && pending_ && ++acknowledged_ >= wanted_) finish({});
+  if (!counted && is_leaving() && ++acknowledged_ >= wanted_) finish({});
   return true;
 }
 
-void leaver::cancel(command_id target) {
-  if (pending_ && id_ == target) finish(errc::canceled);
-}
-
 void leaver::advance() {
-  if (!pending_) return;
+  if (!is_leaving()) return;
   if (deadline_ <= shared_.now) return finish(errc::timed_out);
   if (next_try_ > shared_.now) return;
   // Peers that have left or failed meanwhile will not answer.
@@ -99,13 +92,12 @@ void leaver::advance() {
 }
 
 void leaver::finish(std::error_code error) {
-  pending_ = false;
   shared_.state = run_state::left;
   shared_.out->push(completed{id_, error, acknowledged_, ""});
 }
 
 base::time_point leaver::next_deadline() const noexcept {
-  return pending_ ? std::min(deadline_, next_try_) : base::never;
+  return is_leaving() ? std::min(deadline_, next_try_) : base::never;
 }
 
 }  // namespace lifering::swim

@@ -19,7 +19,6 @@ class leaver {
       : shared_(shared), local_(local), streams_(streams) {}
 
   void leave(const leave_command& asked);
-  void cancel(command_id target);
 
   /// True if the ack answers a ping that carried our leave.
   bool on_ack(std::uint64_t sequence);
@@ -39,6 +38,7 @@ class leaver {
     bool refused = false;
   };
 
+  bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
   std::uint32_t reachable(bool with_suspects) const;
   void notify_peers();
   void finish(std::error_code error);
@@ -53,7 +53,6 @@ class leaver {
   std::uint32_t acknowledged_ = 0;
   std::uint32_t wanted_ = 0;
   unsigned rounds_ = 0;
-  bool pending_ = false;
 };
 
 }  // namespace lifering::swim

@@ -26,7 +26,7 @@ namespace lifering::swim {
 enum class run_state : std::uint8_t {
   running,
   leaving,     ///< Waiting for peers to acknowledge our leave.
-  left,        ///< A join starts a new instance.
+  left,        ///< The leave has ended. It is final.
   superseded,  ///< Another process holds our name, and we have stopped for good.
 };
 

@@ -132,7 +132,7 @@ struct probe_command {
   std::string name;
 };
 
-/// Ends a pending command early; it completes with errc::canceled.
+/// Ends a pending join, wait for agreement or query early; it completes with errc::canceled.
 struct cancel_command {
   command_id target;
 };
