@@ -37,6 +37,10 @@ std::string_view to_string(event_kind kind) noexcept {
                         "superseded", "isolated", "evicted"});
 }
 
+std::string_view to_string(end_cause cause) noexcept {
+  return name_of(cause, {"left", "superseded", "refused", "stopped"});
+}
+
 std::string_view to_string(log_level level) noexcept {
   return name_of(level, {"debug", "info", "warning", "error", "off"});
 }

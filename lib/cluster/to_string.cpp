@@ -87,20 +87,6 @@ std::string to_string(const connectivity_event& change) {
   return fields("connectivity", change.connectivity);
 }
 
-std::string_view to_string(end_cause cause) noexcept {
-  switch (cause) {
-    case end_cause::left:
-      return "left";
-    case end_cause::superseded:
-      return "superseded";
-    case end_cause::refused:
-      return "refused";
-    case end_cause::stopped:
-      return "stopped";
-  }
-  return "unknown";
-}
-
 std::string to_string(const readiness& state) {
   return state ? "ready" : state.reason;
 }
