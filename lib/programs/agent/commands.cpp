@@ -120,17 +120,6 @@ json stats_answer(const lifering::cluster& cluster) {
   return {{"stats", all}};
 }
 
-/// Runs a change, and answers with ok or with the error that it throws.
-template <class Change>
-json change_answer(Change change) {
-  try {
-    change();
-    return ok_answer();
-  } catch (const std::system_error& error) {
-    return error_answer(error.what());
-  }
-}
-
 json weight_answer(lifering::cluster& cluster, std::string_view text) {
   const auto weight = lifering::weight::parse(text);
   if (!weight) {

@@ -17,10 +17,6 @@ json error_answer(std::string_view message) {
   return {{"error", message}};
 }
 
-json ok_answer() {
-  return {{"ok", true}};
-}
-
 std::string answer_line(std::string_view id, const json& answer) {
   if (id.empty()) return json_line(answer);
   json object{{"id", id}};

@@ -6,6 +6,7 @@
 #include <lifering/cluster/message.hpp>
 #include <string>
 #include <string_view>
+#include <system_error>
 
 #include "common/json.hpp"
 
@@ -19,9 +20,16 @@ json event_object(std::string_view kind, std::chrono::system_clock::time_point t
 /// A message as one line, including the newline.
 std::string event_line(const lifering::message& message);
 
-/// The answers to a command that has failed, and to one that has nothing else to report.
+/// The answer to a command that has failed.
 json error_answer(std::string_view message);
-json ok_answer();
+
+/// Runs a change, and answers with ok or with the error that it throws.
+json change_answer(auto change) try {
+  change();
+  return {{"ok", true}};
+} catch (const std::system_error& error) {
+  return error_answer(error.what());
+}
 
 /// The answer to a command as one line. If the command had an id, that is the first field.
 std::string answer_line(std::string_view id, const json& answer);

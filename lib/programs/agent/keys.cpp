@@ -4,19 +4,10 @@
 
 #include <array>
 #include <span>
-#include <system_error>
 
 namespace {
 
 using lifering::keyring;
-
-/// Changes the keyring, and answers with the error if that fails.
-json outcome_answer(auto change) try {
-  change();
-  return ok_answer();
-} catch (const std::system_error& error) {
-  return error_answer(error.what());
-}
 
 /// The argument is a key or the path of a key file. A mistyped key looks like the path of a missing
 /// file, so errors never repeat the argument.
@@ -26,9 +17,9 @@ json add_answer(keyring& keys, std::string_view what) {
   }
   std::string path(what);
   const bool is_file = ::access(path.c_str(), F_OK) == 0;
-  if (is_file) return outcome_answer([&] { keys.add_file(path).or_throw(); });
+  if (is_file) return change_answer([&] { keys.add_file(path).or_throw(); });
   lifering::wipe(path);  // It may be the key.
-  const json answer = outcome_answer([&] { keys.add(what); });
+  const json answer = change_answer([&] { keys.add(what); });
   if (!answer.value("error", "").starts_with("this is no key")) return answer;
   return error_answer(
       "this is neither a key, which is 64 hexadecimal digits or 44 characters of "
@@ -54,7 +45,7 @@ json key_answer(keyring& keys, std::string_view rest) {
   const bool is_id = value.size() <= 16;
   if (what == "use" || what == "remove") {
     if (!is_id) return error_answer("a key's id has 16 digits; see keys");
-    return outcome_answer([&] { what == "use" ? keys.use(value) : keys.remove(value); });
+    return change_answer([&] { what == "use" ? keys.use(value) : keys.remove(value); });
   }
   return error_answer("key takes add, use or remove, and what" + not_word(what));
 }
@@ -62,7 +53,7 @@ json key_answer(keyring& keys, std::string_view rest) {
 json encryption_answer(keyring& keys, std::string_view text) {
   const auto mode = lifering::parse_encryption_mode(text);
   if (!mode) return error_answer("encryption takes off, accept or require" + not_word(text));
-  return outcome_answer([&] { keys.set_mode(*mode); });
+  return change_answer([&] { keys.set_mode(*mode); });
 }
 
 }  // namespace

@@ -4,6 +4,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <chrono>
@@ -15,7 +16,6 @@
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
 #include <memory>
-#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -32,7 +32,6 @@
 #include "json.hpp"
 #include "keys.hpp"
 #include "output.hpp"
-#include "placement_warnings.hpp"
 
 namespace {
 
@@ -106,7 +105,6 @@ class agent {
         joins_(given.joins()),
         quit_on_eof_(given.quit_on_eof),
         keys_(given.options.keys),
-        placement_warnings_(given.options.placement),
         cluster_(given.options) {}
 
   int run();
@@ -129,7 +127,7 @@ class agent {
   const bool joins_;
   const bool quit_on_eof_;
   const std::shared_ptr<lifering::keyring> keys_;
-  placement_warnings placement_warnings_;  ///< Used by event handlers alone.
+  std::vector<std::string> placement_warnings_;  ///< Of the last ring. Only listeners use them.
   output out_;
   std::atomic<bool> name_taken_ = false;
   std::latch ready_{1};  ///< No event is printed before the line that says `ready`.
@@ -163,9 +161,20 @@ void agent::on_event(const lifering::event& event) {
   name_taken_ = true;
 }
 
+/// Warns of members that the placement handles badly, for example of two servers on one address,
+/// which a placement by addresses can't tell apart. Repeats no warning about the previous ring.
 void agent::print_placement_warnings() {
-  for (const auto& explanation : placement_warnings_.new_for(cluster_.ring()))
-    log(log_level::warning, explanation);
+  const auto ring = cluster_.ring().keep();
+  if (ring.empty()) return;  // We have left, or no member serves.
+  std::vector<lifering::ring_node> nodes;
+  for (const auto* node : ring.nodes())
+    nodes.push_back(*node);
+  auto found = ring.placement().warnings(nodes);
+  if (const auto unfit = ring.placement().validate(nodes)) found.push_back(unfit->text);
+  std::ranges::sort(found);
+  for (const auto& warning : found)
+    if (std::ranges::count(placement_warnings_, warning) == 0) log(log_level::warning, warning);
+  placement_warnings_ = std::move(found);
 }
 
 void agent::on_message(const lifering::message& message) {
