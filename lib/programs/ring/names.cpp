@@ -46,14 +46,12 @@ std::string make_name(name_family family, std::uint32_t i, std::uint32_t set,
 
 }  // namespace
 
-std::optional<name_family> parse_family(std::string_view word) {
-  constexpr std::array<std::string_view, 4> words{"ip", "pod", "padded", "uuid"};
-  for (std::size_t i = 0; i < words.size(); ++i) {
-    if (words[i] == word) {
-      return static_cast<name_family>(i);
-    }
-  }
-  return std::nullopt;
+name_family read_family(const flag_value& given) {
+  if (given.text == "ip") return name_family::ip;
+  if (given.text == "pod") return name_family::pod;
+  if (given.text == "padded") return name_family::padded;
+  if (given.text == "uuid") return name_family::uuid;
+  given.reject("ip, pod, padded or uuid");
 }
 
 std::vector<std::string> make_names(name_family family, std::uint32_t count, std::uint32_t set) {

@@ -2,10 +2,10 @@
 #pragma once
 
 #include <cstdint>
-#include <optional>
 #include <string>
-#include <string_view>
 #include <vector>
+
+#include "arguments.hpp"
 
 namespace ring_tool {
 
@@ -16,7 +16,8 @@ enum class name_family : std::uint8_t {
   uuid,    ///< random
 };
 
-std::optional<name_family> parse_family(std::string_view word);
+/// Throws usage_error if the value names no family.
+name_family read_family(const flag_value& given);
 
 /// `count` distinct names; another `set` gives others.
 std::vector<std::string> make_names(name_family family, std::uint32_t count, std::uint32_t set);

@@ -9,57 +9,39 @@
 
 namespace ring_tool {
 
-namespace {
-
-struct question {
-  lifering::placement_options placement{};
-  node_list list;
+int run_owner(arguments args) {
+  lifering::placement_options placement;
+  std::optional<node_list> list;
   key_list keys;
   std::uint32_t replicas = 1;
-  bool has_nodes = false;
-};
-
-/// Returns nothing if the help or the version was printed.
-std::optional<question> read_question(arguments args) {
-  question q;
-  const auto set_nodes = [&q](node_list list) {
-    if (std::exchange(q.has_nodes, true)) {
-      throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
-    }
-    q.list = std::move(list);
+  const auto set_nodes = [&list](node_list given) {
+    if (list) throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
+    list = std::move(given);
   };
   std::vector<flag> flags{
       {"nodes", "NODES", "", [&](const flag_value& given) { set_nodes(split_nodes(given.text)); }},
       {"nodes-file", "F", "", [&](const flag_value& given) { set_nodes(read_nodes(given.text)); }},
-      {"replicas", "R", "", [&](const flag_value& given) { q.replicas = given.number(1); }},
+      {"replicas", "R", "", [&](const flag_value& given) { replicas = given.number(1); }},
   };
-  for (flag& row : q.keys.flags())
+  for (flag& row : keys.flags())
     flags.push_back(std::move(row));
-  const auto words = read_arguments(args, flags, q.placement, /*takes_words=*/true);
-  if (!words) return std::nullopt;
-  if (!q.has_nodes && !has_partitions(q.placement)) {
+  const auto words = read_arguments(args, flags, placement, /*takes_words=*/true);
+  if (!words) return 0;
+  if (!list && !has_partitions(placement)) {
     throw usage_error("no nodes are given; use --nodes a,b,c or --nodes-file FILE");
   }
-  q.keys.complete(*words);
-  return q;
-}
-
-}  // namespace
-
-int run_owner(arguments args) {
-  const auto asked = read_question(args);
-  if (!asked) return 0;
-  const question& q = *asked;
-  if (!q.has_nodes) {
-    print_slots(q.placement, q.keys);
+  keys.complete(*words);
+  if (!list) {
+    print_slots(placement, keys);
     return 0;
   }
-  const lifering::hash_ring ring = make_ring(placed(q.placement, q.list), q.list.nodes);
+
+  const lifering::hash_ring ring = make_ring(placed(placement, *list), list->nodes);
   const lifering::ring_view view = ring.view();
-  for (std::size_t i = 0; i < q.keys.size(); ++i) {
-    const auto key = q.keys.read(i);
+  for (std::size_t i = 0; i < keys.size(); ++i) {
+    const auto key = keys.read(i);
     std::cout << key.printed;
-    const auto owners = view.owners(key.bytes, q.replicas);
+    const auto owners = view.owners(key.bytes, replicas);
     if (owners.empty()) {
       std::cout << '\t';
     }

@@ -20,33 +20,6 @@ using clock = std::chrono::steady_clock;
 
 constexpr double circle = 4294967296.0;
 
-struct request {
-  lifering::placement_options placement{};
-  name_family family = name_family::ip;
-  std::uint32_t nodes = 0;
-  std::uint32_t set = 0;
-  std::string plot;
-};
-
-/// Returns nothing if the help or the version was printed.
-std::optional<request> read_request(arguments args) {
-  request r;
-  const std::vector<flag> flags{
-      {"nodes", "N", "", [&](const flag_value& given) { r.nodes = given.number(1, 100'000); }},
-      {"names", "FAMILY", "",
-       [&](const flag_value& given) {
-         const auto family = parse_family(given.text);
-         if (!family) given.reject("ip, pod, padded or uuid");
-         r.family = *family;
-       }},
-      {"set", "S", "", [&](const flag_value& given) { r.set = given.number(); }},
-      {"plot", "FILE", "", programs::store(r.plot)},
-  };
-  if (!read_arguments(args, flags, r.placement)) return std::nullopt;
-  if (r.nodes == 0) throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
-  return r;
-}
-
 std::vector<lifering::ring_node> as_nodes(std::vector<std::string> names) {
   std::sort(names.begin(), names.end());
   std::vector<lifering::ring_node> nodes;
@@ -131,33 +104,44 @@ movement measure_movement(lifering::hash_ring& ring, const std::vector<std::stri
 }  // namespace
 
 int run_report(arguments args) {
-  const auto asked = read_request(args);
-  if (!asked) return 0;
-  const request& r = *asked;
+  lifering::placement_options placement;
+  name_family family = name_family::ip;
+  std::uint32_t count = 0;
+  std::uint32_t set = 0;
+  std::string plot_file;
+  const std::vector<flag> flags{
+      {"nodes", "N", "", [&](const flag_value& given) { count = given.number(1, 100'000); }},
+      {"names", "FAMILY", "", [&](const flag_value& given) { family = read_family(given); }},
+      {"set", "S", "", [&](const flag_value& given) { set = given.number(); }},
+      {"plot", "FILE", "", programs::store(plot_file)},
+  };
+  if (!read_arguments(args, flags, placement)) return 0;
+  if (count == 0) throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
+
   // One more name is made for the node that joins.
-  std::vector<std::string> names = make_names(r.family, r.nodes + 1, r.set);
+  std::vector<std::string> names = make_names(family, count + 1, set);
   const std::string newcomer = names.back();
   names.pop_back();
   const auto nodes = as_nodes(names);
 
-  lifering::hash_ring ring = make_ring(r.placement, nodes);
+  lifering::hash_ring ring = make_ring(placement, nodes);
   const auto full = ring.snapshot();
   const auto points = static_cast<double>(full.points());
-  summary s{r.placement.text(), r.nodes, {}, 0, theory(r.placement, r.nodes, points)};
+  summary s{placement.text(), count, {}, 0, theory(placement, count, points)};
   for (const std::uint64_t tokens : full.shares()) {
-    const double share = static_cast<double>(tokens) / circle * r.nodes;
+    const double share = static_cast<double>(tokens) / circle * count;
     s.shares.push_back(share);
     s.deviation += (share - 1) * (share - 1);
   }
   std::sort(s.shares.begin(), s.shares.end(), std::greater{});
-  s.deviation = std::sqrt(s.deviation / r.nodes);
-  if (!r.plot.empty()) {
-    plot(r.plot, s, full);
+  s.deviation = std::sqrt(s.deviation / count);
+  if (!plot_file.empty()) {
+    plot(plot_file, s, full);
   }
 
   const movement m = measure_movement(ring, names, newcomer);
   std::cout << programs::json_line({{"placement", s.placement},
-                                    {"nodes", r.nodes},
+                                    {"nodes", count},
                                     {"share_max", s.shares.front()},
                                     {"share_min", s.shares.back()},
                                     {"share_sd", s.deviation},
@@ -165,9 +149,9 @@ int run_report(arguments args) {
                                     {"moved_on_add", m.on_add},
                                     {"moved_on_remove", m.on_remove},
                                     {"moved_others", m.of_others},
-                                    {"ideal_move", 1.0 / (r.nodes + 1)},
+                                    {"ideal_move", 1.0 / (count + 1)},
                                     {"top_heir", m.top_heir},
-                                    {"build_ms", build_time(r.placement, nodes)},
+                                    {"build_ms", build_time(placement, nodes)},
                                     {"bytes", full.bytes()}});
   return 0;
 }
