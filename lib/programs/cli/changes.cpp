@@ -120,10 +120,7 @@ int run_leave(const invocation& call) {
 }
 
 int run_join(const invocation& call) {
-  std::string seeds;
-  for (const auto& word : call.words)
-    seeds += (seeds.empty() ? "" : ",") + word;
-  const auto answer = post_with_timeout(call, "/join", {{"seed", seeds}});
+  const auto answer = post_with_timeout(call, "/join", {{"seed", joined(call.words, ",")}});
   if (answer.at("answered") == 0) return print(call, answer, "That seed is the member itself.");
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }

@@ -84,8 +84,8 @@ void print_table(const std::vector<std::vector<std::string>>& rows);
 /// Prints the answer with --json, and otherwise the message. Returns 0.
 int print(const invocation& call, const json& answer, const std::string& explanation);
 
-/// The strings of an array, with commas between.
-std::string joined(const json& names);
+/// The strings of an array, with the separator between.
+std::string joined(const json& names, const char* separator = ", ");
 
 /// The command `lifering why TARGET`, in a form that is safe to paste into a shell.
 std::string why_command(const std::string& target);

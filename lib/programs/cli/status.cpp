@@ -41,10 +41,7 @@ int rotate_keys(const invocation& call) {
 }  // namespace
 
 std::string problems_of(const json& status) {
-  std::string text;
-  for (const auto& problem : status.at("problems"))
-    text += (text.empty() ? "" : "; ") + problem.get<std::string>();
-  return text;
+  return joined(status.at("problems"), "; ");
 }
 
 std::string unconfirmed_change(const invocation& call, const std::string& name,

@@ -40,10 +40,10 @@ std::string why_command(const std::string& target) {
          programs::shell_word(target);
 }
 
-std::string joined(const json& names) {
+std::string joined(const json& names, const char* separator) {
   std::string text;
   for (const auto& name : names)
-    text += (text.empty() ? "" : ", ") + name.get<std::string>();
+    text += (text.empty() ? "" : separator) + name.get<std::string>();
   return text;
 }
 
