@@ -22,8 +22,7 @@ inline std::vector<const ring_node*> sorted_by_name(std::span<const ring_node> n
   for (const ring_node& node : nodes) {
     pointers.push_back(&node);
   }
-  std::sort(pointers.begin(), pointers.end(),
-            [](const ring_node* a, const ring_node* b) { return a->name < b->name; });
+  std::ranges::sort(pointers, {}, &ring_node::name);
   return pointers;
 }
 

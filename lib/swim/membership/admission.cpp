@@ -557,9 +557,7 @@ refusal admission::cluster_is_full() const {
 }
 
 const candidate* admission::candidate_on(stream_id stream) const noexcept {
-  const auto found =
-      std::find_if(candidates_.begin(), candidates_.end(),
-                   [stream](const candidate& each) { return each.stream == stream; });
+  const auto found = std::ranges::find(candidates_, std::optional(stream), &candidate::stream);
   return found == candidates_.end() ? nullptr : &*found;
 }
 

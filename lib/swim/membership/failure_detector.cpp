@@ -110,8 +110,7 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
     accusations_.clear();
     accusations_until_ = shared_.now + 10 * shared_.probe_interval();
   }
-  auto found =
-      std::ranges::find_if(accusations_, [by](const auto& each) { return each.accuser == by; });
+  auto found = std::ranges::find(accusations_, by, &accusation_count::accuser);
   if (found == accusations_.end()) found = accusations_.insert(found, {by, 0});
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
@@ -158,8 +157,7 @@ void failure_detector::request_refutation(row_id id, const record_ptr& instance,
 // Suspicions.
 
 suspicion* failure_detector::find(row_id id) noexcept {
-  const auto found =
-      std::ranges::find_if(suspicions_, [id](const suspicion& each) { return each.subject == id; });
+  const auto found = std::ranges::find(suspicions_, id, &suspicion::subject);
   return found == suspicions_.end() ? nullptr : &*found;
 }
 

@@ -71,8 +71,7 @@ void leaver::notify_peers() {
 }
 
 bool leaver::on_ack(std::uint64_t sequence) {
-  const auto found = std::ranges::find_if(
-      notices_, [sequence](const notice& n) { return n.sequence == sequence; });
+  const auto found = std::ranges::find(notices_, sequence, &notice::sequence);
   if (found == notices_.end()) return false;
   const bool counted = std::ranges::any_of(
       notices_, [&](const notice& n) { return n.to == found->to && n.acknowledged; });

@@ -365,14 +365,12 @@ void stream_sessions::stop() {
 }
 
 stream_sessions::session* stream_sessions::find(stream_id stream) noexcept {
-  const auto found = std::ranges::find_if(
-      sessions_, [stream](const session& each) { return each.stream == stream; });
+  const auto found = std::ranges::find(sessions_, stream, &session::stream);
   return found == sessions_.end() ? nullptr : &*found;
 }
 
 std::size_t stream_sessions::count(purpose what) const noexcept {
-  return static_cast<std::size_t>(
-      std::ranges::count_if(sessions_, [what](const session& each) { return each.what == what; }));
+  return static_cast<std::size_t>(std::ranges::count(sessions_, what, &session::what));
 }
 
 std::size_t stream_sessions::exchanges_awaited() const noexcept {

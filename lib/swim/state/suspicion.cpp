@@ -34,8 +34,7 @@ bool suspicion::add(const accuser& by) {
 }
 
 std::size_t suspicion::refusals() const noexcept {
-  return static_cast<std::size_t>(
-      std::ranges::count_if(accusers, [](const auto& a) { return a.refused; }));
+  return static_cast<std::size_t>(std::ranges::count_if(accusers, &accuser::refused));
 }
 
 bool suspicion::accused_by(std::string_view name) const noexcept {
