@@ -107,9 +107,8 @@ if(NOT LIFERING_SANITIZE)
   lifering_add_test(process.clock COMMAND clock_test ${may_be_skipped})
 endif()
 
-# No tests: a measurement and a soak, which are run by hand.
+# No test: a measurement, which is run by hand.
 lifering_program(measure_agents SOURCES measure_agents.cpp LINKS lifering_agents)
-lifering_program(lifering-soak SOURCES ../support/resources.cpp soak.cpp LINKS lifering_agents)
 
 # All parts of the library in one process that forks. A sanitizer's allocator may hang in the child.
 if(LIFERING_CONTROL AND TARGET lifering::cache AND TARGET lifering::ownership AND TARGET lifering::balancer
