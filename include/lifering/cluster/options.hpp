@@ -69,9 +69,9 @@ struct protocol_options {
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
-  /// How long a failed or left member that has not been replaced makes `lifering status` call the
-  /// cluster unhealthy. Raise it if a rebooting host must hold up `lifering rolling` for longer. 0
-  /// to 7 days, in whole seconds.
+  /// How long a failed member that has not been replaced makes `lifering status` call the cluster
+  /// unhealthy. Raise it if a rebooting host must hold up `lifering rolling` for longer. 0 to 7
+  /// days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
   /// Flap damping: a member that fails twice within five times this duration stays out of the ring
