@@ -13,12 +13,12 @@
 
 #include "balancer/counter.hpp"
 #include "balancer/machine.hpp"
-#include "base/fork.hpp"
-#include "base/mutex.hpp"
 #include "base/option_checks.hpp"
-#include "base/system.hpp"
+#include "base/system/clock_and_seed.hpp"
+#include "base/system/fork.hpp"
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering {
 

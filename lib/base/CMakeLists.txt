@@ -1,7 +1,8 @@
-set(helpers allow_list.cpp check.cpp port.cpp replace_file.cpp rng.cpp secret_file.cpp sockets.cpp text.cpp)
+set(helpers allow_list.cpp check.cpp rng.cpp text.cpp
+  system/port.cpp system/replace_file.cpp system/secret_file.cpp system/sockets.cpp)
 
 lifering_layer(base
-  SOURCES ${helpers} endpoint.cpp error.cpp layout.cpp log.cpp names.cpp
+  SOURCES ${helpers} log.cpp public/endpoint.cpp public/error.cpp public/layout.cpp public/names.cpp
   LINKS lifering::spdlog)
 
 # A shared lifering exports only its public interface. So the libraries beside it (compat, control and cache) each link

@@ -5,10 +5,10 @@
 
 #include <cerrno>
 
-#include "base/descriptor.hpp"
 #include "base/percent_encoding.hpp"
-#include "base/socket_address.hpp"
-#include "base/sockets.hpp"
+#include "base/system/descriptor.hpp"
+#include "base/system/socket_address.hpp"
+#include "base/system/sockets.hpp"
 #include "base/text.hpp"
 
 namespace lifering::client_detail {

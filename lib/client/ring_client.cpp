@@ -11,15 +11,15 @@
 #include <map>
 #include <thread>
 
-#include "base/calls.hpp"
-#include "base/descriptor.hpp"
-#include "base/fork.hpp"
-#include "base/mutex.hpp"
 #include "base/option_checks.hpp"
 #include "base/percent_encoding.hpp"
-#include "base/socket_address.hpp"
+#include "base/system/descriptor.hpp"
+#include "base/system/fork.hpp"
+#include "base/system/socket_address.hpp"
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/calls.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 #include "client/http.hpp"
 #include "client/table.hpp"
 #include "net/dns/name_lookup.hpp"

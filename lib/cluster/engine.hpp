@@ -16,10 +16,10 @@
 #include <thread>
 #include <vector>
 
-#include "base/callback_thread.hpp"
-#include "base/fork.hpp"
 #include "base/log.hpp"
-#include "base/mutex.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/callback_thread.hpp"
+#include "base/threads/mutex.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"

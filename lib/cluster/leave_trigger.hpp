@@ -9,7 +9,7 @@
 #include <climits>
 #include <optional>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -8,10 +8,10 @@
 #include <system_error>
 #include <utility>
 
-#include "base/fork.hpp"
 #include "base/log.hpp"
-#include "base/mutex.hpp"
-#include "base/thread.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering::cluster_detail {
 

@@ -6,7 +6,7 @@
 #include <string_view>
 #include <thread>
 
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering::cluster_detail {
 

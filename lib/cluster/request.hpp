@@ -9,9 +9,9 @@
 #include <string_view>
 #include <utility>
 
-#include "base/calls.hpp"
 #include "base/text.hpp"
-#include "base/wait.hpp"
+#include "base/threads/calls.hpp"
+#include "base/threads/wait.hpp"
 #include "cluster/engine.hpp"
 
 namespace lifering::cluster_detail {

@@ -12,7 +12,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/outcome.hpp"
 

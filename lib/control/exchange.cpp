@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "base/socket_address.hpp"
+#include "base/system/socket_address.hpp"
 #include "base/text.hpp"
 
 namespace lifering::control {

@@ -3,8 +3,8 @@
 #include <lifering/detail/extension.hpp>
 #include <utility>
 
-#include "base/calls.hpp"
 #include "base/text.hpp"
+#include "base/threads/calls.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {

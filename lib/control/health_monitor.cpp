@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "control/peer_service.hpp"
 
 namespace lifering::control {

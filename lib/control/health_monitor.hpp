@@ -8,7 +8,7 @@
 #include <memory>
 #include <thread>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "control/verdict.hpp"
 
 namespace lifering::control {

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "control/subscription.hpp"
 
 namespace lifering::control {

@@ -13,9 +13,9 @@
 #include <stdexcept>
 #include <string>
 
-#include "base/fork.hpp"
-#include "base/mutex.hpp"
-#include "base/thread_pool.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread_pool.hpp"
 #include "control/health_monitor.hpp"
 #include "control/history.hpp"
 #include "control/json.hpp"

@@ -9,9 +9,9 @@
 #include <future>
 #include <lifering/cluster/routing.hpp>
 
-#include "base/socket_address.hpp"
+#include "base/system/socket_address.hpp"
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "control/diagnosis.hpp"
 #include "control/routes.hpp"
 

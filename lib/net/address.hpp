@@ -7,7 +7,7 @@
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
 
-#include "base/socket_address.hpp"
+#include "base/system/socket_address.hpp"
 
 namespace lifering::net {
 

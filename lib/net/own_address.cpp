@@ -13,7 +13,7 @@
 #include <memory>
 #include <vector>
 
-#include "base/socket_address.hpp"
+#include "base/system/socket_address.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {

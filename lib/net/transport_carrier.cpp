@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "net/address.hpp"
 #include "net/carrier.hpp"
 

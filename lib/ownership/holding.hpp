@@ -11,7 +11,7 @@
 #include <string>
 #include <utility>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 
 namespace lifering::ownership_detail {

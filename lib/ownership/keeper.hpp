@@ -36,7 +36,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "ownership/holding.hpp"
 #include "ownership/leases.hpp"
 #include "ownership/release_pace.hpp"

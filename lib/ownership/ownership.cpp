@@ -2,10 +2,10 @@
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 
-#include "base/calls.hpp"
 #include "base/option_checks.hpp"
 #include "base/text.hpp"
-#include "base/wait.hpp"
+#include "base/threads/calls.hpp"
+#include "base/threads/wait.hpp"
 #include "ownership/shell.hpp"
 
 namespace lifering {

@@ -8,8 +8,8 @@
 #include <thread>
 
 #include "base/check.hpp"
-#include "base/mutex.hpp"
 #include "base/text.hpp"
+#include "base/threads/mutex.hpp"
 #include "ring/publication/publication.hpp"
 #include "ring/snapshot.hpp"
 

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "stores/support.hpp"
 
 namespace lifering::stores {

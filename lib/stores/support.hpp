@@ -11,8 +11,8 @@
 #include <system_error>
 #include <vector>
 
-#include "base/mutex.hpp"
-#include "base/system.hpp"
+#include "base/system/clock_and_seed.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::stores {
 

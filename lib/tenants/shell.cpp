@@ -4,8 +4,8 @@
 #include <lifering/cluster/monitor.hpp>
 #include <utility>
 
-#include "base/callback_thread.hpp"
 #include "base/text.hpp"
+#include "base/threads/callback_thread.hpp"
 
 namespace lifering::tenants_detail {
 namespace {

@@ -15,10 +15,10 @@
 #include <thread>
 #include <utility>
 
-#include "base/fork.hpp"
 #include "base/limited_log.hpp"
-#include "base/mutex.hpp"
-#include "base/thread_pool.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread_pool.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/envelope.hpp"
 #include "tenants/holder.hpp"

@@ -12,9 +12,9 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.hpp"
-#include "base/system.hpp"
-#include "base/thread.hpp"
+#include "base/system/clock_and_seed.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 #include "tenants/holder.hpp"
 
 namespace lifering::tenants_detail {

@@ -1,9 +1,9 @@
 // The public classes of <lifering/tenants.hpp>. They check their arguments, and call the shell.
 #include <lifering/tenants.hpp>
 
-#include "base/calls.hpp"
 #include "base/option_checks.hpp"
-#include "base/wait.hpp"
+#include "base/threads/calls.hpp"
+#include "base/threads/wait.hpp"
 #include "tenants/shell.hpp"
 
 namespace lifering {

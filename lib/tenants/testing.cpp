@@ -4,7 +4,7 @@
 #include <stdexcept>
 #include <thread>
 
-#include "base/system.hpp"
+#include "base/system/clock_and_seed.hpp"
 #include "tenants/holder.hpp"
 
 namespace lifering::testing {

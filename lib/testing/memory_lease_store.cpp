@@ -4,7 +4,7 @@
 #include <lifering/testing.hpp>
 #include <map>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::testing {
 

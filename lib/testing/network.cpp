@@ -7,8 +7,8 @@
 #include <random>
 #include <thread>
 
-#include "base/mutex.hpp"
 #include "base/text.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::testing {
 

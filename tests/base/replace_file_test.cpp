@@ -1,4 +1,4 @@
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 
 #include <unistd.h>
 

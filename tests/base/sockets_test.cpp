@@ -1,12 +1,12 @@
 // That no child process keeps a socket of the library.
-#include "base/sockets.hpp"
+#include "base/system/sockets.hpp"
 
 #include <fcntl.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "support/catch.hpp"
 
 namespace lifering::base {

@@ -1,12 +1,12 @@
 // Which signals the library's threads block, and what waits for its callbacks.
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 
 #include <latch>
 #include <set>
 #include <vector>
 
-#include "base/callback_thread.hpp"
-#include "base/thread_pool.hpp"
+#include "base/threads/callback_thread.hpp"
+#include "base/threads/thread_pool.hpp"
 #include "support/catch.hpp"
 #include "support/signals.hpp"
 

@@ -4,7 +4,7 @@
 
 #include <csignal>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "control/json.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"

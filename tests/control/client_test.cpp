@@ -15,7 +15,7 @@
 #include <sstream>
 #include <utility>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "client/table.hpp"
 #include "control/json.hpp"
 #include "control/server/listener.hpp"

@@ -8,7 +8,7 @@
 #include <lifering/detail/extension.hpp>
 #include <list>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "control/json.hpp"
 #include "control/server/access.hpp"
 #include "control/server/listener.hpp"

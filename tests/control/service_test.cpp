@@ -9,7 +9,7 @@
 #include <fstream>
 #include <thread>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "control/server/listener.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"

@@ -11,7 +11,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <string>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "fuzz/fuzz_target.hpp"
 
 namespace lifering::fuzz {

@@ -51,7 +51,7 @@ layer=("$root"/lib/ring/{.,*}/*.cpp "$root"/lib/base/{check,error,layout,text}.c
 tests=("$root"/tests/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
-  layer+=("$root"/lib/compat/{.,*}/*.cpp "$root"/lib/base/endpoint.cpp)
+  layer+=("$root"/lib/compat/{.,*}/*.cpp "$root"/lib/base/public/endpoint.cpp)
   tests+=("$root"/tests/compat/*.cpp)
 fi
 

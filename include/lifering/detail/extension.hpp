@@ -126,7 +126,7 @@ class LIFERING_API extension {
   /// members.
   std::string default_ring() const;
 
-  /// The thread "lifering-calls", for a component's callback forms; see lib/base/calls.hpp.
+  /// The thread "lifering-calls", for a component's callback forms; see lib/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
   /// Changes that follow a new ring within this time are published together, in one ring.

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::base {
 

@@ -2,9 +2,9 @@
 #include <lifering/cache.hpp>
 #include <lifering/detail/extension.hpp>
 
-#include "base/calls.hpp"
 #include "base/option_checks.hpp"
-#include "base/wait.hpp"
+#include "base/threads/calls.hpp"
+#include "base/threads/wait.hpp"
 #include "cache/shell/cache_shell.hpp"
 
 namespace lifering {

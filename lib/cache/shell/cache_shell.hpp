@@ -19,9 +19,9 @@
 #include <string_view>
 #include <vector>
 
-#include "base/fork.hpp"
-#include "base/mutex.hpp"
-#include "base/thread_pool.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread_pool.hpp"
 #include "cache/loading/cache_store.hpp"
 #include "cache/loading/flights.hpp"
 #include "cache/shell/node_shell.hpp"

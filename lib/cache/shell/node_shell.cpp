@@ -8,7 +8,7 @@
 #include <set>
 
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "net/address.hpp"
 
 namespace lifering::cache_detail {

@@ -21,7 +21,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/shell/network.hpp"

@@ -4,7 +4,7 @@
 #include <utility>
 #include "cache/store/store.hpp"
 
-#include "base/system.hpp"
+#include "base/system/clock_and_seed.hpp"
 #include "cache/store/lru_table.hpp"
 #include "cache/store/read_gate.hpp"
 

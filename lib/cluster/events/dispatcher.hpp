@@ -20,7 +20,7 @@
 #include <thread>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "cluster/events/event_queue.hpp"
 
 namespace lifering::cluster_detail {

@@ -3,7 +3,7 @@
 #include <chrono>
 #include <utility>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::cluster_detail {
 namespace {

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "base/log.hpp"
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/named_rings.hpp"

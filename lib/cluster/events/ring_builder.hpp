@@ -6,7 +6,7 @@
 #include <asio/query.hpp>
 #include <optional>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "cluster/loop_thread.hpp"
 
 namespace lifering::cluster_detail {

@@ -6,7 +6,7 @@
 #include <system_error>
 #include <utility>
 
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 #include "base/text.hpp"
 
 namespace lifering::cluster_detail {

@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "base/mutex.hpp"
+#include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/events/present_members.hpp"
 #include "cluster/monitor/measurements.hpp"

@@ -3,7 +3,7 @@
 #include <asio/post.hpp>
 #include <system_error>
 
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 #include "base/text.hpp"
 #include "cluster/validation.hpp"
 

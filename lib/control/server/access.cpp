@@ -7,7 +7,7 @@
 #include <sstream>
 #include <utility>
 
-#include "base/secret_file.hpp"
+#include "base/system/secret_file.hpp"
 #include "base/text.hpp"
 #include "control/json.hpp"
 

@@ -6,9 +6,9 @@
 #include <cerrno>
 #include <lifering/cluster/endpoint.hpp>
 
-#include "base/port.hpp"
-#include "base/socket_address.hpp"
-#include "base/sockets.hpp"
+#include "base/system/port.hpp"
+#include "base/system/socket_address.hpp"
+#include "base/system/sockets.hpp"
 
 namespace lifering::control {
 namespace {

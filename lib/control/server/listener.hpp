@@ -6,7 +6,7 @@
 
 #include <string>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 
 namespace lifering::control {
 

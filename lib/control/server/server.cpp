@@ -23,10 +23,10 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "base/descriptor.hpp"
-#include "base/sockets.hpp"
+#include "base/system/descriptor.hpp"
+#include "base/system/sockets.hpp"
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "control/exchange.hpp"
 #include "control/json.hpp"
 #include "control/routes.hpp"

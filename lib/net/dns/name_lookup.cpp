@@ -9,8 +9,8 @@
 #include <set>
 #include <utility>
 
-#include "base/mutex.hpp"
-#include "base/thread.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering::net {
 namespace {

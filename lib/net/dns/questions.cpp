@@ -13,7 +13,7 @@
 #include <memory>
 #include <tuple>
 
-#include "base/socket_address.hpp"
+#include "base/system/socket_address.hpp"
 
 namespace lifering::net {
 namespace {

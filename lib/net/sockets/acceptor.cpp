@@ -4,7 +4,7 @@
 #include <chrono>
 #include <utility>
 
-#include "base/sockets.hpp"
+#include "base/system/sockets.hpp"
 #include "net/address.hpp"
 #include "net/sockets/tcp_connection.hpp"
 

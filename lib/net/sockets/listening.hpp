@@ -5,8 +5,8 @@
 #include <lifering/error.hpp>
 #include <optional>
 
-#include "base/port.hpp"
-#include "base/sockets.hpp"
+#include "base/system/port.hpp"
+#include "base/system/sockets.hpp"
 #include "net/io.hpp"
 
 namespace lifering::net {

@@ -10,7 +10,7 @@
 #include <optional>
 #include <utility>
 
-#include "base/sockets.hpp"
+#include "base/system/sockets.hpp"
 #include "net/address.hpp"
 
 namespace lifering::net {

@@ -2,7 +2,7 @@
 // "VERSION VALUE". etcd's own revisions won't do as versions, because they repeat after a restore.
 #include <lifering/ownership/etcd.hpp>
 
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 #include "ownership/stores/http_client.hpp"
 
 namespace lifering::ownership_detail {

@@ -14,7 +14,7 @@
 #include <sstream>
 #include <thread>
 
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 #include "base/text.hpp"
 #include "stores/support.hpp"
 

@@ -13,9 +13,9 @@
 #include <string>
 #include <vector>
 
-#include "base/sockets.hpp"
+#include "base/system/sockets.hpp"
 #include "base/text.hpp"
-#include "base/thread.hpp"
+#include "base/threads/thread.hpp"
 #include "stores/host_lookups.hpp"
 
 namespace lifering::ownership_detail {

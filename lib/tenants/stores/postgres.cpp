@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "base/bytes.hpp"
-#include "base/system.hpp"
+#include "base/system/clock_and_seed.hpp"
 
 namespace lifering::tenants_detail {
 namespace {

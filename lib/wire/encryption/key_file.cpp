@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/secret_file.hpp"
+#include "base/system/secret_file.hpp"
 #include "base/text.hpp"
 
 namespace lifering::wire {

@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 #include "wire/encryption/key_set.hpp"
 
 namespace lifering::wire {

@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "base/secret_file.hpp"
+#include "base/system/secret_file.hpp"
 #include "base/text.hpp"
 #include "wire/encryption/key_file.hpp"
 #include "wire/encryption/key_set.hpp"

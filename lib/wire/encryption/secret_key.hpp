@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "base/secret_file.hpp"
+#include "base/system/secret_file.hpp"
 
 namespace lifering::wire {
 

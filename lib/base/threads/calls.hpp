@@ -9,8 +9,8 @@
 #include <type_traits>
 #include <utility>
 
-#include "base/callback_thread.hpp"
-#include "base/mutex.hpp"
+#include "base/threads/callback_thread.hpp"
+#include "base/threads/mutex.hpp"
 
 namespace lifering::async_detail {
 

@@ -12,9 +12,9 @@
 #include <thread>
 #include <utility>
 
-#include "base/fork.hpp"
-#include "base/mutex.hpp"
-#include "base/thread.hpp"
+#include "base/system/fork.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering::base {
 

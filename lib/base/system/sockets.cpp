@@ -1,4 +1,4 @@
-#include "base/sockets.hpp"
+#include "base/system/sockets.hpp"
 
 #include <pthread.h>
 #include <sys/stat.h>

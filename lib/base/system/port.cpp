@@ -1,10 +1,10 @@
-#include "base/port.hpp"
+#include "base/system/port.hpp"
 
 #include <cerrno>
 #include <string>
 
-#include "base/socket_address.hpp"
-#include "base/sockets.hpp"
+#include "base/system/socket_address.hpp"
+#include "base/system/sockets.hpp"
 
 namespace lifering::base {
 namespace {

@@ -1,4 +1,4 @@
-#include "base/replace_file.hpp"
+#include "base/system/replace_file.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -9,7 +9,7 @@
 #include <cstdio>
 #include <cstdlib>
 
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 
 namespace lifering::base {
 namespace {

@@ -1,4 +1,4 @@
-#include "base/secret_file.hpp"
+#include "base/system/secret_file.hpp"
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "base/check.hpp"
-#include "base/descriptor.hpp"
+#include "base/system/descriptor.hpp"
 #include "base/text.hpp"
 
 namespace lifering::base {

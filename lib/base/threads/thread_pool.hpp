@@ -13,8 +13,8 @@
 #include <thread>
 #include <utility>
 
-#include "base/mutex.hpp"
-#include "base/thread.hpp"
+#include "base/threads/mutex.hpp"
+#include "base/threads/thread.hpp"
 
 namespace lifering::base {
 
