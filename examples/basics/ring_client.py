@@ -287,7 +287,7 @@ class RingClient:
 def main():
     parser = argparse.ArgumentParser(description="Prints the owner of each key on the standard input.")
     parser.add_argument("members", nargs="+", metavar="HOST:PORT", help="control addresses of members")
-    parser.add_argument("--ring", default="", help="a named ring instead of the members' default")
+    parser.add_argument("--ring", default="", help="a service ring instead of the members' default")
     parser.add_argument("--cluster", default="", help="the id of the cluster; by default that of the first table")
     given = parser.parse_args()
     try:

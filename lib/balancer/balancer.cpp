@@ -278,7 +278,7 @@ class balancer::shell : part {
 
   base::mutex mutex_;
   balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
-  std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the main ring.
+  std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the cluster ring.
   balancer_detail::wanted_claims published_ LIFERING_GUARDED_BY(mutex_);
   std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< The hottest comes first.
   bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;

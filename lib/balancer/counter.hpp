@@ -127,7 +127,7 @@ class counter {
 
   const ring_snapshot empty_ring_;  ///< Finds a key's segment without the cost of taking a view.
   std::vector<std::atomic<std::uint64_t>> sums_;      ///< By segment.
-  std::atomic<unsigned> named_bits_ = 0;              ///< Of a named ring's segments, or 0.
+  std::atomic<unsigned> named_bits_ = 0;              ///< Of a service ring's segments, or 0.
   std::atomic<std::uint64_t> step_ = 1;               ///< A power of two.
   alignas(64) std::atomic<std::uint64_t> total_ = 0;  ///< Often written, so it lies apart.
   alignas(64) std::array<name, 1024> names_{};

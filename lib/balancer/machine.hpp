@@ -1,4 +1,5 @@
-// The decisions of one member's balancer, without clock, thread or socket. README.md has the rules.
+// The decisions of one member's balancer, without clock, thread or socket. lib/protocols.md has the
+// rules.
 //
 // The driver calls begin_round() at regular intervals. While it gets a question back, it asks that
 // question and passes the replies to resume(). It passes the questions of peers to answer(), and

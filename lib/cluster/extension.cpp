@@ -184,7 +184,7 @@ result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const
   if (ring.empty() || bits > named_ring_bits_max) {
     throw_if(problem{errc::invalid_claim, "the ring " + base::quoted(ring) + " can't have 2^" +
                                               std::to_string(bits) +
-                                              " segments; a named ring can have up to 2^" +
+                                              " segments; a service ring can have up to 2^" +
                                               std::to_string(named_ring_bits_max)});
   }
   return change_own_claims(engine::of(*cluster_), {std::string(ring), [bits](ring_claims& claims) {

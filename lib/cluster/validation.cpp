@@ -51,7 +51,7 @@ std::optional<problem> check_own_claims(const options& given, const swim::record
   for (const auto& [ring, claims] : record.claims) {
     if (ring.size() > swim::service_max)
       return too_long(errc::invalid_claim, "name of the ring", ring.size(), swim::service_max);
-    // The placement of a named ring depends on its members, so we assume the most permissive one.
+    // The placement of a service ring depends on its members, so we assume the most permissive one.
     const auto placement = ring.empty() ? given.placement : placement_options::slots(22);
     if (auto found = ring_detail::check_claims(placement, {.name = given.name, .claims = claims}))
       return found;

@@ -58,9 +58,9 @@ std::string ring_name_of(const context& on, const request& asked) {
   if (offered.contains(given->second)) return given->second;
   throw http_error(
       404, "no member offers the service " + base::quoted(given->second) + "; " +
-               (offered.empty() ? "there are no named rings"
-                                : "the named rings are " + base::name_list(member_names(
-                                                               offered.begin(), offered.end()))));
+               (offered.empty() ? "there are no service rings"
+                                : "the service rings are " + base::name_list(member_names(
+                                                                 offered.begin(), offered.end()))));
 }
 
 std::string address_for_clients(const member& of, const std::string& ring) {

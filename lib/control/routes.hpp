@@ -71,7 +71,7 @@ std::chrono::milliseconds timeout_of(const request& asked);
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
-/// The names of the named rings.
+/// The names of the service rings.
 std::set<std::string> offered_services(const cluster& of);
 
 /// The ring that a request means if it names none: `options::control_ring`, or else the cluster's

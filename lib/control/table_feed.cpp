@@ -23,7 +23,7 @@ constexpr unsigned flag_minority = 1;
 constexpr unsigned flag_changes = 2;
 constexpr std::size_t table_members_max = 0xffff;
 
-/// So many named rings can be followed at once. Each takes 1.3 MB with the default placement.
+/// So many service rings can be followed at once. Each takes 1.3 MB with the default placement.
 constexpr std::size_t followed_rings_max = 64;
 /// A ring that nobody has asked or waited for in this time is no longer followed.
 constexpr std::chrono::seconds followed_time{5};
@@ -153,7 +153,7 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   if (exists && !make_room_for(name)) {
     return refusal(503,
                    "clients follow " + std::to_string(followed_rings_max) +
-                       " other named rings at this member, which is the limit; ask another one");
+                       " other service rings at this member, which is the limit; ask another one");
   }
   const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
   const auto members = cluster_.members();
@@ -196,7 +196,7 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   return refusal(503, error.what());
 }
 
-/// Forgets the named rings that are no longer followed, if that is needed to make room for this
+/// Forgets the service rings that are no longer followed, if that is needed to make room for this
 /// one.
 bool table_feed::make_room_for(const std::string& ring) {
   const auto has_room = [&]() LIFERING_REQUIRES(mutex_) {

@@ -1,7 +1,7 @@
 // The sessions that we have last seen in the store, and the ring that they form.
 //
 // The ring is computed from the store and not from gossip, so that members which can't reach each
-// other still agree on it. At rest it equals the group's named ring in the cluster.
+// other still agree on it. At rest it equals the group's service ring in the cluster.
 #pragma once
 
 #include <cstdint>

@@ -4,7 +4,7 @@
 // it allocates no memory per packet.
 //
 // This class only routes each input to the part that is responsible for it, and notices when our
-// own process was not running. The rules are in the parts; README.md has a table of them.
+// own process was not running. The rules are in the parts; lib/README.md has a table of them.
 //
 // The code that drives the protocol is called the shell (net::driver, or the simulator). It must:
 //   1. Call advance(now) when next_deadline() has come. Earlier calls do no harm.

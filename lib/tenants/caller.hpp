@@ -1,5 +1,6 @@
 // The member that has taken a request. It alone repeats the request, until an answer or the
-// deadline, so attempts can't multiply. It has no thread and no clock. README.md has the rules.
+// deadline, so attempts can't multiply. It has no thread and no clock. lib/protocols.md has the
+// rules.
 #pragma once
 
 #include <chrono>

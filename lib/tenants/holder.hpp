@@ -1,6 +1,6 @@
 // One tenant at the member that holds it. It takes a batch of requests, asks for a load or a save
-// where it needs one, and then has the replies. It has no thread and no clock. README.md has the
-// rules.
+// where it needs one, and then has the replies. It has no thread and no clock. lib/protocols.md has
+// the rules.
 #pragma once
 
 #include <cstdint>

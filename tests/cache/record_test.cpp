@@ -1,6 +1,6 @@
 // The cache's records and requests, which travel inside the messages of the nodes. Other versions
 // read them, so these recordings are never changed. Neither has room for further fields: a change
-// needs the two releases that lib/cache/shards/README.md describes.
+// needs the two releases that lib/protocols.md describes.
 #include "cache/loading/record.hpp"
 
 #include <string>

@@ -1,4 +1,4 @@
-// Pins, dedicated members, named rings and slow start, on a network in memory.
+// Pins, dedicated members, service rings and slow start, on a network in memory.
 
 #include <algorithm>
 #include <filesystem>
@@ -385,7 +385,7 @@ TEST_CASE("another placement than slots refuses pins and dedications", "[routing
   CHECK(pins.pins().empty());
 }
 
-TEST_CASE("a named ring has the members of one service, and events of its own",
+TEST_CASE("a service ring has the members of one service, and events of its own",
           "[cluster][routing]") {
   std::mutex mutex;
   std::vector<ring_event> events;
@@ -405,7 +405,7 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   CHECK(a.ring("nothing").empty());
   CHECK(routing(a, "history").pin("k", "b").error == errc::unknown_member);
 
-  // This changes no owner of the main ring, so only the services can make agreed() wait.
+  // This changes no owner of the cluster ring, so only the services can make agreed() wait.
   b.update({.services = {{"history", "b:2"}}});
   REQUIRE(b.agreed(long_enough));
   CHECK(a.ring("history").size() == 2);
@@ -434,7 +434,7 @@ TEST_CASE("a named ring has the members of one service, and events of its own",
   CHECK(std::ranges::all_of(main_events, &std::string::empty));
 }
 
-TEST_CASE("a named ring that is in use follows each change of a member", "[cluster][routing]") {
+TEST_CASE("a service ring that is in use follows each change of a member", "[cluster][routing]") {
   site all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b", {{"history", "b:1"}}));
@@ -461,7 +461,7 @@ TEST_CASE("a named ring that is in use follows each change of a member", "[clust
   CHECK(eventually([&] { return a.ring("history").empty(); }));
 }
 
-TEST_CASE("a member uses at most 64 named rings", "[cluster][routing]") {
+TEST_CASE("a member uses at most 64 service rings", "[cluster][routing]") {
   site all;
   const cluster member(all.options_of("a"));
   for (int i = 0; i < 64; ++i)

@@ -1,5 +1,5 @@
 // Members of this version and of a later one in one cluster. A later member is a member of today
-// whose transport rewrites its packets as far as lib/wire/README.md lets the next version go.
+// whose transport rewrites its packets as far as lib/protocols.md lets the next version go.
 #include <array>
 #include <atomic>
 #include <functional>

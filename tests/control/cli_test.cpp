@@ -55,7 +55,7 @@ TEST_CASE("lifering steers an agent from its join to its leave") {
   CHECK(ask_at(at, {"members"}).code == 75);
 }
 
-TEST_CASE("lifering pins keys to another member, on the main ring and on a named ring") {
+TEST_CASE("lifering pins keys to another member, on the cluster ring and on a service ring") {
   const scratch_folder folder;
   const auto at = folder / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000", "--pin", "acme"});

@@ -376,7 +376,7 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
     options.services = {{"history", "host:1"}};
     all.start(options);
   };
-  if (!service.empty()) all.start(all.options('x'));  // It is not in the named ring.
+  if (!service.empty()) all.start(all.options('x'));  // It is not in the service ring.
   for (const char name : std::string("bcdefghi"))
     start(name);
   auto given = following("bcd");
@@ -608,7 +608,7 @@ TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[
   }));
 }
 
-TEST_CASE("the ring of a service that nobody offers is empty, and uses up no named ring") {
+TEST_CASE("the ring of a service that nobody offers is empty, and uses up no service ring") {
   served_cluster all;
   lifering::cluster member(all.options('a'));
   const lifering::control::handler handle(member);
@@ -624,7 +624,7 @@ TEST_CASE("the ring of a service that nobody offers is empty, and uses up no nam
   CHECK(eventually([&] { return members_of("99") == 1; }));
 }
 
-TEST_CASE("no number of requests uses up the named rings of the application") {
+TEST_CASE("no number of requests uses up the service rings of the application") {
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
@@ -650,7 +650,7 @@ TEST_CASE("no number of requests uses up the named rings of the application") {
     if (i <= 64 || table.status == 200) {
       CHECK(parse_table(table.body, {}).or_throw().members.size() == 1);
     } else {
-      CHECK_THAT(table.body, ContainsSubstring("clients follow 64 other named rings"));
+      CHECK_THAT(table.body, ContainsSubstring("clients follow 64 other service rings"));
     }
   }
   CHECK(handle({"GET", "/ring/table"}).status == 200);

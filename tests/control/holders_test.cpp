@@ -109,7 +109,7 @@ TEST_CASE_METHOD(two_members, "status names the error of a member whose every ac
 }
 
 TEST_CASE_METHOD(two_members,
-                 "an empty default ring is unhealthy, though the main ring has owners") {
+                 "an empty default ring is unhealthy, though the cluster ring has owners") {
   for (lifering::cluster* each : {&a, &b})
     each->start().update({.services = {{std::string(lifering::default_ring_service), "tenants"}}});
   REQUIRE(lifering::testing::eventually([&] { return b.ring().size() == 2; }, patience));

@@ -86,7 +86,7 @@ with Browser() as browser, Cluster(sys.argv[1]) as cluster:
         ["Fill"], ["0.26"], ["Cache", "Hits", "Misses"], ["users", "1,234,567", "2"], [HOSTILE, "1", ""]]
     assert not browser.exceptions, browser.exceptions
 
-# A named ring has its own picture, members, pins and owners.
+# A service ring has its own picture, members, pins and owners.
 with Browser() as browser, Cluster(sys.argv[1]) as cluster:
     cluster.start("web")
     cluster.start("old", "--named-service", "history=10.0.0.1:1")

@@ -318,7 +318,7 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
       {{"GET", "/drain"}, 405, "takes POST"},
       {{"GET", "/owner"}, 400, "write /owner?key="},
       {{"GET", "/owner", {{"key", "k"}, {"n", "1025"}}}, 400, "up to 1024"},
-      {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(the named rings are \"db\")"},
+      {{"GET", "/ring", {{"ring", "web"}}}, 404, R"(the service rings are \"db\")"},
       {{"POST", "/drain", {{"wait", "yes"}}}, 400, "true or false"},
       {{"POST", "/drain", {{"name", "b"}}}, 400, "has no parameter"},
       {{"POST", "/drain", {}, R"({"name":"b"})"}, 400, "takes no body"},

@@ -22,7 +22,7 @@ namespace lifering_test::tenancy {
 using namespace lifering;
 using namespace lifering::tenants_detail;
 
-/// The rules of lib/tenants/README.md. The simulator breaks one by lying to the machines.
+/// The rules of lib/protocols.md. The simulator breaks one by lying to the machines.
 enum class rule {
   none,
   conditional_save,

@@ -1,5 +1,5 @@
 // The bytes of version 1, for ever. A change that breaks one of these files breaks clusters: it is
-// a new version of the protocol, and README.md of lib/wire has the rule for that.
+// a new version of the protocol, and lib/protocols.md has the rule for that.
 #include <algorithm>
 #include <cstdint>
 #include <fstream>

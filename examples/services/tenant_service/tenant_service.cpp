@@ -1,6 +1,6 @@
 // A gRPC service that keeps each tenant's state in memory, on one instance at a time, and stores it
 // in PostgreSQL. Any instance accepts any call, and no thread of gRPC waits for lifering, a peer or
-// the database. README.md in this folder says how to run it.
+// the database. examples/guide/ownership.md says how to run it.
 //
 // lifering says which instance holds a tenant, by leases in the same database. The fencing token in
 // the tenant's row covers the case that no lease can: an instance that stalls just before a write,

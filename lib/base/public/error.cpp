@@ -48,7 +48,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::invalid_claim, "a pinned key or a claimed segment is outside its range"},
     {errc::too_many_claims, "the member's record has no room for more pins or claims"},
     {errc::pin_conflict, "another key of that segment is pinned to another member"},
-    {errc::too_many_rings, "this member uses as many named rings as it can"},
+    {errc::too_many_rings, "this member uses as many service rings as it can"},
     {errc::keys_lost, "some keys were lost without a release"},
 };
 

@@ -151,7 +151,7 @@ void replicator::commit_writes(shard_id id) {
   }
 }
 
-// Computes the service's named ring, but from the settled view instead of from gossip, because all
+// Computes the service's ring, but from the settled view instead of from gossip, because all
 // nodes must name the same heirs. The two are equal as soon as gossip and the view agree.
 void replicator::place() {
   // If a node leaves and all others have weight 0, they take its shards nevertheless.

@@ -548,7 +548,7 @@ void node_shell::observe_cluster() {
   told.claims = {self.claims_on(settings().name)};
   told.claims.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
   if (!told.claims.segments.empty() && told.claims.segments.back() >> settings().shard_bits != 0)
-    told.claims.segments.clear();  // As the named ring does.
+    told.claims.segments.clear();  // As the service ring does.
   if (told.own_address != gossip_.own_address) publish_address(told.own_address);
 
   for (const lifering::member& each : cluster_.members()) {

@@ -29,7 +29,7 @@ namespace lifering::cache_detail {
 std::uint64_t random_number();
 
 /// The version that this build speaks, the oldest that it reads, and the oldest that can read it.
-/// They follow the rules of gossip's versions; see lib/wire/README.md.
+/// They follow the rules of gossip's versions; see lib/protocols.md.
 inline constexpr std::uint8_t protocol_version = 5;
 inline constexpr std::uint8_t oldest_version = 5;
 inline constexpr std::uint8_t oldest_reader = 5;

@@ -1,5 +1,5 @@
 // The messages between nodes. `fields` lists the members of each in their order on the wire.
-// shards/README.md says how a later version may add fields.
+// lib/protocols.md says how a later version may add fields.
 #pragma once
 
 #include <algorithm>
@@ -31,7 +31,7 @@ using read_list = std::vector<std::pair<std::string, std::string>>;
 inline constexpr std::size_t nodes_max = 1024;
 inline constexpr std::size_t tombstones_max = 1024;
 
-/// A node's pins and claims on the named ring of the service.
+/// A node's pins and claims on the ring of the service.
 struct node_claims : ring_claims {
   static auto fields(auto& m) { return std::tie(m.pins, m.segments, m.dedicated, m.claims_only); }
 };
@@ -324,7 +324,7 @@ class effects {
   ~effects() = default;
 };
 
-/// What a node does when it can't keep the guarantees in shards/README.md.
+/// What a node does when it can't keep the guarantees in examples/guide/choosing.md.
 enum class entry_source : std::uint8_t {
   clients,  ///< The entries exist only here. The node waits, and its member is not ready.
   loader    ///< They can be loaded again. The member stays ready, and a lone node starts afresh.

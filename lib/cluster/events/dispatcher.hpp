@@ -40,7 +40,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
 
   /// If the member has ended already, the new listener is first called with that end_event.
   listener_id on_event(std::function<void(const event&)> listener);
-  /// These listeners get the events of all rings. Those of on_event() get only the main ring's.
+  /// These listeners get the events of all rings. Those of on_event() get only the cluster ring's.
   listener_id on_ring(std::function<void(const ring_event&)> listener);
   listener_id on_message(std::function<void(const message&)> listener);
   listener_id on_query(std::function<void(const incoming_query&)> listener);

@@ -44,7 +44,7 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 /// hold whole rings, so they are merged when those exceed a limit in bytes.
 ///
 /// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Those
-/// of named rings get no number, because most listeners don't see them. Not thread-safe.
+/// of service rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
   static constexpr std::size_t default_events_max = 4096;

@@ -54,7 +54,7 @@ const published_ring& named_rings::add(std::string_view service) {
   if (count == rings_max) {
     throw_if(problem{errc::too_many_rings, "the ring " + base::quoted(service) +
                                                " is one too many; a member can use " +
-                                               std::to_string(rings_max) + " named rings"});
+                                               std::to_string(rings_max) + " service rings"});
   }
   if (members != members_) made->rebuild(members_);
   rings_[count] = std::move(made);

@@ -1,4 +1,4 @@
-// The named rings of one member; see cluster::ring(service).
+// The service rings of one member; see cluster::ring(service).
 #pragma once
 
 #include <array>

@@ -29,12 +29,12 @@ class present_members {
 
   /// Returns how many changes since the last call affect the ring, and resets that count. A change
   /// affects the ring if it adds or removes a serving member, or changes its weight, zone, epoch
-  /// or claims on the main ring.
+  /// or claims on the cluster ring.
   std::size_t take_ring_changes() noexcept;
 
-  /// A hash of what decides the named rings but not the main ring: which serving members offer
+  /// A hash of what decides the service rings but not the cluster ring: which serving members offer
   /// which services, and their claims on those. It is 0 if there are no services. Members whose
-  /// main rings and digests are equal have equal named rings, without building any of them.
+  /// cluster rings and digests are equal have equal service rings, without building any of them.
   std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
@@ -47,7 +47,7 @@ class present_members {
 /// The member of that name, or null.
 swim::record_ptr find_member(const record_list& in, std::string_view name);
 
-/// The nodes of a service's named ring, or of the main ring if `service` is empty. `placement` is
+/// The nodes of a service's ring, or of the cluster ring if `service` is empty. `placement` is
 /// the cluster's, and is replaced if the service asks for its own number of segments. Claims that
 /// don't suit the placement are left out, since a cluster can't refuse its members' records.
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,

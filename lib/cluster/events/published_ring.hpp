@@ -20,8 +20,8 @@ namespace lifering::cluster_detail {
 /// Any thread may read. Only one thread at a time may call rebuild() or set_members().
 class published_ring {
  public:
-  /// An empty ring of that service, or the main ring if `service` is empty. `placement` applies
-  /// unless the members of a named ring ask for a number of segments.
+  /// An empty ring of that service, or the cluster ring if `service` is empty. `placement` applies
+  /// unless the members of a service ring ask for a number of segments.
   published_ring(std::string_view service, const placement_options& placement);
 
   /// Views may outlive this object. What they refer to is then freed by a later destructor.

@@ -101,7 +101,7 @@ base::time_point publisher::due() const {
 }
 
 void publisher::submit(batch next) {
-  // A change of the services causes a build only if somebody uses a named ring.
+  // A change of the services causes a build only if somebody uses a service ring.
   if (std::exchange(submitted_services_, next.services_digest) != next.services_digest &&
       named_.in_use())
     ++next.ring_changes;
@@ -134,7 +134,7 @@ void publisher::advance() {
     const ring_detail::placement_rule& rule = ring_detail::rule_of(current.placement());
     const std::chrono::nanoseconds estimate(rule.build_nanoseconds(
         current.placement(), current.points(), pending_->members->size(), pending_->ring_changes));
-    // The estimate covers only the main ring.
+    // The estimate covers only the cluster ring.
     const bool is_long = estimate > environment_->inline_build_max || named_.in_use();
     if (is_long && hand_to_builder()) return;
   }

@@ -81,7 +81,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
     base::logger log;
     std::function<base::time_point()> now;          ///< Called from any thread.
     std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
-    /// Called on the strand when the main ring or the digest of the services has changed.
+    /// Called on the strand when the cluster ring or the digest of the services has changed.
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// A build that is estimated to take longer than this runs on the thread of ring_builder.
     std::chrono::microseconds inline_build_max{1000};

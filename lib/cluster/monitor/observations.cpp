@@ -151,7 +151,8 @@ ring_agreement observations::agreement(const ring_table& ring, const record_list
     if (peer == result.peers.end() || peer->name != name) continue;
     if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
     if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    // This gives the fingerprint of the peer's main ring, if it knows the same services as we do.
+    // This gives the fingerprint of the peer's cluster ring, if it knows the same services as we
+    // do.
     if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
     if (report.agreement == swim::peer_agreement::unknown ||
         peers_compared_with_.version != ring.version())

@@ -38,8 +38,8 @@ class observations {
   void refresh_peers(const swim::protocol& protocol, base::time_point now);
   void count_declared_failed() { ++times_declared_failed_; }
 
-  /// Says which rings the protocol has the fingerprint of. That fingerprint is the main ring's plus
-  /// `services_digest`, so that agreed() covers the named rings too.
+  /// Says which rings the protocol has the fingerprint of. That fingerprint is the cluster ring's
+  /// plus `services_digest`, so that agreed() covers the service rings too.
   void set_announced_rings(std::uint64_t version, std::uint64_t services_digest) {
     announced_rings_ = {version, services_digest};
   }
@@ -63,7 +63,7 @@ class observations {
 
  private:
   struct ring_state {
-    std::uint64_t version = 0;  ///< Of the main ring.
+    std::uint64_t version = 0;  ///< Of the cluster ring.
     std::uint64_t services_digest = 0;
     friend bool operator==(const ring_state&, const ring_state&) = default;
   };

@@ -204,7 +204,7 @@ std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
 }
 
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
-  cluster_->ring(service_);  // A named ring has events only while it is kept.
+  cluster_->ring(service_);  // A service ring has events only while it is kept.
   auto& listeners = engine::of(*cluster_).dispatcher();
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);

@@ -35,7 +35,7 @@ function answerOf(lookup) {
     lookup.previous && words` ${named(lookup.previous.name)} had it until ${timeOfDay(lookup.previous.until)}.`];
 }
 
-// Offers the named rings for the picture, the table of members and the lookup. The list is replaced only when it
+// Offers the service rings for the picture, the table of members and the lookup. The list is replaced only when it
 // changes, so that an open menu stays open.
 function showRingNames(rings) {
   const menu = byId('service'), chosen = menu.value;
@@ -80,7 +80,7 @@ function render() {
 async function load() {
   const key = byId('key').value;
   const service = byId('service').value;
-  // A named ring disappears with its last member. That must not look as if this member didn't answer.
+  // A service ring disappears with its last member. That must not look as if this member didn't answer.
   const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
   const find = byId('find').value;

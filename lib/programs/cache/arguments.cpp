@@ -80,7 +80,7 @@ void fill_in_defaults(arguments& given) {
     options.service = given.clients.to_string();
   }
   options.control_ring = given.node.name;
-  // The main ring, which the log and the metrics describe, then differs from that only by pins.
+  // The cluster ring, which the log and the metrics describe, then differs from that only by pins.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;
   }

@@ -1,4 +1,4 @@
-// lifering-cache: any number of instances act as one memcached. See README.md.
+// lifering-cache: any number of instances act as one memcached. See examples/guide/http.md.
 #include <signal.h>
 #include <unistd.h>
 

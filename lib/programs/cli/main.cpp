@@ -125,7 +125,7 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
          if (!(std::ifstream(given.text) >> std::setw(4096) >> other.token))
            given.reject("a readable file with a token");
        }},
-      {"ring", "NAME", "the named ring of that service instead of the main ring",
+      {"ring", "NAME", "the ring of that service instead of the cluster ring",
        [&call, &other](const flag_value& given) {
          call.ring = given.text;
          if (given.source == "--ring") other.typed_switches.emplace_back("--ring NAME");

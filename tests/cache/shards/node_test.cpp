@@ -143,7 +143,7 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
     CHECK(b.node.owner(key) == b.member.owner(key).value().name);
 }
 
-TEST_CASE("the service's named ring names the nodes' owners, and a pin on it moves a shard") {
+TEST_CASE("the service's ring names the nodes' owners, and a pin on it moves a shard") {
   auto settings = generous();
   settings.shard_bits = GENERATE(3U, 11U);
   service a("a", nullptr, settings);

@@ -21,7 +21,7 @@ using namespace lifering::cluster_detail;
 TEST_CASE("a recorded pins file is read, and written again in the same way", "[recorded]") {
   const std::string recording =
       "lifering pins of \"a\" in \"shop\", checksum 17872834718208026329\n"
-      "\0\x80\0\3big\0\0\0\0\1\2\0"  // The main ring.
+      "\0\x80\0\3big\0\0\0\0\1\2\0"  // The cluster ring.
       "\2db\0\0\1k\0\0\0\0\0\7\0"s;
   const scratch_file file(recording);
   lifering::options given{.name = "a", .cluster = "shop"};

@@ -1,5 +1,5 @@
-// A scenario: what a simulated cluster goes through, and what is expected of it. README.md in this
-// folder has the language.
+// A scenario: what a simulated cluster goes through, and what is expected of it. tests/README.md
+// has the language.
 #pragma once
 
 #include <cstdint>
