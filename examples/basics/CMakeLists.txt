@@ -22,7 +22,7 @@ endif()
 # security.md
 guide_program(encrypted)
 
-# other-uses.md
+# placements.md
 guide_program(rack_replicas)
 guide_program(one_hop_dht)
 if(LIFERING_COMPAT)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs bench_balancer, prints the tables of examples/guide/measurements.md, and draws balancer.svg beside that page.
+"""Runs bench_balancer, prints the figures for examples/guide/measurements.md, and draws balancer.svg beside that page.
 
     python3 tests/bench/bench_balancer.py build/release/bin/bench_balancer [SEED]
 """

@@ -1,5 +1,5 @@
-# Fuzz targets on libFuzzer, which comes with Clang. Without sanitizers they are only built; README.md says how to run
-# them for long.
+# Fuzz targets on libFuzzer, which comes with Clang. Without sanitizers they are only built; tests/README.md says how
+# to run them for long.
 
 if(NOT CMAKE_CXX_COMPILER_ID STREQUAL "Clang" OR NOT TARGET lifering_wire)
   message(STATUS "Fuzz targets left out: they need Clang")
