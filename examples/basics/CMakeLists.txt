@@ -19,7 +19,7 @@ if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
 endif()
 
-# security.md
+# deploying.md
 guide_program(encrypted)
 
 # placements.md

@@ -57,7 +57,7 @@ def two_holders(history, proofs):
 
 def failed_requests(history, excuses):
     """cluster.hpp: leave() "leaves the cluster so that no request is lost". The guide, of ownership: "The old holder
-    finishes and stores before the new one loads. Requests wait meanwhile". However slow the machine is, a move must
+    finishes and stores before the new one loads". However slow the machine is, a move must
     wait for the guards."""
     for request in history:
         promises = {"requests"} if "the guard has become invalid" in request.answer else {"requests", "speed"}

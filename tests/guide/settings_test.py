@@ -1,4 +1,4 @@
-"""Fails if the table in settings.md lacks an option that the headers have."""
+"""Fails if settings.md lacks an option that the headers have."""
 
 import pathlib
 import re
@@ -6,9 +6,10 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
-# For each part of the table, the headers and the structs that it covers.
+# For each part of the settings, the headers and the structs that it covers.
 PARTS = {
-    "lifering::options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
+    "options": [("cluster/options", name) for name in ("options", "protocol_options", "limit_options", "health_options")],
+    "tenants_options": [("tenants", "tenants_options")],
     "ownership_options": [("ownership", "ownership_options")],
     "cache_node_options": [("cache/options", "cache_node_options")],
     "cache_options": [("cache/options", "cache_options")],
@@ -19,13 +20,13 @@ PARTS = {
 def fields_of(header, struct):
     text = (ROOT / f"include/lifering/{header}.hpp").read_text()
     body = re.search(rf"^struct (?:LIFERING_API )?{struct} {{\n(.*?)^}};", text, re.M | re.S)[1]
-    fields = re.findall(r"^  (?!//|friend)\w[\w:<>]* (\w+)(?:{| = )", body, re.M)
+    fields = re.findall(r"^  (?!//|friend|using)\w[\w:<>]* (\w+)(?:{| = )", body, re.M)
     assert fields, struct
     return fields
 
 
-_, *pieces = re.split(r"^\| \*\*`([\w:]+)`\*\*.*$", (ROOT / "examples/guide/settings.md").read_text(), flags=re.M)
-listed = {part: re.findall(r"\w+", " ".join(re.findall(r"`.*?`", " ".join(re.findall(r"^\|(.*?)\|", rows, re.M)))))
-          for part, rows in zip(pieces[::2], pieces[1::2])}
+# An option is listed if the first cell of a row, or an item of a list, quotes both its name and that of its part.
+page = (ROOT / "examples/guide/settings.md").read_text()
+entries = [set(re.findall(r"\w+", " ".join(re.findall(r"`.*?`", entry)))) for entry in re.findall(r"^[|-] ([^|\n]*)", page, re.M)]
 sys.exit("\n".join(f"settings.md lacks {struct}::{field}" for part, structs in PARTS.items() for header, struct in structs
-                   for field in fields_of(header, struct) if field not in listed[part]) or None)
+                   for field in fields_of(header, struct) if not any({part, field} <= entry for entry in entries)) or None)

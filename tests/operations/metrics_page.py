@@ -30,20 +30,20 @@ INTRODUCTION = """\
 # Metrics
 
 <!-- The build's target metrics_page writes this page. Edit the texts in the code, or tests/operations/metrics_page.py. -->
-These are all metrics that a member's [control address](http.md) serves at `/metrics`, and those of the scripts for proxies.
-[Monitoring](deploying.md#monitoring) says how to collect them. A counter only grows, and begins at 0 when its process starts.
+Look up any metric that a member's [control address](http.md) serves at `/metrics`. Its labels are in braces. Counters begin at 0 when
+their process starts. [Monitoring](deploying.md#monitoring) says how to collect them, and which to watch.
 """
 
 # A heading, the names that belong under it, and a first paragraph. A metric goes to the last section that matches.
 SECTIONS = [
     ("Every member", "", "[metrics.hpp](../../include/lifering/cluster/metrics.hpp) explains the reasons for which input is dropped."),
-    ("Pins and claims", "lifering_routing_", "These have one series for each [pin](pins.md), claim or dedicated member of the cluster."),
+    ("Pins and claims", "lifering_routing_", "These have one series for each [pin](balancer.md), claim or dedicated member of the cluster."),
     ("Ownership", "lifering_ownership_", "A member has these for each [ownership](ownership.md) object. `group` is that object's name."),
-    ("Tenants", "lifering_tenants_", "A member has these for each [tenants](../../include/lifering/tenants.hpp) object, beside those of ownership."),
+    ("Tenants", "lifering_tenants_", "A member has these for each [tenants](shop.md) object, beside those of ownership."),
     ("The cache", "lifering_(cache|shards)_",
-     "`service` is the name of the node, and `cache` that of one [cache](cache.md) on it. `lifering-cache` counts hits and misses without\n"
+     "`service` is the name of the cache node, and `cache` that of one [cache](cache.md) on it. `lifering-cache` counts hits and misses without\n"
      "these labels, has no loads, and is the only one that has clients."),
-    ("The balancer", "lifering_balancer_", "A member has these if it runs a [balancer](tenants.md)."),
+    ("The balancer", "lifering_balancer_", "A member has these if it runs a [balancer](balancer.md)."),
     ("HAProxy and nginx", "lifering_table_", "The [scripts for proxies](proxies.md) serve these on the proxy's own port."),
 ]
 
@@ -96,9 +96,9 @@ def page_of(metrics):
     rows = {heading: "" for heading, _, _ in SECTIONS}
     for name, metric in sorted(metrics.items()):
         heading = [heading for heading, names, _ in SECTIONS if re.match(names, name)][-1]
-        labels = ", ".join(f"`{label}`" for label in sorted(metric.labels))
-        rows[heading] += f"| `{name}` | {metric.kind} | {labels} | {metric.meaning} |\n"
-    return INTRODUCTION + "".join(f"\n## {heading}\n\n{paragraph}\n\n| Name | Type | Labels | Meaning |\n|---|---|---|---|\n{rows[heading]}"
+        labels = "{" + ", ".join(sorted(metric.labels)) + "}" if metric.labels else ""
+        rows[heading] += f"| `{name}{labels}` | {metric.kind} | {metric.meaning} |\n"
+    return INTRODUCTION + "".join(f"\n## {heading}\n\n{paragraph}\n\n| Name | Type | Meaning |\n|---|---|---|\n{rows[heading]}"
                                   for heading, _, paragraph in SECTIONS)
 
 

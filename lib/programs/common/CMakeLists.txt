@@ -1,4 +1,4 @@
-# What the programs share. README.md in the folder above describes it.
+# What the programs share.
 
 # The parser of flags. It needs nothing of the library, so lifering-sim links it too.
 add_library(lifering_command_line STATIC command_line.cpp)
