@@ -6,15 +6,14 @@ function(guide_program name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_GUIDE_PROGRAMS ${name})
 endfunction()
 
-# clients.md
+# proxies.md
 if(LIFERING_CONTROL)
   guide_program(outside_client LINKS lifering::control)
 endif()
 
-# testing.md
+# building.md
 guide_program(service_test)
 
-# embedding.md
 if(TARGET lifering::ownership)
   guide_program(on_epoll LINKS lifering::ownership)
 endif()

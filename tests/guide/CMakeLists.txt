@@ -45,8 +45,7 @@ function(follow_page page program)
   endif()
 endfunction()
 follow_page(cache user_cache)
-follow_page(tenants route_tenants)
-follow_page(pins pins)
+follow_page(balancer route_tenants pins)
 follow_page(shop shop)
 
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long
