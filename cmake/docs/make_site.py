@@ -55,9 +55,9 @@ def headers_of(root):
 
 
 def page_of_header(root, header):
-    """The file that Doxygen makes of a header. It names the folder only if two headers have one name."""
+    """The file that Doxygen makes of a header. It names a subfolder only if two headers have one name."""
     is_unique = sum(other.name == header.name for other in headers_of(root)) == 1
-    name = header.stem if is_unique else f"{header.parent.name}/{header.stem}"
+    name = header.stem if is_unique or header.parent.name == "lifering" else f"{header.parent.name}/{header.stem}"
     return name.replace("_", "__").replace("/", "_2") + "_8hpp.html"
 
 
