@@ -80,6 +80,12 @@ groups:
         annotations:
           summary: "The lease store of {{ $labels.job }} has lost writes, so a key may have had two holders"
 
+      - alert: LiferingStateStoreLostWrites
+        expr: sum by (job, group) (increase(lifering_tenants_rollbacks_total[10m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The state store of {{ $labels.job }} has lost changes of tenants that were acknowledged"
+
       # A member that crashes counts nothing. LiferingMembersMissing reports it, unless it is back within two minutes.
       - alert: LiferingKeysLost
         expr: increase(lifering_ownership_lost_total[10m]) > 0
