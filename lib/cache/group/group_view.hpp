@@ -80,7 +80,10 @@ class group_view {
   const view& current() const { return view_; }
   /// The member that has been in the group longest.
   session_id oldest() const { return oldest_; }
-  duration group_age() const { return view_.origin != 0 ? shared_.now - founded_at_ : duration{}; }
+  /// It is 0 only without a group, since a report without an age has 0 too.
+  duration group_age() const {
+    return view_.origin != 0 ? std::max(shared_.now - founded_at_, duration{1}) : duration{};
+  }
   const std::map<session_id, tombstone>& tombstones() const { return tombstones_; }
   bool contains(session_id id) const { return id == self_ || peers_.contains(id); }
   bool was_removed(session_id id) const { return tombstones_.contains(id); }

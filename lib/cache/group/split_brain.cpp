@@ -46,10 +46,12 @@ bool split_brain::yields_to(session_id from, const report& theirs, bool written)
 // restarted, with old values. Such a group gets some time to regain its lease, and then it yields.
 bool split_brain::yields_to_other_origin(const report& theirs, bool written) const {
   // The two ages are measured by different clocks, at different moments. So both sides must find
-  // a small difference to be none, and then go by the origins.
+  // a small difference to be none, and then go by the origins. So does a node of version 5, which
+  // reports no age.
   const duration age = view_.group_age();
-  const bool ages_differ = std::chrono::abs(age - theirs.group_age) >
-                           std::chrono::seconds{1} + std::max(age, theirs.group_age) / 16;
+  const duration margin = std::chrono::seconds{1} + std::max(age, theirs.group_age) / 16;
+  const bool ages_differ =
+      theirs.group_age != duration{} && std::chrono::abs(age - theirs.group_age) > margin;
   const auto rank = [ages_differ](bool has_entries, const view& of, duration its_age) {
     return std::tuple(has_entries, of.members.size() > 1, ages_differ ? its_age : duration{},
                       ~of.origin);

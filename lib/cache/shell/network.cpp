@@ -247,7 +247,8 @@ void network::consume(const link_ptr& from) {
 
 void network::exchange_receipts(link& from) {
   // On an accepted connection, a receipt may be waiting behind entries. So any byte counts there.
-  if (from.frames.take_receipt() || !from.dialed) from.peer.on_answer();
+  const bool any_byte_counts = !from.dialed || !from.frames.peer_sends_receipts();
+  if (from.frames.take_receipt() || any_byte_counts) from.peer.on_answer();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
   // Most receipts wait for maintain(), which a retired node doesn't call. That for a ping shares a

@@ -202,7 +202,9 @@ std::string node_shell::own_address() const {
 }
 
 void node_shell::start_session(inheritance before) {
-  ours_.session = random_number() | 1;
+  // Nodes of version 5 take the smallest id for the oldest, and their own ids lack the highest bit.
+  // With that bit, both versions agree on who lends the lease and who breaks a tie.
+  ours_.session = random_number() | session_id{1} << 63;
   ours_.secret = random_number();
   ours_.has_group = false;
   const auto& member = monitor(cluster_).settings();

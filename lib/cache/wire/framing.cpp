@@ -87,10 +87,10 @@ void framing::on_greeting(std::string_view theirs) {
     key_id_ = theirs.substr(greeting_size);
     send_greeting();
   }
-  const auto version = static_cast<std::uint8_t>(theirs[protocol_name.size()]);
+  peer_version_ = static_cast<std::uint8_t>(theirs[protocol_name.size()]);
   const auto needed = static_cast<std::uint8_t>(theirs[protocol_name.size() + 1]);
-  if (version < oldest_version || needed > protocol_version) {
-    fault_ = "it speaks version " + std::to_string(version) +
+  if (peer_version_ < oldest_version || needed > protocol_version) {
+    fault_ = "it speaks version " + std::to_string(peer_version_) +
              " of the nodes' protocol, and we speak version " + std::to_string(protocol_version) +
              "; upgrade through each release in between";
     met_incompatible_group_ = true;

@@ -30,7 +30,7 @@ std::uint64_t random_number();
 
 /// The version that this build speaks, the oldest that it reads, and the oldest that can read it.
 /// They follow the rules of gossip's versions; see lib/protocols.md.
-inline constexpr std::uint8_t protocol_version = 5;
+inline constexpr std::uint8_t protocol_version = 6;
 inline constexpr std::uint8_t oldest_version = 5;
 inline constexpr std::uint8_t oldest_reader = 5;
 
@@ -58,6 +58,8 @@ class framing {
   void send_receipt() { send_frame({}); }
   /// Whether a receipt has arrived since the last call.
   bool take_receipt() { return std::exchange(has_receipt_, false); }
+  /// Nodes of version 5 send none.
+  bool peer_sends_receipts() const { return peer_version_ >= 6; }
   /// The bytes to write. The caller erases what it has written.
   std::string& output();
   /// Frees the memory for output, if there is none to write.
@@ -104,6 +106,7 @@ class framing {
   std::string key_id_;
   std::string greeting_;
   bool greeted_ = false;
+  std::uint8_t peer_version_ = 0;
   bool encrypted_ = false;
   direction sending_;
   direction receiving_;

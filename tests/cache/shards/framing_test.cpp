@@ -214,20 +214,21 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
 
   SECTION("as they were sent") {}
   SECTION("from a later version that we can read") {
-    greeting[15] = 6;
+    greeting[15] = 7;
     hello += "more";
     messages.replace(messages.size() - 1, 1, "\4more");
   }
   SECTION("from one that we can't") {
-    greeting[15] = greeting[16] = 6;
+    greeting[15] = greeting[16] = 7;
     two_ends::deliver(framed(greeting), acceptor);
-    CHECK_THAT(acceptor.fault(), Catch::Matchers::StartsWith("it speaks version 6 of"));
+    CHECK_THAT(acceptor.fault(), Catch::Matchers::StartsWith("it speaks version 7 of"));
     CHECK(acceptor.met_incompatible_group());
     CHECK(!acceptor.output().empty());  // It learns our version too.
     return;
   }
   two_ends::deliver(framed(greeting) + framed(hello), acceptor);
   CHECK(acceptor.peer() == 7);
+  CHECK(acceptor.peer_sends_receipts() == (greeting[15] != 5));
   acceptor.confirm(0xdaff4b8ff487795fU);
   std::string again;
   for (const message& each : two_ends::deliver(framed(messages), acceptor))
