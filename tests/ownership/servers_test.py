@@ -92,9 +92,13 @@ class Connections:
 
         def attempt(silent):
             for each in twins:
+                each.freeze(each is not silent)
+            self.await_answer(ask, "ok")  # So the store is connected to the address that now falls silent.
+            for each in twins:
                 each.freeze(each is silent)
             return "ok" in (ask("write"), ask("write"))
-        self.assert_once(lambda: all(map(attempt, twins * 2)))
+        for silent in twins:
+            self.assert_once(lambda: attempt(silent))
 
 
 class SeveralServers(Connections):
