@@ -641,8 +641,9 @@ void keeper::note_start_failure(key_state& key, const result<>& error, time_poin
   key.start_error = key.tenure->standing == standing::good ? error : result<>{};
   // Once `acquire` has succeeded, a failure may be the key's own, and clients choose most keys.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept)) return;
-  const char* const what = key.is_kept ? "the job doesn't start for "
-                                       : "acquire has never succeeded here, and fails for ";
+  const char* const what = counters_.acquired > 0
+                               ? "the job doesn't start for "
+                               : "acquire has never succeeded here, and fails for ";
   trouble_ = {what + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
 }
 
