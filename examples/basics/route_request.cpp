@@ -17,7 +17,7 @@ void forward_once(const std::string& key, const std::string& address) {
 void handle(const lifering::cluster& cluster, const std::string& key, bool was_forwarded) {
   const auto owner = cluster.owner(key);
   if (!owner) {
-    reject_for_now();  // No instance takes keys at the moment.
+    reject_for_now();  // No member takes keys at the moment.
   } else if (owner->name == cluster.name() || was_forwarded) {
     serve(key);
   } else {
@@ -32,7 +32,7 @@ int main() {
   lifering::cluster cluster({.name = "shop-1",  // Unique, and the same after a restart.
                              .cluster = "shop",
                              .bind = gossip_address,
-                             .seeds = seeds,  // Addresses or DNS names of other instances.
+                             .seeds = seeds,  // Addresses or DNS names of other members.
                              .service = "10.0.0.1:8080"});
   cluster.start();  // Joins in the background.
 
