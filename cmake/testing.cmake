@@ -71,12 +71,14 @@ endfunction()
 
 # lifering_add_test(<name> COMMAND <word>... [LABELS <label>...] [WAITS] [TIMEOUT <s>] [PROPERTIES <name> <value>...])
 #
-# A ctest entry, which may take 600 s by default. Its folder is one more label, and the label `long` keeps it out of the
+# A ctest entry, which may take 600 s, or 1500 s under a sanitizer. Its folder is one more label, and the label `long` keeps it out of the
 # short run. It occupies a processor unless it mostly WAITS; tests/run.sh says how many of either kind run at once. In a
 # tree with sanitizers its name and its labels say so, since one ctest run may cover several trees.
 function(lifering_add_test name)
   cmake_parse_arguments(PARSE_ARGV 1 arg "WAITS" "TIMEOUT" "COMMAND;LABELS;PROPERTIES")
-  if(NOT arg_TIMEOUT)
+  if(NOT arg_TIMEOUT AND LIFERING_SANITIZE)
+    set(arg_TIMEOUT 1500)
+  elseif(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 600)
   endif()
   set(resource processors)

@@ -6,7 +6,7 @@ endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(ownership_machine SOURCES keeper_test.cpp large_group_test.cpp leases_test.cpp records_test.cpp simulator.cpp
-    LAYERS base ring ownership_machine)
+    LAYERS base ring ownership_machine LABELS unit long)
 endif()
 
 lifering_test(ownership SOURCES ownership_test.cpp shell_test.cpp store_test.cpp LINKS lifering::ownership WAITS)

@@ -5,7 +5,7 @@ if(NOT TARGET lifering::tenants)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(tenants_machine SOURCES machine_test.cpp simulator.cpp LAYERS base ring tenants_machine)
+  lifering_test(tenants_machine SOURCES machine_test.cpp simulator.cpp LAYERS base ring tenants_machine LABELS unit long)
 endif()
 
 lifering_test(tenants SOURCES tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
