@@ -47,7 +47,7 @@ if [[ $arch == i686 ]]; then
 fi
 
 # Other systems' placements need xxHash, which is a header.
-layer=("$root"/lib/ring/{.,*}/*.cpp "$root"/lib/base/{check,error,layout,text}.cpp)
+layer=("$root"/lib/ring/{.,*}/*.cpp "$root"/lib/base/{check,text,public/error,public/layout}.cpp)
 tests=("$root"/tests/ring/*_test.cpp)
 if [[ -e /usr/include/xxhash.h ]]; then
   ln -sfn /usr/include/xxhash.h "$work/include/xxhash.h"
