@@ -298,9 +298,8 @@ void shell::end_batch(const seat_ptr& its) {
 }
 
 circumstances shell::circumstances_of(const guard& held) const {
-  const auto wall = std::chrono::system_clock::now().time_since_epoch() / 1ms;
   return {.steady = static_cast<std::uint64_t>(boot_time().time_since_epoch() / 1ms),
-          .wall = static_cast<std::uint64_t>(std::max<std::int64_t>(wall, 0)),
+          .wall = base::wall_clock_ms(),
           .is_held = held->valid() && !is_stopped_,
           .rollbacks = rollbacks_};
 }

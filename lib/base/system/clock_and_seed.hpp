@@ -1,9 +1,10 @@
-// The clock and the random numbers of the operating system. Only shells call these functions; a
-// machine gets the time and its generator as arguments.
+// The clocks and the random numbers of the operating system. Only I/O drivers call these functions;
+// a state machine gets the time and its random generator as arguments.
 #pragma once
 
 #include <time.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <random>
 
@@ -17,6 +18,12 @@ inline time_point boot_time() noexcept {
   timespec time{};
   ::clock_gettime(CLOCK_BOOTTIME, &time);
   return time_point(std::chrono::seconds{time.tv_sec} + duration{time.tv_nsec});
+}
+
+/// The wall clock in milliseconds since 1970, or 0 if it is set to an earlier time. It can jump.
+inline std::uint64_t wall_clock_ms() noexcept {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return static_cast<std::uint64_t>(std::max<std::int64_t>(now / std::chrono::milliseconds(1), 0));
 }
 
 /// 64 random bits that differ between processes and between calls.

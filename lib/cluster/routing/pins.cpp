@@ -4,6 +4,7 @@
 #include <chrono>
 #include <utility>
 
+#include "base/system/clock_and_seed.hpp"
 #include "base/text.hpp"
 #include "cluster/engine.hpp"
 
@@ -75,9 +76,7 @@ std::optional<claim_change> read_pin_request(std::string_view request) {
 
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
                               std::string_view ring, std::string_view key) {
-  const std::int64_t now =
-      std::chrono::system_clock::now().time_since_epoch() / std::chrono::milliseconds(1);
-  auto highest = static_cast<std::uint64_t>(std::max<std::int64_t>(now, 0));
+  std::uint64_t highest = base::wall_clock_ms();
   for (const held_pin& each : pins_of(members, ring, key))
     highest = std::max(highest, each.generation);
   for (const member& each : gone)
