@@ -61,9 +61,9 @@ void check_addresses(const options& given, option_checks& check) {
                          "; an IPv4 address would be right, such as 10.0.0.53";
                 });
   if (given.advertise.empty()) return;
-  const auto advertise = net::advertise_text::parse(given.advertise);
+  const auto advertise = net::advertise_option::parse(given.advertise);
   const auto address = advertise ? advertise->address : std::nullopt;
-  const bool reachable = advertise && (!address || net::is_one_host(*address));
+  const bool reachable = advertise && (!address || net::is_unicast(*address));
   check.require(reachable, errc::invalid_address, [&] {
     return "others can't reach us at " + base::quoted(given.advertise) +
            port_fault(given.advertise) +

@@ -17,7 +17,7 @@ inline bool is_broadcast(const endpoint& address) {
 }
 
 /// Whether a member can have this address: it is not unspecified, multicast or broadcast.
-inline bool is_one_host(const endpoint& address) {
+inline bool is_unicast(const endpoint& address) {
   return !address.is_unspecified() && !address.is_multicast() && !is_broadcast(address);
 }
 

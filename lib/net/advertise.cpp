@@ -10,8 +10,8 @@
 #include "net/dns/seed.hpp"
 
 namespace lifering::net {
-std::optional<advertise_text> advertise_text::parse(std::string_view text) {
-  advertise_text result;
+std::optional<advertise_option> advertise_option::parse(std::string_view text) {
+  advertise_option result;
   if ((result.address = endpoint::parse(text))) return result;
   const auto parsed = seed::parse(text);
   if (!parsed || parsed->is_service || parsed->address) return std::nullopt;
@@ -20,8 +20,9 @@ std::optional<advertise_text> advertise_text::parse(std::string_view text) {
   return result;
 }
 
-std::optional<problem> find_advertised(const advertise_text& given, const endpoint& bind,
-                                       const std::optional<endpoint>& name_server, endpoint& out) {
+std::optional<problem> resolve_advertised(const advertise_option& given, const endpoint& bind,
+                                          const std::optional<endpoint>& name_server,
+                                          endpoint& out) {
   if (given.address) {
     out = *given.address;
     return std::nullopt;
@@ -49,7 +50,7 @@ std::optional<problem> find_advertised(const advertise_text& given, const endpoi
 const endpoint* best_advertised(std::span<const endpoint> of) {
   const endpoint* best = nullptr;
   for (const endpoint& each : of) {
-    if (!is_one_host(each)) continue;
+    if (!is_unicast(each)) continue;
     if (!each.is_loopback()) return &each;
     if (best == nullptr) best = &each;
   }

@@ -81,7 +81,7 @@ class carrier : public connector {
   /// The objects that these fields refer to must outlive the carrier.
   struct settings {
     io::executor executor;
-    operations& pending;
+    pending_operations& pending;
     counters& count;
     datagram_handler* datagrams;  ///< Null for a carrier of streams only.
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;

@@ -16,8 +16,8 @@ class connection_user {
   virtual void connected(std::error_code error) = 0;
 
   /// A read has ended. If the peer has finished sending, the error is asio::error::eof.
-  virtual void arrived(std::error_code error, std::size_t size) = 0;
-  virtual void written(std::error_code error, std::size_t size) = 0;
+  virtual void read_completed(std::error_code error, std::size_t size) = 0;
+  virtual void write_completed(std::error_code error, std::size_t size) = 0;
 
  protected:
   ~connection_user() = default;

@@ -73,7 +73,7 @@ driver::~driver() = default;
 
 std::optional<problem> driver::open() {
   LIFERING_CHECK(state_ == state::closed);
-  if (!options_.carried_by && options_.bind.is_v4() && options_.bind.is_unspecified() &&
+  if (!options_.custom_transport && options_.bind.is_v4() && options_.bind.is_unspecified() &&
       host_has_only_ipv6()) {
     return problem{errc::invalid_address,
                    "no other host could reach us at " + options_.bind.to_string() +
@@ -91,8 +91,8 @@ std::optional<problem> driver::open() {
   };
   const auto read_max = std::max(config.limits.datagram, datagram_read_min);
   const carrier::settings with{strand_, pending_, count_, this, accepted, accept_failed, read_max};
-  auto found = options_.carried_by
-                   ? open_transport(options_.carried_by, options_.bind, with, carrier_)
+  auto found = options_.custom_transport
+                   ? open_transport(options_.custom_transport, options_.bind, with, carrier_)
                    : open_sockets(options_.bind, with, carrier_);
   if (found) return found;
 
@@ -101,12 +101,13 @@ std::optional<problem> driver::open() {
                                     config.timing.stream_timeout};
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
                    count_);
-  const auto families = options_.carried_by ? address_families::both : families_of(local_address());
+  const auto families =
+      options_.custom_transport ? address_families::both : families_of(local_address());
   resolver_.emplace(strand_, families,
                     lookup_settings{options_.name_server, config.timing.stream_timeout},
                     std::bind_front(&driver::seed_resolved, this));
-  own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_named);
-  if (const auto hint = seed::parse(options_.seed_hint); hint && hint->address) {
+  own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_host_name);
+  if (const auto hint = seed::parse(options_.first_seed); hint && hint->address) {
     own_address_->note_seed({&*hint->address, 1}, now());
     own_address_->refresh(nullptr, now());
   }
@@ -122,7 +123,7 @@ std::optional<problem> driver::open() {
                                          "one inside");
   }
   const bool has_key = options_.keys && !options_.keys->ids().empty();
-  if (!has_key && options_.allow.empty() && !options_.carried_by &&
+  if (!has_key && options_.allow.empty() && !options_.custom_transport &&
       !local_address().is_loopback()) {
     options_.log(log_level::warning,
                  "Listening without an encryption key or an allow list: anybody who reaches " +

@@ -35,18 +35,18 @@ namespace lifering::net {
 
 struct driver_options {
   std::string cluster;
-  endpoint bind;                          ///< For UDP and TCP alike. Port 0: the system chooses.
-  std::shared_ptr<transport> carried_by;  ///< If set, it is used instead of sockets.
-  std::optional<endpoint> name_server;    ///< If set, it is asked instead of the system's; IPv4.
+  endpoint bind;  ///< For UDP and TCP alike. Port 0: the system chooses.
+  std::shared_ptr<transport> custom_transport;  ///< If set, it is used instead of sockets.
+  std::optional<endpoint> name_server;  ///< If set, it is asked instead of the system's; IPv4.
 
   /// The address to tell others. If it is not set, own_address chooses one. Port 0 means the bound
   /// port.
   std::optional<endpoint> advertise;
-  bool advertise_is_named = false;  ///< `advertise` was looked up from a host name.
+  bool advertise_is_host_name = false;  ///< `advertise` was looked up from a host name.
 
   /// The first seed, if it is known at the start. If it is an IP address, we advertise the address
   /// from which this host would reach it.
-  std::string seed_hint;
+  std::string first_seed;
 
   /// The addresses of peers from before the last restart. Every join tries them as well as its
   /// seeds.
@@ -167,7 +167,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void send_frame(stream& on, const swim::packet& frame, const wire::handshake_numbers& with);
 
   strand strand_;
-  operations pending_;
+  pending_operations pending_;
   driver_options options_;
   batch_handler on_batch_;
   base::limited_log<topic> limited_log_;

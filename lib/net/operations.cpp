@@ -8,28 +8,28 @@ void io::post(const executor& on, std::function<void()> work) {
   asio::post(on, std::move(work));
 }
 
-operations::token operations::begin() {
+pending_operations::token pending_operations::begin() {
   if (count_++ == 0) kept_ = owner_.lock();
   return token(this);
 }
 
-void operations::post(std::function<void()> work) {
+void pending_operations::post(std::function<void()> work) {
   asio::post(executor_, [held = begin(), work = std::move(work)] { work(); });
 }
 
-void operations::wait(io::timer& timer, std::function<void()> work) {
+void pending_operations::wait(io::timer& timer, std::function<void()> work) {
   timer.async_wait([held = begin(), work = std::move(work)](std::error_code canceled) {
     if (!canceled) work();
   });
 }
 
-void operations::when_none(std::function<void()> done) {
+void pending_operations::when_none(std::function<void()> done) {
   if (!done) return;
   if (count_ == 0) return io::post(executor_, std::move(done));
   waiting_.push_back(std::move(done));
 }
 
-void operations::end() {
+void pending_operations::end() {
   LIFERING_CHECK(count_ > 0);
   if (--count_ != 0) return;
   // This may be the last reference to the owner. Then the owner, and this object with it, is

@@ -13,20 +13,20 @@
 namespace lifering::net {
 
 /// Make this a data member of the owner, and use it only on the owner's strand.
-class operations {
+class pending_operations {
   struct ender {
-    void operator()(operations* of) const { of->end(); }
+    void operator()(pending_operations* of) const { of->end(); }
   };
 
  public:
   /// Represents one pending operation. Capture it in the operation's handler. The operation counts
   /// as ended when the handler is destroyed, whether or not the handler has run.
-  using token = std::unique_ptr<operations, ender>;
+  using token = std::unique_ptr<pending_operations, ender>;
 
-  explicit operations(io::executor executor) : executor_(std::move(executor)) {}
-  operations(const operations&) = delete;
-  operations& operator=(const operations&) = delete;
-  ~operations() { LIFERING_CHECK(count_ == 0); }
+  explicit pending_operations(io::executor executor) : executor_(std::move(executor)) {}
+  pending_operations(const pending_operations&) = delete;
+  pending_operations& operator=(const pending_operations&) = delete;
+  ~pending_operations() { LIFERING_CHECK(count_ == 0); }
 
   /// Sets the owner, which is kept alive while any operation is pending.
   void keep(std::weak_ptr<void> owner) { owner_ = std::move(owner); }

@@ -64,7 +64,7 @@ void stream::fail_later(std::error_code error) {
   owner_.pending_.post([self = shared_from_this(), error] { self->fail(error); });
 }
 
-void stream::arrived(std::error_code error, std::size_t size) {
+void stream::read_completed(std::error_code error, std::size_t size) {
   if (phase_ == phase::over) return;
   owner_.count_.bytes_received += size;
   is_answered_ = is_answered_ || size > 0;
@@ -133,7 +133,7 @@ void stream::send_queued() {
   connection_->write(in_flight_, shared_from_this());
 }
 
-void stream::written(std::error_code error, std::size_t size) {
+void stream::write_completed(std::error_code error, std::size_t size) {
   if (phase_ == phase::over) return;
   owner_.count_.bytes_sent += size;
   owner_.queued_ -= in_flight_.size();

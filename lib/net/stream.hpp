@@ -74,9 +74,9 @@ class stream final : public connection_user, public std::enable_shared_from_this
   enum class phase : std::uint8_t { connecting, open, over };
 
   void connected(std::error_code error) override;
-  void arrived(std::error_code error, std::size_t size) override;
+  void read_completed(std::error_code error, std::size_t size) override;
   void deliver_frames(std::size_t size);
-  void written(std::error_code error, std::size_t size) override;
+  void write_completed(std::error_code error, std::size_t size) override;
   bool reserve(std::size_t bytes);
   void send_queued();
   void finish_sending();

@@ -10,7 +10,7 @@
 namespace lifering::net {
 
 stream_set::stream_set(io::executor executor, settings with, connector& connections,
-                       operations& pending, stream_handler& handler, counters& count)
+                       pending_operations& pending, stream_handler& handler, counters& count)
     : executor_(std::move(executor)),
       settings_(with),
       connector_(connections),

@@ -56,8 +56,8 @@ class stream_set {
     base::duration accepted_deadline{};  ///< How long an accepted stream may stay open.
   };
 
-  stream_set(io::executor executor, settings with, connector& connections, operations& pending,
-             stream_handler& handler, counters& count);
+  stream_set(io::executor executor, settings with, connector& connections,
+             pending_operations& pending, stream_handler& handler, counters& count);
 
   /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
@@ -92,7 +92,7 @@ class stream_set {
   io::executor executor_;
   const settings settings_;
   connector& connector_;
-  operations& pending_;
+  pending_operations& pending_;
   stream_handler& handler_;
   counters& count_;
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;

@@ -164,7 +164,7 @@ class transport_connection final : public connection {
       LIFERING_CHECK(size <= into.size());
       std::copy_n(buffer->bytes.begin(), size, into.begin());
       const bool is_end = (!error && size == 0) || is_asio_eof(error);
-      held->arrived(is_end ? asio::error::eof : error, size);
+      held->read_completed(is_end ? asio::error::eof : error, size);
     };
     stream_->async_read_some(buffer->bytes, once_on_strand(buffer, std::move(done)));
   }
@@ -173,7 +173,7 @@ class transport_connection final : public connection {
     const auto buffer = std::make_shared<transfer>();
     buffer->bytes.assign(bytes.begin(), bytes.end());
     auto done = [weak = std::weak_ptr(user)](std::error_code error, std::size_t size) {
-      if (const auto held = weak.lock()) held->written(error, size);
+      if (const auto held = weak.lock()) held->write_completed(error, size);
     };
     stream_->async_write(buffer->bytes, once_on_strand(buffer, std::move(done)));
   }
@@ -217,7 +217,7 @@ class transport_carrier final : public carrier, private datagram_port {
   std::optional<problem> open(const endpoint& bind) {
     local_ = transport_->open(bind, inbox_).or_throw();
     is_open_ = true;
-    if (local_.port != 0 && is_one_host(local_)) return std::nullopt;
+    if (local_.port != 0 && is_unicast(local_)) return std::nullopt;
     return problem{errc::invalid_address,
                    "The transport says that its address is " + local_.to_string() +
                        ", at which no peer could reach it; it must have one, with a port."};

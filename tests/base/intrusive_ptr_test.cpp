@@ -7,9 +7,9 @@
 namespace {
 
 struct owned {
-  mutable lifering::base::owner_count owners;
-  friend void add_owner(const owned* of) noexcept { of->owners.add(); }
-  friend void remove_owner(const owned* of) noexcept { of->owners.remove(); }
+  mutable lifering::base::reference_count owners;
+  friend void add_reference(const owned* of) noexcept { of->owners.add(); }
+  friend void remove_reference(const owned* of) noexcept { of->owners.remove(); }
 };
 
 using pointer = lifering::base::intrusive_ptr<const owned>;
@@ -43,7 +43,7 @@ TEST_CASE("Each pointer is one owner for as long as it points", "[base]") {
 }
 
 TEST_CASE("Removing the last owner is reported", "[base]") {
-  lifering::base::owner_count owners;
+  lifering::base::reference_count owners;
   owners.add();
   owners.add();
   CHECK_FALSE(owners.remove());

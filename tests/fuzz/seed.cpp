@@ -22,7 +22,7 @@ void run(bytes_view input) {
     const bool is_mapped = address && address->is_v4() && text.find(':') != text.npos;
     LIFERING_CHECK(base::allow_list(texts).allows(address.value()) || is_mapped);
   }
-  if (const auto given = net::advertise_text::parse(text)) {
+  if (const auto given = net::advertise_option::parse(text)) {
     LIFERING_CHECK(given->host.empty() == given->address.has_value());
   }
 }

@@ -86,7 +86,7 @@ TEST_CASE("A seed is a service if it says so or looks like one", "[dns]") {
 
 TEST_CASE("What is advertised is an address or a host, with a port or without", "[dns]") {
   const auto parsed = [](std::string_view text) -> std::string {
-    const auto given = advertise_text::parse(text);
+    const auto given = advertise_option::parse(text);
     if (!given) return "none";
     if (given->address) return given->address->to_string();
     return given->host + '|' + std::to_string(given->port);
@@ -112,14 +112,14 @@ TEST_CASE("A host is advertised by its first address that can be one and that th
   server.add_v4("nowhere.test", "0.0.0.0");
   const auto names = endpoint::parse(server.address());
   endpoint out;
-  const auto given = *advertise_text::parse("node.test:4000");
-  REQUIRE_FALSE(find_advertised(given, *endpoint::parse("0.0.0.0:1"), names, out));
+  const auto given = *advertise_option::parse("node.test:4000");
+  REQUIRE_FALSE(resolve_advertised(given, *endpoint::parse("0.0.0.0:1"), names, out));
   CHECK(out.to_string() == "10.0.0.7:4000");
-  REQUIRE_FALSE(find_advertised(given, *endpoint::parse("[::1]:1"), names, out));
+  REQUIRE_FALSE(resolve_advertised(given, *endpoint::parse("[::1]:1"), names, out));
   CHECK(out.to_string() == "[2001:db8::7]:4000");
   for (const auto* host : {"nowhere.test", "absent.test"}) {
-    const auto found =
-        find_advertised(*advertise_text::parse(host), *endpoint::parse("0.0.0.0:1"), names, out);
+    const auto found = resolve_advertised(*advertise_option::parse(host),
+                                          *endpoint::parse("0.0.0.0:1"), names, out);
     REQUIRE(found);
     CHECK(found->code == errc::invalid_address);
     CHECK(found->text.find(host) != std::string::npos);

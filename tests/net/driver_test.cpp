@@ -102,7 +102,7 @@ TEST_CASE("IPv4, IPv6 and dual-stack members that can reach each other make one 
   SECTION("a dual-stack member among IPv4 ones, by a name of this host") {
     group all(2);
     auto options = quick_options("both", "[::]:0");
-    options.seed_hint = all[0].address();
+    options.first_seed = all[0].address();
     peer both(all.context, std::move(options));
     REQUIRE_FALSE(both.driver().open());
     both.driver().start();

@@ -105,7 +105,7 @@ class stream_node final : public stream_handler {
 
  private:
   asio::io_context& context_;
-  operations pending_;
+  pending_operations pending_;
   std::optional<tcp_connector> connector_;
   std::optional<acceptor> acceptor_;
 };

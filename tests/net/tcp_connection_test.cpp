@@ -52,8 +52,8 @@ struct deaf_listener {
 class caller final : public connection_user {
  public:
   void connected(std::error_code error) override { results.push_back(error); }
-  void arrived(std::error_code, std::size_t) override {}
-  void written(std::error_code, std::size_t) override {}
+  void read_completed(std::error_code, std::size_t) override {}
+  void write_completed(std::error_code, std::size_t) override {}
 
   std::vector<std::error_code> results;
   std::unique_ptr<connection> made;
@@ -74,7 +74,7 @@ struct bench {
   }
 
   asio::io_context context;
-  operations pending;
+  pending_operations pending;
   tcp_connector connector{asio::make_strand(context), endpoint::v4({127, 0, 0, 1}, 0), pending};
   std::shared_ptr<caller> user = std::make_shared<caller>();
 };
@@ -128,7 +128,7 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   asio::io_context listens;
   deaf_listener peer(listens);
   ending_context on;
-  operations pending(asio::make_strand(on));
+  pending_operations pending(asio::make_strand(on));
   const endpoint loopback = endpoint::v4({127, 0, 0, 1}, 0);
   tcp_connector connector(asio::make_strand(on), loopback, pending);
   auto user = std::make_shared<caller>();

@@ -65,7 +65,7 @@ class fake_transport final : public transport {
 struct member {
   explicit member(asio::io_context& context) : transport(std::make_shared<fake_transport>()) {
     auto options = quick_options("one", "127.0.0.1:0");
-    options.carried_by = transport;
+    options.custom_transport = transport;
     one.emplace(context, std::move(options));
     REQUIRE_FALSE(one->driver().open());
     one->driver().start();

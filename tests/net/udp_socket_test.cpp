@@ -67,7 +67,7 @@ class listener final : public datagram_handler {
 
  private:
   asio::io_context& context_;
-  operations pending_;
+  pending_operations pending_;
 };
 
 TEST_CASE("A datagram arrives with its sender's address") {

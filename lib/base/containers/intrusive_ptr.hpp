@@ -8,16 +8,16 @@
 
 namespace lifering::base {
 
-/// Works like boost::intrusive_ptr. It calls `add_owner(const T*)` and `remove_owner(const T*)`,
-/// which are found by argument-dependent lookup. remove_owner() must destroy the object when the
-/// count reaches zero.
+/// Works like boost::intrusive_ptr. It calls `add_reference(const T*)` and `remove_reference(const
+/// T*)`, which are found by argument-dependent lookup. remove_reference() must destroy the object
+/// when the count reaches zero.
 template <class T>
 class intrusive_ptr {
  public:
   intrusive_ptr() = default;
   intrusive_ptr(std::nullptr_t) noexcept {}
   explicit intrusive_ptr(T* object) noexcept : object_(object) {
-    if (object_ != nullptr) add_owner(object_);
+    if (object_ != nullptr) add_reference(object_);
   }
   intrusive_ptr(const intrusive_ptr& other) noexcept : intrusive_ptr(other.object_) {}
   intrusive_ptr(intrusive_ptr&& other) noexcept : object_(std::exchange(other.object_, nullptr)) {}
@@ -26,7 +26,7 @@ class intrusive_ptr {
     return *this;
   }
   ~intrusive_ptr() {
-    if (object_ != nullptr) remove_owner(object_);
+    if (object_ != nullptr) remove_reference(object_);
   }
 
   void reset() noexcept { *this = nullptr; }
@@ -43,7 +43,7 @@ class intrusive_ptr {
 };
 
 /// An atomic reference count.
-class owner_count {
+class reference_count {
  public:
   void add() noexcept { owners_.fetch_add(1, std::memory_order_relaxed); }
   /// Decrements the count, and returns true if it has reached zero.

@@ -62,7 +62,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
     stream->read_some(as_bytes(input).subspan(filled), shared_from_this());
   }
 
-  void arrived(std::error_code error, std::size_t size) override {
+  void read_completed(std::error_code error, std::size_t size) override {
     if (closed) return;
     error ? fail() : owner.on_read(shared_from_this(), size);
   }
@@ -91,7 +91,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
     stream->write(as_bytes(in_flight).subspan(taken), shared_from_this());
   }
 
-  void written(std::error_code error, std::size_t) override {
+  void write_completed(std::error_code error, std::size_t) override {
     recycle(in_flight);
     error ? fail() : write();
   }

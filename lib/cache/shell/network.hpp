@@ -95,7 +95,7 @@ class network {
   /// How long a peer may take to answer a handshake or a message.
   const duration silence_max_;
   const net::io::executor strand_;
-  net::operations pending_{strand_};
+  net::pending_operations pending_{strand_};
   net::counters unreported_;
   std::unique_ptr<net::carrier> port_;
   std::set<std::string> wanted_;

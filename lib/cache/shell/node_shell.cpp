@@ -417,8 +417,7 @@ void node_shell::on_unanswered(const std::string& address, instant dialed) {
   const auto owner = std::find_if(known.rbegin(), known.rend(), [&](const auto& each) {
     return each.services.contains(settings().name) && each.services.at(settings().name) == address;
   });
-  if (owner == known.rend() || !net::is_one_host(owner->address) || owner->address.port == 0)
-    return;
+  if (owner == known.rend() || !net::is_unicast(owner->address) || owner->address.port == 0) return;
   const auto answer = std::make_shared<std::promise<bool>>();
   port_checks_[address] = {dialed, answer->get_future()};
   extension(cluster_).inspect(owner->address, [answer](const result<inspection>& found) {

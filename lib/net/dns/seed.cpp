@@ -46,7 +46,7 @@ std::optional<seed> seed::parse(std::string_view text) {
     return result;
   }
   if (const auto address = endpoint::parse(text, default_port)) {
-    if (address->port == 0 || !is_one_host(*address)) return std::nullopt;
+    if (address->port == 0 || !is_unicast(*address)) return std::nullopt;
     result.address = address;
     result.port = address->port;
     return result;

@@ -10,7 +10,7 @@
 
 namespace lifering::net {
 
-acceptor::acceptor(io::tcp_acceptor listening, operations& pending, counters& count,
+acceptor::acceptor(io::tcp_acceptor listening, pending_operations& pending, counters& count,
                    handler accepted, std::function<void(std::error_code)> failed)
     : listening_(std::move(listening)),
       pause_(listening_.get_executor()),

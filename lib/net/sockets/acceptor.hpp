@@ -23,8 +23,8 @@ class acceptor {
   static constexpr int per_turn = 64;
 
   /// Takes a socket that listens. `accepted` and `failed` are called on its executor.
-  acceptor(io::tcp_acceptor listening, operations& pending, counters& count, handler accepted,
-           std::function<void(std::error_code)> failed);
+  acceptor(io::tcp_acceptor listening, pending_operations& pending, counters& count,
+           handler accepted, std::function<void(std::error_code)> failed);
 
   void start();
   void close();
@@ -36,7 +36,7 @@ class acceptor {
 
   io::tcp_acceptor listening_;
   io::timer pause_;
-  operations& pending_;
+  pending_operations& pending_;
   counters& count_;
   handler accepted_;
   std::function<void(std::error_code)> failed_;

@@ -37,13 +37,13 @@ struct tcp_connection::race {
   std::size_t begun = 0;  ///< How many entries of `further` have been used.
 };
 
-tcp_connection::tcp_connection(io::tcp_socket socket, operations& pending)
+tcp_connection::tcp_connection(io::tcp_socket socket, pending_operations& pending)
     : socket_(std::move(socket)), pending_(pending) {
   send_without_delay(socket_);
 }
 
 tcp_connection::tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
-                               const tcp_connector& maker, operations& pending)
+                               const tcp_connector& maker, pending_operations& pending)
     : socket_(std::move(socket)),
       race_(std::make_unique<race>(to, maker, io::timer(socket_.get_executor()))),
       pending_(pending) {}
@@ -105,7 +105,7 @@ void tcp_connection::read_some(std::span<std::uint8_t> into,
   socket_.async_read_some(
       asio::buffer(into.data(), into.size()),
       [user = std::move(user), token = pending_.begin()](std::error_code error, std::size_t size) {
-        user->arrived(error, size);
+        user->read_completed(error, size);
       });
 }
 
@@ -113,9 +113,11 @@ void tcp_connection::write(std::span<const std::uint8_t> bytes,
                            std::shared_ptr<connection_user> user) {
   // By default, Asio writes only 64 KiB in each turn of the event loop.
   const auto all_at_once = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
-  asio::async_write(socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,
-                    [user = std::move(user), token = pending_.begin()](
-                        std::error_code error, std::size_t size) { user->written(error, size); });
+  asio::async_write(
+      socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,
+      [user = std::move(user), token = pending_.begin()](std::error_code error, std::size_t size) {
+        user->write_completed(error, size);
+      });
 }
 
 std::size_t tcp_connection::try_write(std::span<const std::uint8_t> bytes) {
@@ -135,7 +137,8 @@ void tcp_connection::close() {
   socket_.close(ignored);
 }
 
-tcp_connector::tcp_connector(io::executor executor, const endpoint& local, operations& pending)
+tcp_connector::tcp_connector(io::executor executor, const endpoint& local,
+                             pending_operations& pending)
     : executor_(std::move(executor)), local_(local), pending_(pending) {}
 
 std::unique_ptr<connection> tcp_connector::make_connection(const endpoint& to,

@@ -23,9 +23,9 @@ class tcp_connection final : public connection {
 
   /// The first constructor takes an accepted socket. The second takes an open socket, which
   /// connect() will connect to `to`; `maker` opens the sockets for further attempts.
-  tcp_connection(io::tcp_socket socket, operations& pending);
+  tcp_connection(io::tcp_socket socket, pending_operations& pending);
   tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
-                 const tcp_connector& maker, operations& pending);
+                 const tcp_connector& maker, pending_operations& pending);
 
   ~tcp_connection() override;
 
@@ -46,13 +46,13 @@ class tcp_connection final : public connection {
 
   io::tcp_socket socket_;
   std::unique_ptr<race> race_;  // Set while connecting.
-  operations& pending_;
+  pending_operations& pending_;
 };
 
 class tcp_connector final : public connector {
  public:
   /// Connections use `local` as their source address. If it is 0.0.0.0 or [::], the system chooses.
-  tcp_connector(io::executor executor, const endpoint& local, operations& pending);
+  tcp_connector(io::executor executor, const endpoint& local, pending_operations& pending);
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override;
 
@@ -63,7 +63,7 @@ class tcp_connector final : public connector {
  private:
   io::executor executor_;
   const endpoint local_;
-  operations& pending_;
+  pending_operations& pending_;
 };
 
 }  // namespace lifering::net

@@ -95,7 +95,7 @@ void udp_socket::outbox::clear() {
   done = 0;
 }
 
-udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, operations& pending,
+udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, pending_operations& pending,
                        datagram_handler& handler, counters& count)
     : socket_(std::move(bound)),
       is_v6_(socket_.local_endpoint().address().is_v6()),

@@ -23,7 +23,7 @@ class udp_socket final : public datagram_port {
   static constexpr std::size_t backlog_max = std::size_t{4} << 20;
 
   /// Takes a bound socket. Datagrams larger than `datagram_max` are dropped and counted.
-  udp_socket(io::udp_socket bound, std::size_t datagram_max, operations& pending,
+  udp_socket(io::udp_socket bound, std::size_t datagram_max, pending_operations& pending,
              datagram_handler& handler, counters& count);
 
   void start() { wait(io::udp_socket::wait_read); }
@@ -62,7 +62,7 @@ class udp_socket final : public datagram_port {
   io::udp_socket socket_;
   const bool is_v6_;
   const std::size_t datagram_max_;
-  operations& pending_;
+  pending_operations& pending_;
   datagram_handler& handler_;
   counters& count_;
   const int receive_buffer_;

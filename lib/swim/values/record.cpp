@@ -188,7 +188,7 @@ record_ptr make_record(const record_fields& from) {
   return owner;
 }
 
-void remove_owner(const record* of) noexcept {
+void remove_reference(const record* of) noexcept {
   if (!of->owners_.remove()) return;
   of->~record();
   ::operator delete(const_cast<record*>(of));

@@ -135,13 +135,13 @@ class record {
   }
 
   friend pointer make_record(const record_fields& from);
-  friend void add_owner(const record* of) noexcept { of->owners_.add(); }
-  friend void remove_owner(const record* of) noexcept;
+  friend void add_reference(const record* of) noexcept { of->owners_.add(); }
+  friend void remove_reference(const record* of) noexcept;
 
   /// Where each text field ends, counted from the end of the object. The last entry is for the
   /// unknown fields.
   std::array<std::uint16_t, text_descriptions.size() + 1> text_ends_{};
-  mutable base::owner_count owners_;
+  mutable base::reference_count owners_;
 };
 
 using record_ptr = record::pointer;
