@@ -323,7 +323,7 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   const base::scratch<swim::packet> packet;
   if (const auto error = codec_.decode(bytes, *packet); error != wire::decode_error::none) {
     report_dropped(error, bytes, from, true);
-    if (error == wire::decode_error::cannot_decrypt) apply(swim::packet_unopened{from});
+    if (error == wire::decode_error::cannot_decrypt) apply(swim::packet_undecryptable{from});
     return;
   }
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());

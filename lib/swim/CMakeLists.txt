@@ -4,8 +4,8 @@ lifering_layer(swim
     membership/admission.cpp membership/anti_entropy.cpp
     membership/disseminator.cpp membership/failure_detector.cpp membership/joiner.cpp membership/leaver.cpp
     membership/local_member.cpp membership/membership.cpp membership/prober.cpp
-    membership/stream_sessions.cpp
-    services/agreement_tracker.cpp services/broadcaster.cpp services/inspector.cpp services/querier.cpp
+    membership/stream_handler.cpp
+    application/agreement_tracker.cpp application/broadcaster.cpp application/inspector.cpp application/querier.cpp
     state/broadcast_queue.cpp state/gossip_queue.cpp state/member_table.cpp state/shared_state.cpp
     state/suspicion.cpp
     values/message.cpp values/record.cpp

@@ -22,6 +22,10 @@
 #include <string_view>
 #include <vector>
 
+#include "swim/application/agreement_tracker.hpp"
+#include "swim/application/broadcaster.hpp"
+#include "swim/application/inspector.hpp"
+#include "swim/application/querier.hpp"
 #include "swim/membership/admission.hpp"
 #include "swim/membership/anti_entropy.hpp"
 #include "swim/membership/disseminator.hpp"
@@ -31,11 +35,7 @@
 #include "swim/membership/local_member.hpp"
 #include "swim/membership/membership.hpp"
 #include "swim/membership/prober.hpp"
-#include "swim/membership/stream_sessions.hpp"
-#include "swim/services/agreement_tracker.hpp"
-#include "swim/services/broadcaster.hpp"
-#include "swim/services/inspector.hpp"
-#include "swim/services/querier.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
@@ -111,7 +111,7 @@ class protocol {
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
   /// Whether we currently own no keys because the other members refuse us, or because we are held
-  /// down for flapping (state/hold_down.hpp). The application gets a `failed` event about this
+  /// down for flapping (state/flap_damping.hpp). The application gets a `failed` event about this
   /// member when that begins, and a `joined` event when it ends.
   bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
 
@@ -121,7 +121,7 @@ class protocol {
 
   /// When each member that is held down will return, ourselves included. Only for ourselves is that
   /// certain: another member may be dead, or may extend its hold-down. O(members).
-  std::map<std::string, base::time_point> hold_down_ends() const;
+  std::map<std::string, base::time_point> damping_ends() const;
 
   /// Whether a seed may yet tell us of a running cluster: a join is under way, or one of its seeds
   /// is silent. An accepted connection doesn't prolong that, since a proxy may have accepted it.
@@ -148,7 +148,7 @@ class protocol {
   void advance_parts();
 
   void handle(const packet_received& input);
-  void handle(const packet_unopened& input) { admission_.on_unopened(input.from); }
+  void handle(const packet_undecryptable& input) { admission_.on_unopened(input.from); }
   void handle(const stream_opened& input) { streams_.on_opened(input.stream); }
   void handle(const stream_accepted& input) { streams_.on_accepted(input.stream, input.from); }
   void handle(const stream_received& input);
@@ -186,7 +186,7 @@ class protocol {
   local_member local_{shared_, detector_};
   membership members_;
   admission admission_;
-  stream_sessions streams_{shared_, admission_, local_};
+  stream_handler streams_{shared_, admission_, local_};
   prober prober_{shared_, local_, detector_, admission_, streams_};
   anti_entropy anti_entropy_{shared_, admission_, streams_};
   disseminator disseminator_{shared_};

@@ -118,7 +118,7 @@ class body_reader {
     to.accuser_epoch = given.accuser_epoch();
     to.refused = given.refused();
     to.unreachable = given.unreachable();
-    to.witnesses = given.witnesses();
+    to.accuser_count = given.witnesses();
     to.failures = given.failures();
     to.subject.reset();
     if (is_alive) note(read_record(from.record(), to.subject));

@@ -184,7 +184,7 @@ void write_update(const swim::update& from, pb::Update& to) {
   to.set_accuser_epoch(from.accuser_epoch);
   to.set_refused(from.refused);
   to.set_unreachable(from.unreachable);
-  to.set_witnesses(from.witnesses);
+  to.set_witnesses(from.accuser_count);
   to.set_failures(from.failures);
 }
 

@@ -114,7 +114,7 @@ class generator {
     made.accuser_epoch = epoch();
     made.refused = flag();
     made.unreachable = flag();
-    made.witnesses = number32();
+    made.accuser_count = number32();
     made.failures = number32();
     return made;
   }
@@ -222,7 +222,7 @@ class harness {
     // clang-format off
     switch (choose_.below(13)) {
       case 0: return handle(peer_refused{choose_.address()});
-      case 1: return handle(packet_unopened{choose_.address()});
+      case 1: return handle(packet_undecryptable{choose_.address()});
       case 2: return handle(query_command{id, {"topic", "x"}, 2s});
       case 3: return handle(answer_command{choose_.recent(tickets_), "x"});
       case 4: return handle(inspect_command{id, host(choose_.below(8))});

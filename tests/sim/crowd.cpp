@@ -16,7 +16,7 @@ bool serves(const swim::record_ptr& subject) {
 
 /// What the record adds to the fingerprint of a ring.
 std::uint64_t term_of(const swim::record_ptr& subject) {
-  return serves(subject) ? swim::instance_id(subject->name(), 0) : 0;
+  return serves(subject) ? swim::hash_name_and_epoch(subject->name(), 0) : 0;
 }
 
 }  // namespace

@@ -2,14 +2,14 @@
 
 lifering_test(swim
   SOURCES
-    admission_story_test.cpp admission_test.cpp connectivity_test.cpp evidence_test.cpp hearsay_test.cpp
-    forgery_test.cpp founding_test.cpp identity_test.cpp
-    hold_down_test.cpp hostile_test.cpp isolation_test.cpp join_test.cpp lifeguard_test.cpp membership_test.cpp
+    admission_race_test.cpp admission_test.cpp connectivity_test.cpp precedence_test.cpp third_party_test.cpp
+    forgery_test.cpp bootstrap_test.cpp identity_test.cpp
+    flap_damping_test.cpp hostile_test.cpp isolation_test.cpp join_test.cpp lifeguard_test.cpp membership_test.cpp
     metadata_test.cpp name_conflict_test.cpp paper_test.cpp partition_test.cpp prober_test.cpp reconnect_test.cpp
     repair_test.cpp stall_test.cpp tombstone_test.cpp update_test.cpp
-    parts/bounds_test.cpp parts/gossip_queue_test.cpp parts/local_health_test.cpp parts/member_table_test.cpp
-    parts/overload_test.cpp parts/packet_test.cpp parts/record_test.cpp parts/suspicion_test.cpp
-    services/agreement_test.cpp services/broadcast_test.cpp services/user_message_test.cpp
+    modules/bounds_test.cpp modules/gossip_queue_test.cpp modules/local_health_test.cpp modules/member_table_test.cpp
+    modules/overload_test.cpp modules/packet_test.cpp modules/record_test.cpp modules/suspicion_test.cpp
+    application/agreement_test.cpp application/broadcast_test.cpp application/user_message_test.cpp
     support/fixture.cpp support/test_cluster.cpp
   LAYERS base swim)
 

@@ -56,7 +56,7 @@ struct forged_cluster : test_cluster {
     made.incarnation = incarnation;
     made.accuser = name(0);
     made.accuser_epoch = machine(0).self()->epoch;
-    made.witnesses = 3;
+    made.accuser_count = 3;
     made.failures = 6;
     return made;
   }

@@ -255,10 +255,10 @@ TEST_CASE("packets that no key opens count as acks for a minute after the last r
   s.ping_machine(1, 1);
   s.silence();
   s.run_for(1ms);
-  s.give(packet_unopened{s.part(1)->address});
+  s.give(packet_undecryptable{s.part(1)->address});
   s.run_for(59s);
   CHECK(s.events.empty());
-  s.give(packet_unopened{s.part(1)->address});
+  s.give(packet_undecryptable{s.part(1)->address});
   s.run_for(3s);
   CHECK(s.state(1) == member_state::suspect);
 }

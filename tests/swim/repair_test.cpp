@@ -37,7 +37,7 @@ TEST_CASE("datagrams repair a single difference between two views of any size", 
     v.form();
     v.run_for(2s);
     auto newer = older;
-    newer[odd] = believed(older[odd], 2, member_state::alive);
+    newer[odd] = with_state(older[odd], 2, member_state::alive);
     v.machine(0).adopt_view(v.now(), older);
     v.machine(1).adopt_view(v.now(), newer);
     std::size_t streams = 0;

@@ -119,7 +119,7 @@ swim::packet all_updates() {
   suspect.refused = true;
   auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
-  failed.witnesses = 3;
+  failed.accuser_count = 3;
   made.updates = {alive, suspect, failed, update_of(swim::update_kind::left)};
   made.broadcasts = {{"b", 0x2'0001, 9, "to all"}};
   return made;
@@ -144,7 +144,7 @@ swim::packet flapping() {
   alive.incarnation = alive.subject->incarnation;
   auto failed = update_of(swim::update_kind::failed);
   failed.accuser = "c";
-  failed.witnesses = 3;
+  failed.accuser_count = 3;
   failed.failures = 2;
   made.updates = {alive, failed};
   return made;

@@ -219,7 +219,7 @@ class maker {
     made.accuser_epoch = number();
     made.refused = random_.chance(1, 2);
     made.unreachable = random_.chance(1, 2);
-    made.witnesses = number32();
+    made.accuser_count = number32();
     if (random_.chance(1, 2)) made.failures = number32();
     return made;
   }

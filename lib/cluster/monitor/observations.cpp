@@ -9,7 +9,7 @@ namespace {
 std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
   std::vector<member> result;
   for (const auto& row : rows)
-    result.push_back(swim::to_member(*swim::believed(row.subject, row.incarnation, row.state)));
+    result.push_back(swim::to_member(*swim::with_state(row.subject, row.incarnation, row.state)));
   std::ranges::sort(result, {}, &member::name);
   return result;
 }
@@ -66,7 +66,7 @@ void observations::refresh_tombstones(const swim::protocol& protocol) {
   };
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
-  auto hold_down_ends = protocol.hold_down_ends();
+  auto hold_down_ends = protocol.damping_ends();
   const base::unique_lock lock(mutex_);
   hold_down_ends_ = std::move(hold_down_ends);
   tombstones_ = std::move(rows);

@@ -19,7 +19,7 @@ std::size_t bucket_count(std::size_t bytes) noexcept {
 
 }  // namespace
 
-anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_sessions& streams)
+anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_handler& streams)
     : shared_(shared),
       admission_(gate),
       streams_(streams),
@@ -87,8 +87,8 @@ void anti_entropy::catch_up_with(row_id peer) {
 
 /// A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
 /// whether the stream was connected, since a proxy may have accepted it.
-stream_sessions::completion anti_entropy::introduce_if_blocked(const endpoint& address,
-                                                               std::uint32_t process) {
+stream_handler::completion anti_entropy::introduce_if_blocked(const endpoint& address,
+                                                              std::uint32_t process) {
   return [this, address, process](const stream_outcome& how) {
     const bool is_dropped = how.error == errc::timed_out && !shared_.is_late();
     if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);

@@ -16,14 +16,14 @@
 #include <vector>
 
 #include "swim/membership/admission.hpp"
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
 class anti_entropy {
  public:
-  anti_entropy(shared_state& shared, admission& gate, stream_sessions& streams);
+  anti_entropy(shared_state& shared, admission& gate, stream_handler& streams);
 
   /// A peer's packet carried a digest that differs from ours. `their_members` is the number of
   /// alive and suspect members in the peer's view.
@@ -67,7 +67,7 @@ class anti_entropy {
 
  private:
   void catch_up_with(row_id peer);
-  stream_sessions::completion introduce_if_blocked(const endpoint& address, std::uint32_t process);
+  stream_handler::completion introduce_if_blocked(const endpoint& address, std::uint32_t process);
   std::size_t body_budget() const;
   void send_compare(row_id peer);
   void compare_with(row_id peer);
@@ -84,7 +84,7 @@ class anti_entropy {
 
   shared_state& shared_;
   admission& admission_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   base::time_point next_compare_;
   base::time_point next_push_pull_;
   base::time_point differs_since_ = base::never;  ///< Since when overload has put off a comparison.

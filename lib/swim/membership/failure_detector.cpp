@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "swim/state/hold_down.hpp"
+#include "swim/state/flap_damping.hpp"
 
 namespace lifering::swim {
 
@@ -21,7 +21,8 @@ void failure_detector::accuse(row_id id, bool refused, bool unreachable) {
 void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   ++shared_.counters.suspicions_heard;
   const row& known = shared_.table.at(id);
-  if (evidence{known.subject->epoch, item.incarnation, member_state::suspect} < known.evidence()) {
+  if (precedence{known.subject->epoch, item.incarnation, member_state::suspect} <
+      known.precedence()) {
     if (known.state != member_state::suspect) correct(from, id);
     return;
   }
@@ -33,23 +34,24 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
 
 void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
-  const evidence theirs{known.subject->epoch, item.incarnation, member_state::failed};
-  if (theirs == known.evidence() && known.failures >= 2 && item.failures > known.failures) {
+  const precedence theirs{known.subject->epoch, item.incarnation, member_state::failed};
+  if (theirs == known.precedence() && known.failures >= 2 && item.failures > known.failures) {
     // The member has extended its hold-down. That decides nothing here, but operators ask for it.
     shared_.table.mark_failures(id, item.failures, shared_.now);
-    if (known.failures == item.failures) gossip_failure(id, item.witnesses);
+    if (known.failures == item.failures) gossip_failure(id, item.accuser_count);
   }
-  if (theirs <= known.evidence() || is_too_high(item.incarnation)) return;
+  if (theirs <= known.precedence() || is_too_high(item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id by = shared_.table.find(item.accuser);
-  // A member that is held down (hold_down.hpp) announces its own failure, which needs no witness.
+  // A member that is held down (flap_damping.hpp) announces its own failure, which needs no
+  // witness.
   if (by == id && from == id)
     return declare_failed(id, item.incarnation, witnesses_max, item.failures);
   if (by == no_row || by == id) {
     ++shared_.counters.dropped_bad_accuser;
   } else if (may_be_stale(id)) {
     check_for_ourselves(id, item.incarnation);
-  } else if (item.witnesses < witnesses_needed(id)) {
+  } else if (item.accuser_count < witnesses_needed(id)) {
     // With too few witnesses the update counts as a suspicion.
     if (accepts_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
@@ -58,11 +60,11 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     // have failed everybody on our side, so we don't take its word.
     check_for_ourselves(id, item.incarnation);
   } else if (!known.alive() || shared_.now >= merging_until_) {
-    declare_failed(id, item.incarnation, item.witnesses, item.failures);
+    declare_failed(id, item.incarnation, item.accuser_count, item.failures);
   } else if (accepts_accuser(id, item)) {
     // A partition is healing: the member gets a short suspicion in which to refute.
     suspicion& running = suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
-    running.reported_witnesses = item.witnesses;
+    running.reported_witnesses = item.accuser_count;
     running.reported_failures = item.failures;
     set_deadline(running);
     check_for_ourselves(id, item.incarnation);
@@ -264,7 +266,7 @@ void failure_detector::set_deadline(suspicion& running) {
   // The suspect may be reachable again before the deadline without ever having heard that it is
   // suspected. So shortly before the deadline we ping it once more. If we lack witnesses, we make a
   // full probe instead, which may add ourselves as one.
-  if (running.witnesses() < needed) {
+  if (running.accuser_count() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
   } else {
     running.final_probe =
@@ -298,7 +300,7 @@ void failure_detector::advance() {
     if (running.final_probe <= shared_.now) {
       running.final_probe = base::never;
       const row& known = shared_.table.at(running.subject);
-      if (running.witnesses() < witnesses_needed(running.subject)) {
+      if (running.accuser_count() < witnesses_needed(running.subject)) {
         shared_.urgent_probes.push_back(running.subject);
       } else {
         request_refutation(running.subject, known.subject, known.incarnation);
@@ -341,36 +343,36 @@ void failure_detector::expire(suspicion& running) {
       shared_.notify(event_kind::isolated, shared_.self_row);
     }
     running.deadline = shared_.now + longest_suspicion();
-  } else if (running.witnesses() < witnesses_needed(id) && shared_.now < latest) {
+  } else if (running.accuser_count() < witnesses_needed(id) && shared_.now < latest) {
     running.deadline = latest;
     running.final_probe = latest - 2 * shared_.probe_interval();
   } else {
     ++shared_.counters.failures_declared;
-    declare_failed(id, known.incarnation, static_cast<std::uint32_t>(running.witnesses()),
+    declare_failed(id, known.incarnation, static_cast<std::uint32_t>(running.accuser_count()),
                    running.reported_witnesses > 0 ? running.reported_failures : count_failure(id));
   }
 }
 
 // Failures.
 
-void failure_detector::declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t witnesses,
-                                      std::uint32_t failures) {
+void failure_detector::declare_failed(row_id id, std::uint64_t incarnation,
+                                      std::uint32_t accuser_count, std::uint32_t failures) {
   LIFERING_CHECK(shared_.table.at(id).present());
   dismiss(id);
   shared_.set_row(id, nullptr, incarnation, member_state::failed);
   shared_.table.mark_failures(id, failures, shared_.now);
   shared_.notify(event_kind::failed, id);
-  gossip_failure(id, witnesses);
+  gossip_failure(id, accuser_count);
 }
 
-void failure_detector::gossip_failure(row_id id, std::uint32_t witnesses) {
+void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
   update item = shared_.update_of(id);
-  item.witnesses = witnesses;
+  item.accuser_count = accuser_count;
   shared_.gossip.put(id, gossip_class::failure, item);
 }
 
 /// How often the member has failed lately, including this time. Returns 0 if this failure is not to
-/// count towards a hold-down, because many members have failed together (see hold_down.hpp).
+/// count towards a hold-down, because many members have failed together (see flap_damping.hpp).
 std::uint32_t failure_detector::count_failure(row_id id) const {
   const base::duration first = shared_.settings.timing.hold_down;
   if (first.count() == 0) return 0;

@@ -50,7 +50,7 @@ class failure_detector {
   void dismiss(row_id id) noexcept;
 
   /// Marks a present member as failed, notifies the application and gossips it.
-  void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t witnesses,
+  void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t accuser_count,
                       std::uint32_t failures);
 
   /// Sends member `id` a ping that carries a suspicion of `instance`, which is an instance of its
@@ -79,7 +79,7 @@ class failure_detector {
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& by);
   bool may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& by);
-  void gossip_failure(row_id id, std::uint32_t witnesses);
+  void gossip_failure(row_id id, std::uint32_t accuser_count);
   void check_for_ourselves(row_id id, std::uint64_t incarnation);
   void correct(row_id peer, row_id about);
   bool is_too_high(std::uint64_t incarnation) noexcept;

@@ -36,7 +36,7 @@ bool is_refusal(const stream_outcome& how) noexcept {
 
 }  // namespace
 
-joiner::joiner(shared_state& shared, local_member& local, stream_sessions& streams,
+joiner::joiner(shared_state& shared, local_member& local, stream_handler& streams,
                anti_entropy& views)
     : shared_(shared),
       local_(local),

@@ -29,7 +29,7 @@
 #include <vector>
 
 #include "swim/membership/anti_entropy.hpp"
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
@@ -74,7 +74,7 @@ struct join_attempt {
 
 class joiner {
  public:
-  joiner(shared_state& shared, local_member& local, stream_sessions& streams, anti_entropy& views);
+  joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views);
 
   void join(const join_command& asked);
   void cancel(command_id target);
@@ -146,7 +146,7 @@ class joiner {
 
   shared_state& shared_;
   local_member& local_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   anti_entropy& anti_entropy_;
   std::vector<std::string> seeds_;
   std::optional<join_attempt> joining_;

@@ -8,14 +8,14 @@
 #include <vector>
 
 #include "swim/membership/local_member.hpp"
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
 class leaver {
  public:
-  leaver(shared_state& shared, local_member& local, stream_sessions& streams)
+  leaver(shared_state& shared, local_member& local, stream_handler& streams)
       : shared_(shared), local_(local), streams_(streams) {}
 
   void leave(const leave_command& asked);
@@ -45,7 +45,7 @@ class leaver {
 
   shared_state& shared_;
   local_member& local_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   std::vector<notice> notices_;
   command_id id_{};
   base::time_point deadline_{};

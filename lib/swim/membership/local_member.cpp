@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "swim/state/hold_down.hpp"
+#include "swim/state/flap_damping.hpp"
 
 namespace lifering::swim {
 
@@ -49,7 +49,7 @@ void local_member::on_update(const update& item, row_id from) {
 /// Handles a `suspect` or `failed` update about this instance.
 void local_member::on_accusation(const update& item, row_id from) {
   const bool is_failure = item.kind == update_kind::failed;
-  const evidence failure{shared_.self->epoch, item.incarnation, member_state::failed};
+  const precedence failure{shared_.self->epoch, item.incarnation, member_state::failed};
   if (is_failure && failure > last_failure_) {
     last_failure_ = failure;
     count_failure();
@@ -217,8 +217,8 @@ void local_member::on_newer_instance(const update& item) {
   if (!may_be_running) return raise_epoch(item.subject_epoch());
   if (exceeds_window(theirs->epoch)) return;
   const record_ptr known = has_conflict() ? conflict_.instance : nullptr;
-  if (known &&
-      evidence{theirs->epoch, theirs->incarnation} <= evidence{known->epoch, known->incarnation})
+  if (known && precedence{theirs->epoch, theirs->incarnation} <=
+                   precedence{known->epoch, known->incarnation})
     return;
   conflict_.instance = theirs;
   if (!known || theirs->epoch != known->epoch) {

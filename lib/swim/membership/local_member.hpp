@@ -86,7 +86,7 @@ class local_member {
   const failure_detector& detector_;
   base::time_point refuted_{};  ///< When we last refuted an accusation.
   /// The latest `failed` update about us that we have reported to the application.
-  evidence last_failure_{};
+  precedence last_failure_{};
   /// The window of generations counts from this epoch, so that the updates of one packet cannot
   /// raise ours step by step.
   std::uint64_t epoch_before_input_ = shared_.self->epoch;

@@ -37,7 +37,8 @@ void membership::apply_alive(const record_ptr& theirs) {
   LIFERING_CHECK(id != shared_.self_row);
   if (id == no_row) return insert(theirs);
   const row& known = shared_.table.at(id);
-  if (evidence{theirs->epoch, theirs->incarnation} > known.evidence()) return replace(id, theirs);
+  if (precedence{theirs->epoch, theirs->incarnation} > known.precedence())
+    return replace(id, theirs);
   if (known.present() && theirs->epoch == known.subject->epoch &&
       theirs->incarnation > known.subject->incarnation) {
     // We heard a suspicion of this incarnation before we got its record. We store the record's
@@ -152,11 +153,11 @@ bool membership::merge(const view_row& theirs, row_id from) {
   if (subject.incarnation > known.subject->incarnation && (theirs.present() || known.present())) {
     apply_alive(theirs.subject);
   }
-  const evidence reported{subject.epoch, theirs.incarnation, theirs.state};
-  if (theirs.state != member_state::alive && known.present() && reported > known.evidence()) {
+  const precedence reported{subject.epoch, theirs.incarnation, theirs.state};
+  if (theirs.state != member_state::alive && known.present() && reported > known.precedence()) {
     detector_.on_accusing_row(id, theirs, from);
   }
-  return reported < known.evidence();
+  return reported < known.precedence();
 }
 
 // Tombstones.

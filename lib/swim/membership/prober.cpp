@@ -20,7 +20,7 @@ constexpr int ticks_per_interval = 5;
 }  // namespace
 
 prober::prober(shared_state& shared, local_member& local, failure_detector& detector,
-               admission& gate, stream_sessions& streams)
+               admission& gate, stream_handler& streams)
     : shared_(shared),
       local_(local),
       detector_(detector),
@@ -78,7 +78,7 @@ void prober::start(row_id id, base::time_point give_up) {
   ++shared_.counters.probes;
   const std::uint64_t timestamp = shared_.next_timestamp();
   probes_.push_back({.target = id,
-                     .target_was = shared_.table.at(id).evidence(),
+                     .target_was = shared_.table.at(id).precedence(),
                      .sequence = timestamp + 1,
                      .started = shared_.now});
   plan(probes_.back(), give_up);

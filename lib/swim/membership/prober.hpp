@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "swim/membership/admission.hpp"
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/postponements.hpp"
 #include "swim/state/shared_state.hpp"
 
@@ -25,7 +25,7 @@ namespace lifering::swim {
 class prober {
  public:
   prober(shared_state& shared, local_member& local, failure_detector& detector, admission& gate,
-         stream_sessions& streams);
+         stream_handler& streams);
 
   /// Starts the probes that other parts have put into shared_state::urgent_probes.
   void start_urgent_probes();
@@ -63,7 +63,7 @@ class prober {
  private:
   struct probe {
     row_id target = no_row;
-    evidence target_was{};  ///< The target's row when the probe started.
+    precedence target_was{};  ///< The target's row when the probe started.
     /// Of the requests to helpers and of the ping over TCP. Direct pings carry timestamps instead,
     /// the first of which is `sequence` - 1.
     std::uint64_t sequence = 0;
@@ -141,7 +141,7 @@ class prober {
   local_member& local_;
   failure_detector& detector_;
   admission& admission_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   std::vector<probe> probes_;
   /// The first `relays_used_` entries are pending. The others are kept so that their strings can be
   /// reused without allocating.

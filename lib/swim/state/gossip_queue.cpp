@@ -18,7 +18,7 @@ update gossip_queue::entry::next_update() const {
   made.kind = kind;
   made.subject = about;
   made.incarnation = incarnation;
-  made.witnesses = witnesses;
+  made.accuser_count = accuser_count;
   made.failures = failures;
   if (!accusers.empty()) {
     const accuser& by = accusers[sent % accusers.size()];
@@ -39,7 +39,7 @@ void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
   const auto added = spare_.begin();
   added->about = item.subject;
   added->incarnation = item.incarnation;
-  added->witnesses = item.witnesses;
+  added->accuser_count = item.accuser_count;
   added->failures = item.failures;
   added->bytes = static_cast<std::uint32_t>(size_bound(item));
   added->subject = subject;

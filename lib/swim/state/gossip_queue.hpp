@@ -64,7 +64,7 @@ class gossip_queue {
     record_ptr about;
     std::uint64_t incarnation = 0;
     std::vector<accuser> accusers;
-    std::uint32_t witnesses = 0;
+    std::uint32_t accuser_count = 0;
     std::uint32_t failures = 0;
     std::uint32_t bytes = 0;
     row_id subject = no_row;

@@ -17,8 +17,8 @@
 #include "base/containers/slot_index.hpp"
 #include "base/rng.hpp"
 #include "base/time.hpp"
-#include "swim/values/evidence.hpp"
 #include "swim/values/message.hpp"
+#include "swim/values/precedence.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::swim {
@@ -43,7 +43,7 @@ struct row {
   bool probed = false;        ///< False for our own row, which is never probed.
   bool ever_heard = false;    ///< A packet of this instance has arrived, so `heard` is valid.
   bool denies_us = false;     ///< Its last ack said that we are not a member.
-  std::uint8_t failures = 0;  ///< Recent failures of this instance (hold_down.hpp).
+  std::uint8_t failures = 0;  ///< Recent failures of this instance (flap_damping.hpp).
   /// It has failed, and another process answers at its address.
   bool address_reused = false;
 
@@ -51,7 +51,7 @@ struct row {
     return subject && (state == member_state::alive || state == member_state::suspect);
   }
   bool alive() const noexcept { return subject && state == member_state::alive; }
-  swim::evidence evidence() const noexcept { return {subject->epoch, incarnation, state}; }
+  swim::precedence precedence() const noexcept { return {subject->epoch, incarnation, state}; }
 };
 static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit into memory");
 

@@ -169,7 +169,7 @@ update shared_state::update_of(row_id id) const {
     made.accuser_epoch = self->epoch;
   }
   // Our own statement that we are held down needs no further witness.
-  if (made.kind == update_kind::failed && id == self_row) made.witnesses = witnesses_max;
+  if (made.kind == update_kind::failed && id == self_row) made.accuser_count = witnesses_max;
   return made;
 }
 

@@ -53,7 +53,7 @@ struct shared_state {
   row_id self_row = no_row;
   run_state state = run_state::running;
   lifering::connectivity connectivity = connectivity::alone;
-  bool held_down = false;  ///< We stay out of the ring for flapping (hold_down.hpp).
+  bool held_down = false;  ///< We stay out of the ring for flapping (flap_damping.hpp).
   /// Whether another member has accepted our epoch. Until then we assume that a higher epoch of our
   /// name belongs to an earlier process, and simply raise ours above it.
   bool epoch_confirmed = false;

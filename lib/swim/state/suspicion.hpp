@@ -56,7 +56,7 @@ struct suspicion {
   std::uint32_t reported_witnesses = 0;
   std::uint32_t reported_failures = 0;
 
-  std::size_t witnesses() const noexcept {
+  std::size_t accuser_count() const noexcept {
     return std::max<std::size_t>(reported_witnesses, accusers.size());
   }
 

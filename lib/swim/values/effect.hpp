@@ -89,7 +89,7 @@ struct connectivity_changed {
 /// We have joined or founded a cluster, and may own keys; joiner.hpp has the rules. This happens
 /// once, and once more after each leave.
 struct bootstrapped {
-  bool is_founder;  ///< No other member of our view has taken keys yet.
+  bool is_new_cluster;  ///< No other member of our view has taken keys yet.
 };
 
 /// We have refused to admit an instance. This is for the log, which must limit its rate, because

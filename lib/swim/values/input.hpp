@@ -44,7 +44,7 @@ struct packet_received {
 };
 
 /// An encrypted datagram of our cluster arrived, and none of our keys decrypts it.
-struct packet_unopened {
+struct packet_undecryptable {
   endpoint from;
 };
 
@@ -113,7 +113,7 @@ struct leave_command {
   base::duration deadline;
 };
 
-/// What peers must confirm; see services/agreement_tracker.hpp.
+/// What peers must confirm; see application/agreement_tracker.hpp.
 enum class confirmation : std::uint8_t {
   own_record,  ///< Their rings are built from our record as it is now, or from a later one.
   same_rings,  ///< That, and their rings are equal to ours.
@@ -187,9 +187,10 @@ struct inspect_command {
 /// Everything that protocol::handle() accepts. `packet_received` and `stream_received` only refer
 /// to their packet, so a caller may keep any input for later except those two.
 using any_input =
-    std::variant<packet_received, packet_unopened, stream_opened, stream_accepted, stream_received,
-                 stream_ended, peer_refused, send_failed, seed_resolved, join_command,
-                 leave_command, agree_command, probe_command, cancel_command, update_command,
-                 forget_command, send_command, query_command, answer_command, inspect_command>;
+    std::variant<packet_received, packet_undecryptable, stream_opened, stream_accepted,
+                 stream_received, stream_ended, peer_refused, send_failed, seed_resolved,
+                 join_command, leave_command, agree_command, probe_command, cancel_command,
+                 update_command, forget_command, send_command, query_command, answer_command,
+                 inspect_command>;
 
 }  // namespace lifering::swim

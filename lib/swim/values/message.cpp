@@ -105,7 +105,7 @@ std::size_t size_bound(const update& value) noexcept {
   }
   return nested(small + bytes(value.subject_name()) + number(value.subject_epoch()) +
                 number(value.incarnation) + bytes(value.accuser) + number(value.accuser_epoch) +
-                flag(value.refused) + flag(value.unreachable) + number(value.witnesses) +
+                flag(value.refused) + flag(value.unreachable) + number(value.accuser_count) +
                 number(value.failures));
 }
 

@@ -266,10 +266,10 @@ struct update {
   bool unreachable = false;
 
   /// For `failed`: how many different members have accused the subject.
-  std::uint32_t witnesses = 0;
+  std::uint32_t accuser_count = 0;
 
   /// For `failed`: how often this instance has failed lately, including this time. It is 0 if this
-  /// failure does not count towards a hold-down (see hold_down.hpp).
+  /// failure does not count towards a hold-down (see flap_damping.hpp).
   std::uint32_t failures = 0;
 
   std::string_view subject_name() const noexcept { return subject ? subject->name() : name; }
@@ -279,7 +279,8 @@ struct update {
     return a.kind == b.kind && same_record(a.subject, b.subject) && a.name == b.name &&
            a.epoch == b.epoch && a.incarnation == b.incarnation && a.accuser == b.accuser &&
            a.accuser_epoch == b.accuser_epoch && a.refused == b.refused &&
-           a.unreachable == b.unreachable && a.witnesses == b.witnesses && a.failures == b.failures;
+           a.unreachable == b.unreachable && a.accuser_count == b.accuser_count &&
+           a.failures == b.failures;
   }
 };
 

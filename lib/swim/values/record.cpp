@@ -238,7 +238,7 @@ record_fields fields_of(const record& from) {
   return {to_member(from), from.broadcasts, std::string(from.unknown_fields())};
 }
 
-record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state) {
+record_ptr with_state(const record_ptr& from, std::uint64_t incarnation, member_state state) {
   if (from->incarnation == incarnation && from->state == state) return from;
   record_fields newer = fields_of(*from);
   newer.incarnation = incarnation;
@@ -246,7 +246,7 @@ record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_st
   return make_record(newer);
 }
 
-std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept {
+std::uint64_t hash_name_and_epoch(std::string_view name, std::uint64_t epoch) noexcept {
   return digest_of(hash_bytes(name), epoch, 0);
 }
 

@@ -114,7 +114,7 @@ class record {
   std::uint64_t broadcasts;
   endpoint address;
   lifering::weight weight;
-  member_state state;  ///< Always `alive`, except in records that believed() makes.
+  member_state state;  ///< Always `alive`, except in records that with_state() makes.
   member_phase phase;
 
   bool present() const noexcept {
@@ -157,7 +157,7 @@ member to_member(const record& from);
 
 /// A copy of the record with the incarnation and state that our member table holds for it, for
 /// example `suspect`. It is only shown to the application, and never gossiped.
-record_ptr believed(const record_ptr& from, std::uint64_t incarnation, member_state state);
+record_ptr with_state(const record_ptr& from, std::uint64_t incarnation, member_state state);
 
 /// Whether two records of one instance look alike to the application, which isn't told when only
 /// the incarnation or the protocol's own fields change.
@@ -174,7 +174,7 @@ std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
                         std::uint64_t incarnation) noexcept;
 
 /// A 64-bit hash that identifies one instance (one run) of a member, for use as a table key.
-std::uint64_t instance_id(std::string_view name, std::uint64_t epoch) noexcept;
+std::uint64_t hash_name_and_epoch(std::string_view name, std::uint64_t epoch) noexcept;
 
 // An epoch tells apart the runs (instances) of a member's process: a later run has a higher epoch.
 // Its high bits are a generation number, which a restarted process raises above the one that the

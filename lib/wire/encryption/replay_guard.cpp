@@ -65,7 +65,7 @@ replay_guard::slot replay_guard::find(std::uint64_t id) const {
 }
 
 bool replay_guard::accept(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::instance_id(name, epoch);
+  const auto id = swim::hash_name_and_epoch(name, epoch);
   if (const slot known = find(id); known != none) {
     unlink(known);
     link(known);
@@ -101,13 +101,13 @@ void replay_guard::unlink(slot which) {
 }
 
 void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::instance_id(name, epoch);
+  const auto id = swim::hash_name_and_epoch(name, epoch);
   const slot known = find(id);
   mark_verified(known != none ? known : add(id), number);
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::instance_id(name, epoch);
+  const auto id = swim::hash_name_and_epoch(name, epoch);
   const slot known = find(id);
   if (known == none && instances_.size() == instances_max_ && unverified_.back() == none) return;
   mark_verified(known != none ? known : add(id), number);
@@ -123,12 +123,12 @@ void replay_guard::mark_verified(slot which, std::uint64_t number) {
 }
 
 bool replay_guard::is_verified(std::string_view name, std::uint64_t epoch) const {
-  const slot known = find(swim::instance_id(name, epoch));
+  const slot known = find(swim::hash_name_and_epoch(name, epoch));
   return known != none && instances_[known].verified;
 }
 
 std::uint64_t replay_guard::last_verified(std::string_view name, std::uint64_t epoch) const {
-  const slot known = find(swim::instance_id(name, epoch));
+  const slot known = find(swim::hash_name_and_epoch(name, epoch));
   return known != none && instances_[known].verified ? instances_[known].window.highest() : 0;
 }
 

@@ -8,15 +8,15 @@
 namespace lifering::sim {
 namespace {
 
-using swim::evidence;
+using swim::precedence;
 
 /// Clusters up to this size have every row looked at after every step.
 constexpr node_id rows_at_once = 8;
 
 }  // namespace
 
-std::string_view broken_record(const std::optional<evidence>& before,
-                               const std::optional<evidence>& now) noexcept {
+std::string_view broken_record(const std::optional<precedence>& before,
+                               const std::optional<precedence>& now) noexcept {
   if (!before) return {};
   if (!now) return is_present(before->state) ? "a present member was forgotten" : "";
   if (now->epoch < before->epoch) return "the recorded epoch fell";
@@ -33,7 +33,7 @@ std::string_view broken_record(const std::optional<evidence>& before,
   return {};
 }
 
-std::string_view broken_self(const std::optional<evidence>& own, bool leaving,
+std::string_view broken_self(const std::optional<precedence>& own, bool leaving,
                              bool held_down) noexcept {
   if (!own) return "a running member doesn't list itself";
   if (held_down) {
@@ -112,9 +112,9 @@ void checkers::check_rows_heard(node_id at, const swim::packet& heard) {
 void checkers::check_row(node_id at, node_id subject) {
   ++checks_;
   swim::view_row row;
-  std::optional<evidence> now;
+  std::optional<precedence> now;
   if (cluster_.at(at).machine().find_member(names_[subject], row)) {
-    now = evidence{row.subject->epoch, row.incarnation, row.state};
+    now = precedence{row.subject->epoch, row.incarnation, row.state};
   }
   if (at == subject) {
     const bool away = cluster_.at(at).stopping();
@@ -126,8 +126,9 @@ void checkers::check_row(node_id at, node_id subject) {
   auto& cells = nodes_[at].cells;
   if (cells.empty()) return;
   cell& last = cells[subject];
-  const auto before =
-      last.known ? std::optional(evidence{last.epoch, last.incarnation, last.state}) : std::nullopt;
+  const auto before = last.known
+                          ? std::optional(precedence{last.epoch, last.incarnation, last.state})
+                          : std::nullopt;
   const auto wrong = broken_record(before, now);
   if (!wrong.empty() && !(forgettable_[subject] && !now)) {
     cluster_.broken.add(at, "about " + names_[subject] + ": " + std::string(wrong));

@@ -14,7 +14,7 @@
 #include "sim/checks/views.hpp"
 #include "sim/world/cluster.hpp"
 #include "sim/world/observer.hpp"
-#include "swim/values/evidence.hpp"
+#include "swim/values/precedence.hpp"
 
 namespace lifering::sim {
 
@@ -22,11 +22,11 @@ namespace lifering::sim {
 
 /// A member's row about a peer never regresses. The order is epoch, then incarnation, then alive <
 /// suspect < failed; a leave is final. A present member isn't forgotten.
-std::string_view broken_record(const std::optional<swim::evidence>& before,
-                               const std::optional<swim::evidence>& now) noexcept;
+std::string_view broken_record(const std::optional<swim::precedence>& before,
+                               const std::optional<swim::precedence>& now) noexcept;
 
 /// A running member lists itself as alive, or as left while it is leaving.
-std::string_view broken_self(const std::optional<swim::evidence>& own, bool leaving,
+std::string_view broken_self(const std::optional<swim::precedence>& own, bool leaving,
                              bool held_down = false) noexcept;
 
 /// The sizes of a machine's tables against their limits.

@@ -12,7 +12,7 @@
 using namespace lifering;
 using namespace lifering::sim;
 using namespace std::chrono_literals;
-using swim::evidence;
+using swim::precedence;
 
 namespace {
 
@@ -21,7 +21,7 @@ constexpr auto suspect = member_state::suspect;
 constexpr auto failed = member_state::failed;
 constexpr auto left = member_state::left;
 
-std::string_view record_rule(evidence before, evidence now) {
+std::string_view record_rule(precedence before, precedence now) {
   return broken_record(before, now);
 }
 
@@ -57,21 +57,21 @@ TEST_CASE("an instance that left stays left", "[sim][checkers]") {
 }
 
 TEST_CASE("a present member that is forgotten is found, a tombstone may go", "[sim][checkers]") {
-  CHECK_FALSE(broken_record(evidence{1, 5, alive}, std::nullopt).empty());
-  CHECK_FALSE(broken_record(evidence{1, 5, suspect}, std::nullopt).empty());
-  CHECK(broken_record(evidence{1, 5, failed}, std::nullopt).empty());
-  CHECK(broken_record(evidence{1, 5, left}, std::nullopt).empty());
-  CHECK(broken_record(std::nullopt, evidence{1, 5, failed}).empty());
+  CHECK_FALSE(broken_record(precedence{1, 5, alive}, std::nullopt).empty());
+  CHECK_FALSE(broken_record(precedence{1, 5, suspect}, std::nullopt).empty());
+  CHECK(broken_record(precedence{1, 5, failed}, std::nullopt).empty());
+  CHECK(broken_record(precedence{1, 5, left}, std::nullopt).empty());
+  CHECK(broken_record(std::nullopt, precedence{1, 5, failed}).empty());
 }
 
 TEST_CASE("a running member that lists itself dead is found", "[sim][checkers]") {
-  CHECK_FALSE(broken_self(evidence{1, 1, failed}, false).empty());
-  CHECK_FALSE(broken_self(evidence{1, 1, left}, false).empty());
+  CHECK_FALSE(broken_self(precedence{1, 1, failed}, false).empty());
+  CHECK_FALSE(broken_self(precedence{1, 1, left}, false).empty());
   CHECK_FALSE(broken_self(std::nullopt, false).empty());
-  CHECK(broken_self(evidence{1, 1, alive}, false).empty());
-  CHECK(broken_self(evidence{1, 1, failed}, false, true).empty());
-  CHECK_FALSE(broken_self(evidence{1, 1, alive}, false, true).empty());
-  CHECK(broken_self(evidence{1, 1, left}, true).empty());
+  CHECK(broken_self(precedence{1, 1, alive}, false).empty());
+  CHECK(broken_self(precedence{1, 1, failed}, false, true).empty());
+  CHECK_FALSE(broken_self(precedence{1, 1, alive}, false, true).empty());
+  CHECK(broken_self(precedence{1, 1, left}, true).empty());
 }
 
 TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") {

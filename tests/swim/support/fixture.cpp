@@ -200,11 +200,11 @@ update fixture::suspect(std::size_t actor, std::size_t by, std::uint64_t incarna
   return made;
 }
 
-update fixture::failed(std::size_t actor, std::size_t by, std::uint32_t witnesses,
+update fixture::failed(std::size_t actor, std::size_t by, std::uint32_t accuser_count,
                        std::uint64_t incarnation) const {
   update made = suspect(actor, by, incarnation);
   made.kind = update_kind::failed;
-  made.witnesses = witnesses;
+  made.accuser_count = accuser_count;
   return made;
 }
 

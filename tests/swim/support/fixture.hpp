@@ -96,7 +96,7 @@ class fixture {
   // Updates.
   update alive(std::size_t actor, std::uint64_t incarnation) const;
   update suspect(std::size_t actor, std::size_t by, std::uint64_t incarnation = 1) const;
-  update failed(std::size_t actor, std::size_t by, std::uint32_t witnesses,
+  update failed(std::size_t actor, std::size_t by, std::uint32_t accuser_count,
                 std::uint64_t incarnation = 1) const;
   update left(std::size_t actor, std::uint64_t incarnation = 1) const;
 

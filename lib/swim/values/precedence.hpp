@@ -8,19 +8,19 @@
 namespace lifering::swim {
 
 /// The part of an update that decides which of two updates wins.
-struct evidence {
+struct precedence {
   std::uint64_t epoch = 0;
   std::uint64_t incarnation = 0;
   member_state state = member_state::alive;
 
-  friend bool operator==(const evidence&, const evidence&) = default;
+  friend bool operator==(const precedence&, const precedence&) = default;
 };
 
 /// An update about a higher epoch wins over every update about a lower one. Within one epoch `left`
 /// wins over everything, and the rest is ordered by incarnation i: alive(i) < suspect(i) <
 /// failed(i) < alive(i + 1). Unlike in SWIM, a failed member can thus come back by raising its
 /// incarnation.
-constexpr std::strong_ordering operator<=>(const evidence& a, const evidence& b) noexcept {
+constexpr std::strong_ordering operator<=>(const precedence& a, const precedence& b) noexcept {
   if (const auto order = a.epoch <=> b.epoch; order != 0) return order;
   const bool a_left = a.state == member_state::left;
   const bool b_left = b.state == member_state::left;

@@ -1,4 +1,4 @@
-#include "swim/services/broadcaster.hpp"
+#include "swim/application/broadcaster.hpp"
 
 #include <algorithm>
 #include <bit>

@@ -1,4 +1,4 @@
-#include "swim/services/querier.hpp"
+#include "swim/application/querier.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

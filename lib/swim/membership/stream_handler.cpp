@@ -1,4 +1,4 @@
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>
@@ -10,24 +10,24 @@ namespace lifering::swim {
 
 // Opening streams.
 
-stream_sessions::session* stream_sessions::open(const endpoint& to, purpose what, completion done,
-                                                base::duration deadline) {
+stream_handler::session* stream_handler::open(const endpoint& to, purpose what, completion done,
+                                              base::duration deadline) {
   if (sessions_.size() >= shared_.settings.limits.streams) return nullptr;
   sessions_.push_back({stream_id{++last_stream_}, what, to, std::move(done), shared_.now});
   shared_.out->push(open_stream{sessions_.back().stream, to, deadline});
   return &sessions_.back();
 }
 
-bool stream_sessions::exchange(const endpoint& with, std::uint32_t addressee, completion done) {
+bool stream_handler::exchange(const endpoint& with, std::uint32_t addressee, completion done) {
   return begin_exchange(with, addressee, std::move(done), false);
 }
 
-bool stream_sessions::fetch_view(const endpoint& from, std::uint32_t addressee, completion done) {
+bool stream_handler::fetch_view(const endpoint& from, std::uint32_t addressee, completion done) {
   return begin_exchange(from, addressee, std::move(done), true);
 }
 
-bool stream_sessions::begin_exchange(const endpoint& with, std::uint32_t addressee, completion done,
-                                     bool own_row_only) {
+bool stream_handler::begin_exchange(const endpoint& with, std::uint32_t addressee, completion done,
+                                    bool own_row_only) {
   session* made =
       open(with, purpose::exchange, std::move(done), shared_.settings.timing.stream_timeout);
   if (made == nullptr) return false;
@@ -47,17 +47,17 @@ bool stream_sessions::begin_exchange(const endpoint& with, std::uint32_t address
   return true;
 }
 
-bool stream_sessions::probe(const record& target, std::uint64_t sequence, completion done) {
+bool stream_handler::probe(const record& target, std::uint64_t sequence, completion done) {
   return send_ping(target, sequence, purpose::probe, std::move(done));
 }
 
-bool stream_sessions::verify(const record& target, std::uint64_t sequence) {
+bool stream_handler::verify(const record& target, std::uint64_t sequence) {
   return count(purpose::verify) < verifications_max &&
          send_ping(target, sequence, purpose::verify, nullptr);
 }
 
-bool stream_sessions::send_ping(const record& target, std::uint64_t sequence, purpose what,
-                                completion done) {
+bool stream_handler::send_ping(const record& target, std::uint64_t sequence, purpose what,
+                               completion done) {
   // The stream need not outlast its probe by much.
   const auto deadline = std::min<base::duration>(
       shared_.settings.timing.stream_timeout, 3 * shared_.health.scale(shared_.probe_interval()));
@@ -75,7 +75,7 @@ bool stream_sessions::send_ping(const record& target, std::uint64_t sequence, pu
   return true;
 }
 
-bool stream_sessions::deliver(const record& to, const std::string& payload, completion done) {
+bool stream_handler::deliver(const record& to, const std::string& payload, completion done) {
   session* made =
       open(to.address, purpose::deliver, std::move(done), shared_.settings.timing.stream_timeout);
   if (made == nullptr) return false;
@@ -84,15 +84,15 @@ bool stream_sessions::deliver(const record& to, const std::string& payload, comp
   return true;
 }
 
-bool stream_sessions::request(const endpoint& to, body content, base::duration deadline,
-                              completion done) {
+bool stream_handler::request(const endpoint& to, body content, base::duration deadline,
+                             completion done) {
   deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
   session* made = open(to, purpose::request, std::move(done), deadline);
   if (made != nullptr) shared_.frame(made->stream).body = std::move(content);
   return made != nullptr;
 }
 
-void stream_sessions::reply(stream_id stream, body content) {
+void stream_handler::reply(stream_id stream, body content) {
   LIFERING_CHECK(is_accepted(stream));
   session* at = find(stream);
   if (at == nullptr) return;
@@ -100,11 +100,11 @@ void stream_sessions::reply(stream_id stream, body content) {
   close(*at);
 }
 
-void stream_sessions::on_opened(stream_id stream) noexcept {
+void stream_handler::on_opened(stream_id stream) noexcept {
   if (session* at = find(stream)) at->connected = true;
 }
 
-void stream_sessions::on_accepted(stream_id stream, const endpoint& from) {
+void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
   LIFERING_CHECK(is_accepted(stream));
   // A quarter of the streams is reserved for our own joins, probes and messages.
   const std::size_t limit = shared_.settings.limits.streams;
@@ -117,7 +117,7 @@ void stream_sessions::on_accepted(stream_id stream, const endpoint& from) {
 
 // Frames.
 
-void stream_sessions::on_frame(stream_id stream, const packet& content, const judged_sender& by) {
+void stream_handler::on_frame(stream_id stream, const packet& content, const judged_sender& by) {
   session* at = find(stream);
   LIFERING_CHECK(at != nullptr);
   if (at->what == purpose::serve) return on_request(*at, content, by);
@@ -125,7 +125,7 @@ void stream_sessions::on_frame(stream_id stream, const packet& content, const ju
 }
 
 /// A frame on a stream that the peer opened.
-void stream_sessions::on_request(session& at, const packet& content, const judged_sender& by) {
+void stream_handler::on_request(session& at, const packet& content, const judged_sender& by) {
   const sender& from = content.from;
   if (from.placement != shared_.settings.placement) {
     refuse_join(at, from,
@@ -157,7 +157,7 @@ void stream_sessions::on_request(session& at, const packet& content, const judge
 }
 
 /// A frame on a stream that we opened.
-void stream_sessions::on_reply(session& at, const packet& content, const judged_sender& by) {
+void stream_handler::on_reply(session& at, const packet& content, const judged_sender& by) {
   const sender& from = content.from;
   const bool is_exchange = at.what == purpose::exchange;
   if (const auto* refused = std::get_if<refusal>(&content.body)) {
@@ -189,7 +189,7 @@ void stream_sessions::on_reply(session& at, const packet& content, const judged_
   }
 }
 
-void stream_sessions::serve_ping(session& at, const packet& content, const judged_sender& by) {
+void stream_handler::serve_ping(session& at, const packet& content, const judged_sender& by) {
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
@@ -214,8 +214,8 @@ void stream_sessions::serve_ping(session& at, const packet& content, const judge
   close(at);
 }
 
-void stream_sessions::serve_message(session& at, const judged_sender& by,
-                                    const user_message& message) {
+void stream_handler::serve_message(session& at, const judged_sender& by,
+                                   const user_message& message) {
   if (!by.rights.served) {
     ++shared_.counters.dropped_bad_sender;
     return close(at);
@@ -238,7 +238,7 @@ void stream_sessions::serve_message(session& at, const judged_sender& by,
 // Exchanges.
 
 /// Our own row comes first, so that the peer's admission sees it before the rows that we vouch for.
-void stream_sessions::send_view(stream_id stream, bool own_row_only) {
+void stream_handler::send_view(stream_id stream, bool own_row_only) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* part = nullptr;
   std::size_t used = 0;
@@ -258,20 +258,20 @@ void stream_sessions::send_view(stream_id stream, bool own_row_only) {
   part->last = true;
 }
 
-void stream_sessions::on_rows(session& at, const sender& from, const view_rows& rows) {
+void stream_handler::on_rows(session& at, const sender& from, const view_rows& rows) {
   admission_.take(at.stream, at.peer, from, at.fresh, rows);
   if (rows.last && at.reached == stage::receiving) at.reached = stage::received;
   resume(at);
 }
 
-void stream_sessions::resume_exchanges() {
+void stream_handler::resume_exchanges() {
   for (std::size_t i = sessions_.size(); i-- > 0;)  // Backwards, since resume() erases.
     if (sessions_[i].reached != stage::opening) resume(sessions_[i]);
 }
 
 /// Takes the next step of an exchange, if the peer's view has arrived and admission has decided on
 /// the peer.
-void stream_sessions::resume(session& at) {
+void stream_handler::resume(session& at) {
   const candidate* peer = admission_.candidate_on(at.stream);
   const bool is_refused = peer != nullptr && peer->at == candidate::step::refused;
   if (is_refused && at.what == purpose::serve) return refuse(at, peer->refusal);
@@ -299,13 +299,13 @@ void stream_sessions::resume(session& at) {
 
 // Ending streams.
 
-void stream_sessions::refuse_join(session& at, const sender& from, refusal why) {
+void stream_handler::refuse_join(session& at, const sender& from, refusal why) {
   if (why.reason != refusal_reason::busy)
     shared_.out->push(join_refused{from.name, at.peer, why.detail, to_error(why.reason)});
   refuse(at, std::move(why));
 }
 
-void stream_sessions::refuse(session& at, refusal why) {
+void stream_handler::refuse(session& at, refusal why) {
   packet& sent = shared_.frame(at.stream);
   // The record of the name's holder makes the peer stop for good. So we attach it only if the
   // holder is known to be running: either it has just answered a probe, or it is this member.
@@ -319,7 +319,7 @@ void stream_sessions::refuse(session& at, refusal why) {
   close(at);
 }
 
-void stream_sessions::on_ended(const stream_ended& input) {
+void stream_handler::on_ended(const stream_ended& input) {
   session* at = find(input.stream);
   if (at == nullptr) return;
   const std::error_code error = input.error;
@@ -345,12 +345,12 @@ void stream_sessions::on_ended(const stream_ended& input) {
               .had_no_route = input.had_no_route});
 }
 
-void stream_sessions::close(session& at, const stream_outcome& how) {
+void stream_handler::close(session& at, const stream_outcome& how) {
   shared_.out->push(close_stream{at.stream});
   erase(at, how);
 }
 
-void stream_sessions::erase(session& at, stream_outcome how) {
+void stream_handler::erase(session& at, stream_outcome how) {
   how.connected = at.connected;
   admission_.on_stream_closed(at.stream);
   const completion done = std::move(at.done);
@@ -359,27 +359,27 @@ void stream_sessions::erase(session& at, stream_outcome how) {
   if (done) done(how);
 }
 
-void stream_sessions::stop() {
+void stream_handler::stop() {
   while (!sessions_.empty())
     close(sessions_.back(), {errc::stopped});
 }
 
-stream_sessions::session* stream_sessions::find(stream_id stream) noexcept {
+stream_handler::session* stream_handler::find(stream_id stream) noexcept {
   const auto found = std::ranges::find(sessions_, stream, &session::stream);
   return found == sessions_.end() ? nullptr : &*found;
 }
 
-std::size_t stream_sessions::count(purpose what) const noexcept {
+std::size_t stream_handler::count(purpose what) const noexcept {
   return static_cast<std::size_t>(std::ranges::count(sessions_, what, &session::what));
 }
 
-std::size_t stream_sessions::exchanges_awaited() const noexcept {
+std::size_t stream_handler::exchanges_awaited() const noexcept {
   return static_cast<std::size_t>(std::ranges::count_if(sessions_, [](const session& each) {
     return each.what == purpose::exchange && each.connected;
   }));
 }
 
-bool stream_sessions::is_connected(std::uint64_t sequence) const noexcept {
+bool stream_handler::is_connected(std::uint64_t sequence) const noexcept {
   return std::ranges::any_of(sessions_, [sequence](const session& each) {
     return each.what == purpose::probe && each.sequence == sequence && each.connected;
   });

@@ -75,7 +75,7 @@ void compare(member_table& table, const reference_model& expected) {
     REQUIRE(table.find(name) == e.id);
     const row& held = table.at(e.id);
     REQUIRE(held.subject->name() == name);
-    REQUIRE(held.evidence() == evidence{e.epoch, e.incarnation, e.state});
+    REQUIRE(held.precedence() == precedence{e.epoch, e.incarnation, e.state});
     REQUIRE(held.since == e.since);
     REQUIRE(ids.insert(e.id).second);
     if (!is_present(e.state)) REQUIRE(held.order_index == no_row);

@@ -80,12 +80,12 @@ TEST_CASE("a member is believed as its record says, unless something newer is kn
   record_fields said = with_texts(5, 4, 3, 2, 1);
   said.incarnation = 4;
   const record_ptr kept = make_record(said);
-  CHECK(believed(kept, 4, member_state::alive) == kept);
+  CHECK(with_state(kept, 4, member_state::alive) == kept);
   CHECK(kept->owners() == 1);
 
   said.incarnation = 6;
   said.state = member_state::suspect;
-  CHECK((to_member(*believed(kept, 6, member_state::suspect)) == said));
+  CHECK((to_member(*with_state(kept, 6, member_state::suspect)) == said));
   CHECK(kept->incarnation == 4);
 }
 

@@ -15,14 +15,14 @@
 #include <optional>
 #include <string>
 
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
 class querier {
  public:
-  querier(shared_state& shared, stream_sessions& streams) : shared_(shared), streams_(streams) {}
+  querier(shared_state& shared, stream_handler& streams) : shared_(shared), streams_(streams) {}
 
   /// The most bytes of an answer, and of a question's topic and payload together.
   std::size_t payload_max() const;
@@ -82,7 +82,7 @@ class querier {
   void complete_if(std::error_code error, Predicate is_meant);
 
   shared_state& shared_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   std::list<pending_query> pending_;
   std::list<received_query> received_;  ///< The latest comes last.
   std::size_t unanswered_ = 0;

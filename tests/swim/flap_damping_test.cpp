@@ -1,6 +1,6 @@
 // A flapping member stays failed for a growing, bounded time. All views agree, because the member
 // enforces its own hold-down from the count in the failure update.
-#include "swim/state/hold_down.hpp"
+#include "swim/state/flap_damping.hpp"
 
 #include <algorithm>
 
@@ -241,16 +241,16 @@ TEST_CASE("every member knows when a hold-down ends, also after it was extended"
     v.run_for(5s);
   };
   pause();
-  CHECK(v.machine(0).hold_down_ends().empty());
+  CHECK(v.machine(0).damping_ends().empty());
   pause();
   REQUIRE(v.machine(7).out_of_ring());
-  CHECK(v.machine(0).hold_down_ends().contains("m8"));
+  CHECK(v.machine(0).damping_ends().contains("m8"));
   pause();
-  const base::time_point end = v.machine(7).hold_down_ends().at("m8");
+  const base::time_point end = v.machine(7).damping_ends().at("m8");
   CHECK(end > v.now() + 100s);
   for (std::size_t peer = 0; peer < 7; ++peer)
-    CHECK(std::chrono::abs(v.machine(peer).hold_down_ends().at("m8") - end) < 2s);
+    CHECK(std::chrono::abs(v.machine(peer).damping_ends().at("m8") - end) < 2s);
   v.run_to(end + 2s);
   CHECK(v.all_see(8));
-  CHECK(v.machine(0).hold_down_ends().empty());
+  CHECK(v.machine(0).damping_ends().empty());
 }

@@ -1,5 +1,5 @@
 // Which of two updates about one member wins: the whole order, pair by pair.
-#include "swim/values/evidence.hpp"
+#include "swim/values/precedence.hpp"
 
 #include <algorithm>
 #include <vector>
@@ -19,7 +19,7 @@ constexpr auto left = member_state::left;
 
 /// All updates about two instances with two incarnations each, from the weakest to the strongest.
 /// What stands on one line is equally strong: leaving is final whatever incarnation it names.
-const std::vector<std::vector<evidence>> ladder{
+const std::vector<std::vector<precedence>> ladder{
     {{7, 1, alive}},
     {{7, 1, suspect}},
     {{7, 1, failed}},
@@ -41,8 +41,8 @@ const std::vector<std::vector<evidence>> ladder{
 TEST_CASE("of any two updates, the one with higher precedence wins", "[swim]") {
   for (std::size_t a = 0; a < ladder.size(); ++a) {
     for (std::size_t b = 0; b < ladder.size(); ++b) {
-      for (const evidence& left_hand : ladder[a]) {
-        for (const evidence& right_hand : ladder[b]) {
+      for (const precedence& left_hand : ladder[a]) {
+        for (const precedence& right_hand : ladder[b]) {
           CAPTURE(a, b);
           CHECK((left_hand <=> right_hand) == (a <=> b));
         }
@@ -53,41 +53,41 @@ TEST_CASE("of any two updates, the one with higher precedence wins", "[swim]") {
 
 TEST_CASE("an alive update overrides alive and suspect updates of lower incarnations (SWIM 4.2)",
           "[swim]") {
-  CHECK(evidence{1, 5, alive} > evidence{1, 4, alive});
-  CHECK(evidence{1, 5, alive} > evidence{1, 4, suspect});
-  CHECK_FALSE(evidence{1, 5, alive} > evidence{1, 5, alive});
-  CHECK_FALSE(evidence{1, 5, alive} > evidence{1, 5, suspect});
+  CHECK(precedence{1, 5, alive} > precedence{1, 4, alive});
+  CHECK(precedence{1, 5, alive} > precedence{1, 4, suspect});
+  CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, alive});
+  CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, suspect});
 }
 
 TEST_CASE("a suspicion overrides suspicions of lower and alive updates of no higher incarnations",
           "[swim]") {
-  CHECK(evidence{1, 5, suspect} > evidence{1, 4, suspect});
-  CHECK(evidence{1, 5, suspect} > evidence{1, 5, alive});
-  CHECK(evidence{1, 5, suspect} > evidence{1, 4, alive});
-  CHECK_FALSE(evidence{1, 5, suspect} > evidence{1, 6, alive});
+  CHECK(precedence{1, 5, suspect} > precedence{1, 4, suspect});
+  CHECK(precedence{1, 5, suspect} > precedence{1, 5, alive});
+  CHECK(precedence{1, 5, suspect} > precedence{1, 4, alive});
+  CHECK_FALSE(precedence{1, 5, suspect} > precedence{1, 6, alive});
 }
 
 TEST_CASE(
     "unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new instance",
     "[swim]") {
-  CHECK(evidence{1, 5, failed} > evidence{1, 5, suspect});
-  CHECK(evidence{1, 6, alive} > evidence{1, 5, failed});
-  CHECK_FALSE(evidence{1, 5, alive} > evidence{1, 5, failed});
-  CHECK_FALSE(evidence{1, ~std::uint64_t{0}, alive} > evidence{1, 1, left});
-  CHECK(evidence{2, 1, alive} > evidence{1, 900, left});
+  CHECK(precedence{1, 5, failed} > precedence{1, 5, suspect});
+  CHECK(precedence{1, 6, alive} > precedence{1, 5, failed});
+  CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, failed});
+  CHECK_FALSE(precedence{1, ~std::uint64_t{0}, alive} > precedence{1, 1, left});
+  CHECK(precedence{2, 1, alive} > precedence{1, 900, left});
 }
 
 TEST_CASE("in whatever order updates arrive, the same one is held at the end", "[swim]") {
-  std::vector<evidence> updates;
+  std::vector<precedence> updates;
   for (const auto& rung : ladder)
     updates.push_back(rung.front());
   base::rng random(1);
   for (int round = 0; round < 200; ++round) {
     random.shuffle(std::span(updates));
-    evidence held;
-    for (const evidence& item : updates) {
+    precedence held;
+    for (const precedence& item : updates) {
       if (item > held) held = item;
     }
-    CHECK(held == evidence{8, 1, left});
+    CHECK(held == precedence{8, 1, left});
   }
 }

@@ -1,4 +1,4 @@
-#include "swim/services/inspector.hpp"
+#include "swim/application/inspector.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

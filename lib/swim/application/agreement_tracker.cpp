@@ -1,4 +1,4 @@
-#include "swim/services/agreement_tracker.hpp"
+#include "swim/application/agreement_tracker.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

@@ -11,14 +11,14 @@
 #include <map>
 
 #include "swim/membership/joiner.hpp"
-#include "swim/membership/stream_sessions.hpp"
+#include "swim/membership/stream_handler.hpp"
 #include "swim/state/shared_state.hpp"
 
 namespace lifering::swim {
 
 class inspector {
  public:
-  inspector(shared_state& shared, stream_sessions& streams, const joiner& joins)
+  inspector(shared_state& shared, stream_handler& streams, const joiner& joins)
       : shared_(shared), streams_(streams), joiner_(joins) {}
 
   void inspect(const inspect_command& command);
@@ -51,7 +51,7 @@ class inspector {
   void conclude();
 
   shared_state& shared_;
-  stream_sessions& streams_;
+  stream_handler& streams_;
   const joiner& joiner_;
   std::map<std::uint64_t, attempt> attempts_;  ///< By sequence number.
   /// The sequence numbers of the latest requests that reached us by UDP.

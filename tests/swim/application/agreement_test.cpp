@@ -143,7 +143,7 @@ TEST_CASE("no wait ends while a peer's rings have an older record of ours", "[sw
   v.command(0, agree_command{command_id{50}, 10s, wanted});
   for (const record_ptr& older :
        {serving, record_ptr(), make_record(earlier_instance),
-        believed(serving, draining->incarnation, member_state::suspect)}) {
+        with_state(serving, draining->incarnation, member_state::suspect)}) {
     in_rings = older;
     v.run_for(1s);
     CHECK(v.at(0).done.empty());

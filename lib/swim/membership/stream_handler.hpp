@@ -36,11 +36,11 @@ struct stream_outcome {
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
 
-class stream_sessions {
+class stream_handler {
  public:
   using completion = std::function<void(const stream_outcome& how)>;
 
-  stream_sessions(shared_state& shared, admission& gate, local_member& local) noexcept
+  stream_handler(shared_state& shared, admission& gate, local_member& local) noexcept
       : shared_(shared), admission_(gate), local_(local) {}
 
   // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
