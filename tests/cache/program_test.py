@@ -42,7 +42,7 @@ def client_address(n):
 
 
 def talk(n, commands):
-    """Everything that instance n answers."""
+    """Everything that member n answers."""
     with socket.create_connection(client_address(n), PATIENCE) as connection:
         connection.sendall(commands.encode() + b"quit\r\n")
         return connection.makefile(newline="").read()
@@ -53,7 +53,7 @@ def stat(n, name):
     return int(words[words.index(name) + 1])
 
 
-class Instances(dict):
+class Members(dict):
     """Processes by number. Each must exit with 0 in the end."""
 
     def __init__(self, *options, count=3):
@@ -104,11 +104,11 @@ def protocol():
          "".join(f"VALUE {key} 0 {len(many[key])}|{many[key]}|" for key in wanted if key in many) + "END|"),
         ("set a 0 0 1 noreply|x|flush_all noreply|get a|", "END|"),
     ]
-    with Instances() as instances:
+    with Members() as members:
         with socket.create_connection((HOST, 11310), PATIENCE) as unknown_sender:
             unknown_sender.sendall(b"GET / HTTP/1.0\r\n\r\n")
             expect(unknown_sender.recv(1), b"")
-        for n in instances:
+        for n in members:
             for commands, replies in dialogues:
                 expect(talk(n, commands.replace("|", "\r\n")), replies.replace("|", "\r\n"))
         expect(talk(0, "set a 0 0 1\r\nx\r\nflush_all 1\r\n"), "STORED\r\nOK\r\n")
@@ -124,7 +124,7 @@ def values_are_never_commands():
     lines = [f"ms comment {size} c F0 T60 MS", f"ms comment {size} E7", f"ms comment {size} T1 T1", f"ms comment {size} Tx",
              f"ms comment {size} MX", f"ms !! {size} b", f"ms comment {size} O{'o' * 40}", f"ms {long_key} {size}",
              f"set {long_key} 0 0 {size}", f"set comment x 0 {size}", f"cas comment 0 0 {size}", f"add comment 0 0 {size} nonsense"]
-    with Instances(count=1):
+    with Members(count=1):
         expect(talk(0, "set kept 0 0 1\r\nx\r\n"), "STORED\r\n")
         for line in lines:
             expect((line, talk(0, f"{line}\r\n{value}\r\nmn\r\n").split("\r\n")[1:]), (line, ["MN", ""]))
@@ -134,7 +134,7 @@ def values_are_never_commands():
 
 
 def meta_commands():
-    """The same commands go to memcached and to our instances in turn, and must get the same replies."""
+    """The same commands go to memcached and to our members in turn, and must get the same replies."""
     program = shutil.which("memcached") or skip("memcached")
     chance = random.Random(1)
 
@@ -176,10 +176,10 @@ def meta_commands():
     address = HOST, 11340
     reference = subprocess.Popen([program, "-u", "root", "-l", HOST, "-p", str(address[1])])
     try:
-        with Instances("--replicas", "2") as instances, contextlib.ExitStack() as stack:
+        with Members("--replicas", "2") as members, contextlib.ExitStack() as stack:
             eventually(lambda: stack.enter_context(socket.socket()).connect_ex(address) == 0)
             theirs, *ours = (stack.enter_context(socket.create_connection(each, PATIENCE)).makefile("rwb")
-                             for each in [address, *map(client_address, instances)])
+                             for each in [address, *map(client_address, members)])
             script = [("use", line) for line in ("ms use 1\r\nx", "mg use h u", "mg use h", "mg use h v", "mg use T0 h", "mg use h",
                                                  f"ma use C{2**63}", "ms use 1 T1000\r\n5", "md use C0", "mg use t T5000", "md use I",
                                                  "ma use", "mg use v t", "ms use 1\r\nx")]
@@ -197,15 +197,15 @@ def meta_commands():
 
 def memccapable():
     program = shutil.which("memccapable") or skip("libmemcached-tools")
-    with Instances() as instances:
-        for n in instances:
+    with Members() as members:
+        for n in members:
             output = subprocess.getoutput(f"{program} -t {PATIENCE} -h {HOST} -p {client_address(n)[1]}")
             assert output.count("[pass]") == 54, output
 
 
 def memcaslap():
     program = shutil.which("memcaslap") or skip("libmemcached-tools")
-    with Instances("--replicas", "2"):
+    with Members("--replicas", "2"):
         output = subprocess.getoutput(f"{program} -s {HOST}:{client_address(0)[1]} -c 8 -x 4000 -w 1k -v 1")
         for line in ("get_misses: 0", "verify_misses: 0", "verify_failed: 0"):
             assert line in output, output
@@ -223,8 +223,8 @@ def pymemcache():
             while not client.cas("count", int((seen := client.gets("count"))[0]) + 1, seen[1]):
                 pass
 
-    with Instances("--replicas", "2") as instances, ThreadPoolExecutor(3) as pool:
-        clients = [Client(client_address(n), default_noreply=False, timeout=PATIENCE) for n in instances]
+    with Members("--replicas", "2") as members, ThreadPoolExecutor(3) as pool:
+        clients = [Client(client_address(n), default_noreply=False, timeout=PATIENCE) for n in members]
         values = {f"key{i}": os.urandom(i) for i in range(500)}
         expect(clients[0].set_many(values), [])
         expect(clients[1].get_many(values), values)
@@ -255,8 +255,8 @@ def binary_protocol():
     """What memccapable doesn't try: both protocols on one entry, large values, gat, and wrong packets."""
     get, put, incr, noop, getkq, putq, touch, gat, sasl = 0x00, 0x01, 0x05, 0x0A, 0x0D, 0x11, 0x1C, 0x1D, 0x21
     flags, forever, long_ago, big = struct.pack(">I", 7), bytes(4), struct.pack(">I", 10**9), b"x" * MIB
-    with Instances() as instances:
-        for n in instances:
+    with Members() as members:
+        for n in members:
             statuses = lambda *packets: [reply[1] for reply in talk_binary(n, *packets)]
             expect(talk_binary(n, binary(putq, b"a", flags + forever, b"41"), binary(incr, b"a", struct.pack(">QQI", 1, 0, 0))),
                    [(incr, 0, b"", b"", struct.pack(">Q", 42))])
@@ -275,7 +275,7 @@ def binary_protocol():
 
 def statistics():
     """What the Prometheus exporter can't do without, and a version that every client can parse."""
-    with Instances():
+    with Members():
         expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.6.18\r\nEND\r\nEND\r\nERROR\r\n")
         settings = talk(0, "stats settings\r\n")
         assert f"STAT maxconns {stat(0, 'max_connections')}\r\n" in settings and f"STAT maxbytes {256 * MIB}\r\n" in settings
@@ -287,7 +287,7 @@ def statistics():
 
 def web_requests():
     """A request that a browser or a URL fetcher sends to the clients' port executes nothing."""
-    with Instances():
+    with Members():
         talk(0, "set a 0 0 1\r\nx\r\n")
         for start in ("POST / HTTP/1.1", "PUT /a b HTTP/1.0", f"POST /{'x' * 3000} HTTP/1.1", "get / HTTP/1.1\r\nHost: h",
                       "delete / HTTP/1.1\r\nhost: h", "\x16\x03\x01\x02"):
@@ -302,14 +302,14 @@ def memory():
     get_all = "get" + "".join(f" k{i}" for i in range(48)) + "\r\n"
 
     def hold(text, count):
-        """Connections that send as much as the instance takes, and never read."""
+        """Connections that send as much as the member takes, and never read."""
         connections = [socket.create_connection(client_address(0)) for _ in range(count)]
         for connection in connections:
             connection.setblocking(False)
             connection.send(text.encode())
         return connections
 
-    with Instances("--memory", "64") as instances, ThreadPoolExecutor(12) as pool:
+    with Members("--memory", "64") as members, ThreadPoolExecutor(12) as pool:
         for i in range(0, 240, 8):  # Fills all three.
             talk(0, "".join(f"set k{239 - j} 0 0 {len(value)}\r\n{value}\r\n" for j in range(i, i + 8)))
         talk(0, "set small 0 0 1\r\nx\r\n")
@@ -325,7 +325,7 @@ def memory():
             for connection in connections:
                 connection.close()
             eventually(lambda: stat(0, "curr_connections") == 1)
-        expect_memory_within(128, instances)
+        expect_memory_within(128, members)
 
 
 def slow_clients():
@@ -351,7 +351,7 @@ def slow_clients():
                 time.sleep(0.1)
             expect((size + len(stream.read())) // len(value), 8)
 
-    with Instances("--memory", "64", count=1), ThreadPoolExecutor(16) as pool, contextlib.ExitStack() as stack:
+    with Members("--memory", "64", count=1), ThreadPoolExecutor(16) as pool, contextlib.ExitStack() as stack:
         for sent in ("", "x" * 5000) * 400:  # One after the other, they would take longer than PATIENCE.
             stack.enter_context(socket.create_connection(client_address(0))).sendall((store + sent).encode())
         expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
@@ -373,12 +373,12 @@ def fragmentation():
         talk(0, "".join(f"set {size}-{next(numbers)} 0 0 {size} noreply\r\n{'x' * size}\r\n" for _ in range(count)))
 
     numbers = itertools.count()
-    with Instances("--memory", "64", count=1) as instances:
+    with Members("--memory", "64", count=1) as members:
         store(32000, 2000)
         for size in (100_000,) * 4 + (1_000_000,) * 4:
             expect(count_values("get" + "".join(f" 2000-{i}" for i in range(2000, 32000, 20)) + "\r\n"), 1500)
             store(20_000_000 // size, size)
-        expect_memory_within(128, instances)
+        expect_memory_within(128, members)
 
 
 def pinned_pages():
@@ -386,12 +386,12 @@ def pinned_pages():
     def store_large_values(batch):
         talk(0, "".join(f"set {batch}-{i} 0 0 100000 noreply\r\n{'x' * 100_000}\r\n" for i in range(100)))
 
-    with Instances("--memory", "64", count=1) as instances:
+    with Members("--memory", "64", count=1) as members:
         talk(0, "".join(f"set {i} 0 0 250 noreply\r\n{'x' * 250}\r\n" for i in range(185_000)))
         for i in range(12):
             talk(0, "get" + "".join(f" {j}" for j in range(0, 185_000, 10)) + "\r\n")
             store_large_values(i)
-        expect_memory_within(128, instances)
+        expect_memory_within(128, members)
         # Once those entries are no longer in use, the cache gets all its room back.
         for i in range(12, 40):
             store_large_values(i)
@@ -409,7 +409,7 @@ def waiting_for_memory():
                 with contextlib.suppress(OSError):
                     each.send(b"x" * 16_000)
 
-    with Instances("--memory", "64", count=1), ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+    with Members("--memory", "64", count=1), ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
         done = threading.Event()
         expect(talk(0, f"{store}{value}\r\n"), "STORED\r\n")
         connections = [stack.enter_context(socket.create_connection(client_address(0))) for _ in range(200)]
@@ -426,28 +426,28 @@ def waiting_for_memory():
 
 def greedy_client():
     """A client whose commands take long can't keep the thread from another client's command."""
-    with Instances("--threads", "1", count=1) as instances:
+    with Members("--threads", "1", count=1) as members:
         greedy, modest = (socket.create_connection(client_address(0), PATIENCE) for _ in range(2))
         eventually(lambda: stat(0, "curr_connections") == 3)
-        instances[0].send_signal(signal.SIGSTOP)  # So that the instance finds both at once, in this order.
-        os.waitpid(instances[0].pid, os.WUNTRACED)
+        members[0].send_signal(signal.SIGSTOP)  # So that the member finds both at once, in this order.
+        os.waitpid(members[0].pid, os.WUNTRACED)
         greedy.sendall(b"stats\r\n" * 20 + b"quit\r\n")
         modest.sendall(b"get missing\r\n")
         eventually(lambda: fcntl.ioctl(modest, termios.TIOCOUTQ, bytes(4)) == bytes(4))  # It has arrived.
-        instances[0].send_signal(signal.SIGCONT)
+        members[0].send_signal(signal.SIGCONT)
         with greedy, modest:
             assert b"STAT get_misses 1\r\n" in greedy.makefile("rb").read()
 
 
-def expect_memory_within(mib, instances):
-    for process in instances.values():
+def expect_memory_within(mib, members):
+    for process in members.values():
         with open(f"/proc/{process.pid}/status") as status:
             peak = int(status.read().partition("VmHWM:")[2].split()[0]) // 1024
-        assert peak <= mib, f"an instance took {peak} MiB"
+        assert peak <= mib, f"a member took {peak} MiB"
 
 
 def count_values(request):
-    """Returns None if the instance closes the connection before the end."""
+    """Returns None if the member closes the connection before the end."""
     with socket.create_connection(client_address(0), PATIENCE) as connection:
         connection.sendall(request.encode())
         stream, count = connection.makefile("rb"), 0
@@ -458,13 +458,13 @@ def count_values(request):
 
 
 def descriptors():
-    """Clients that take all that they can get leave enough for an instance that joins."""
-    with Instances() as instances:
-        instances.start(3, files=256)
+    """Clients that take all that they can get leave enough for a member that joins."""
+    with Members() as members:
+        members.start(3, files=256)
         first = socket.create_connection(client_address(3), PATIENCE)
         idle = [socket.create_connection(client_address(3), PATIENCE) for _ in range(300)]
         expect(idle[-1].recv(100), b"ERROR Too many open connections\r\n")
-        instances.start(4)
+        members.start(4)
         fill("a")
         expect(hits(4, "a"), 500)
         first.sendall(b"get k0\r\n")
@@ -474,7 +474,7 @@ def descriptors():
 
 
 def translated_addresses():
-    """An instance is reached at the addresses that it advertises, as behind NAT. Here a relay translates the port."""
+    """A member is reached at the addresses that it advertises, as behind NAT. Here a relay translates the port."""
     def pump(source, target):
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
@@ -492,15 +492,15 @@ def translated_addresses():
 
     listener, relayed = socket.create_server((HOST, 11343)), []
     threading.Thread(target=relay, daemon=True).start()
-    with Instances() as instances:
-        instances.start(3, "--advertise", f"{HOST}:11323", "--advertise-peers", f"{HOST}:11343")
+    with Members() as members:
+        members.start(3, "--advertise", f"{HOST}:11323", "--advertise-peers", f"{HOST}:11343")
         fill("a")
         expect(hits(3, "a"), 500)
         assert relayed and stat(3, "curr_items") > 0
 
 
 def changed_address():
-    """An instance that listens on all addresses tells its peers the one that its host has now."""
+    """A member that listens on all addresses tells its peers the one that its host has now."""
     def advertised():
         control = http.client.HTTPConnection(HOST, 11330, timeout=PATIENCE)
         control.request("GET", "/members")
@@ -508,8 +508,8 @@ def changed_address():
 
     namespaces.isolate(needs_root=False)
     namespaces.make_bridge()
-    with Instances(count=0) as instances:
-        instances.start(0, "--control", f"{HOST}:11330", host="0.0.0.0")
+    with Members(count=0) as members:
+        members.start(0, "--control", f"{HOST}:11330", host="0.0.0.0")
         expect(advertised(), f"{namespaces.NODE}:11310")
         namespaces.run("ip -batch -", "address flush dev hub\naddress add 10.9.0.7/24 dev hub\n")
         eventually(lambda: advertised() == "10.9.0.7:11310")
@@ -535,21 +535,21 @@ def rolling_restart():
                 reply = talk(random.randrange(3), f"add c{i} 0 0 1 noreply\r\n0\r\nincr c{i} 1\r\n")
             except ConnectionError:
                 continue
-            if reply:  # An instance that leaves answers each command that it has begun.
+            if reply:  # A member that leaves answers each command that it has begun.
                 counts[i] += 1
                 expect(reply, f"{counts[i]}\r\n")
         return sum(counts)
 
     with tempfile.NamedTemporaryFile("w") as key, ThreadPoolExecutor(1) as pool:
         print(os.urandom(32).hex(), file=key, flush=True)
-        with Instances("--key-file", key.name) as instances:
+        with Members("--key-file", key.name) as members:
             fill("a")
             counting = pool.submit(count)
             try:
-                for n in instances:
-                    instances[n].terminate()
-                    expect(instances[n].wait(PATIENCE), 0)
-                    instances.start(n)
+                for n in members:
+                    members[n].terminate()
+                    expect(members[n].wait(PATIENCE), 0)
+                    members.start(n)
                     expect(hits(n, "a"), 500)
             finally:
                 finished.set()
@@ -558,29 +558,29 @@ def rolling_restart():
 
 def failures():
     """With two replicas, neither a crash nor a freeze loses an entry or brings an old one back."""
-    with Instances("--replicas", "2") as instances:
+    with Members("--replicas", "2") as members:
         fill("a")
-        instances[1].kill()
-        instances[1].wait()
+        members[1].kill()
+        members[1].wait()
         expect(hits(0, "a"), 500)
-        instances.start(1)
-        instances[2].send_signal(signal.SIGSTOP)
+        members.start(1)
+        members[2].send_signal(signal.SIGSTOP)
         eventually(lambda: all(stat(n, "shards_held") == 1024 for n in (0, 1)))
         expect(hits(1, "a"), 500)
         fill("b")
-        instances[2].send_signal(signal.SIGCONT)
+        members[2].send_signal(signal.SIGCONT)
         expect(hits(2, "a"), 0)
         eventually(lambda: hits(2, "b") == 500)
         expect(stat(2, "resets"), 1)
 
 
 def bootstrap_expect():
-    """An instance says that it is ready only when the expected instances have met."""
-    with Instances("--bootstrap-expect", "2", count=0) as instances:
-        instances.start(0, wait=False)
-        expect(select.select([instances[0].stdout], [], [], 1)[0], [])
-        instances.start(1)
-        expect(instances[0].stdout.readline(), b"ready\n")
+    """A member says that it is ready only when the expected members have met."""
+    with Members("--bootstrap-expect", "2", count=0) as members:
+        members.start(0, wait=False)
+        expect(select.select([members[0].stdout], [], [], 1)[0], [])
+        members.start(1)
+        expect(members[0].stdout.readline(), b"ready\n")
         expect(talk(0, "set k 0 0 1\r\nv\r\n"), "STORED\r\n")
 
 
@@ -591,12 +591,12 @@ def metrics():
         control.request("GET", path)
         return control.getresponse().read().decode()
 
-    with Instances(count=0) as instances, socket.socket() as reserved:
+    with Members(count=0) as members, socket.socket() as reserved:
         # A wildcard would collide with the fixed ports of other tests, so this holds a free port without listening.
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("0.0.0.0", 0))
         port = reserved.getsockname()[1]
-        instances.start(3, "--control", f"{HOST}:11333", clients=f"0.0.0.0:{port}")
+        members.start(3, "--control", f"{HOST}:11333", clients=f"0.0.0.0:{port}")
         assert f'"{HOST}:{port}"' in fetch("/members")
         with socket.create_connection((HOST, port), PATIENCE) as client:
             client.sendall(b"set a 0 0 1\r\nx\r\nget a b c\r\nquit\r\n")
@@ -610,15 +610,15 @@ def metrics():
 
 def drain():
     """When a drain has been waited for, a kill loses nothing."""
-    with Instances() as instances:
-        instances.start(3, "--control", f"{HOST}:11333")
+    with Members() as members:
+        members.start(3, "--control", f"{HOST}:11333")
         fill("a")
         control = http.client.HTTPConnection(HOST, 11333, timeout=PATIENCE)
         control.request("POST", "/drain?wait&timeout_ms=50000")
         expect(control.getresponse().status, 200)
         expect(stat(3, "shards_held"), 0)
-        instances[3].kill()
-        instances.pop(3).wait()
+        members[3].kill()
+        members.pop(3).wait()
         expect(hits(0, "a"), 500)
 
 
@@ -631,8 +631,8 @@ def pins():
         expect(answer.status, 200)
         return answer.read()
 
-    with Instances(count=1) as instances:
-        instances.start(3, "--control", f"{HOST}:11333", "--pin", "a")
+    with Members(count=1) as members:
+        members.start(3, "--control", f"{HOST}:11333", "--pin", "a")
         expect(talk(0, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
         eventually(lambda: (stat(3, "curr_items"), stat(0, "curr_items")) == (1, 0))
         for holder, other in (0, 3), (3, 0):

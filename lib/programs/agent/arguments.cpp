@@ -9,7 +9,7 @@ namespace {
 
 constexpr const char* help_before_flags =
     R"(Usage: lifering-agent --name NAME --cluster ID [option...]
-       lifering-agent keygen      print a new key, for a key file
+       lifering-agent keygen      print a new encryption key, for a key file
 
 Runs one member of a lifering cluster. Events and answers are JSON objects, one a line, on stdout;
 commands are lines on stdin; the log is on stderr. SIGTERM and SIGINT mean leave, then exit, within
@@ -23,33 +23,33 @@ constexpr const char* help_after_flags = R"(
 Exit codes:
   0   after leave, quit or a signal
   2   wrong options: don't restart
-  75  an address is in use or not there yet, or a key or token file is missing: try again
+  75  an address is in use or not there yet, or a key file or bearer token file is missing: try again
   76  another process has our name: stop that one first
   1   anything else
 
 Commands, of which each is answered by one line, in order. After `@ID COMMAND`, it has "id":"ID".
   members             the present members
-  owner KEY           who owns the key, which is the rest of the line
-  owners KEY N        the first N of the key's preference order
+  owner KEY           the owner of the key, which is the rest of the line
+  owners KEY N        the first N members of the key's preference list
   connectivity        alone, joined, refused or isolated
-  fingerprint         the ring's; equal on members that agree
+  fingerprint         the ring checksum, which is equal on members that agree
   stats               every counter and gauge
   set-meta TEXT       publish other metadata
   set-weight W        publish another weight
   set-service ADDRESS publish another service address
-  ready, drain        take our share of the keys; give it away
+  ready, drain        take this member's share of the keys; give it away
   health good|bad     whether we can serve; bad gives the keys away after 3 s, good takes them after 10 s
   send NAME TEXT, send-reliably NAME TEXT, broadcast TEXT
                       messages; they come as events: {"event":"message","from":..,"kind":..,"text":..}
-                      a NAME with a space stands in quotes: send "node 1" hello
+                      a NAME with a space stands in quotes: send "shop 1" hello
   tombstones          failed and left members that are remembered
-  forget NAME         mark a failed member as left everywhere
+  forget NAME         force-leave a failed member: mark it as left everywhere
   suspect NAME        probe a member now
   agreement           which peers have our ring, when each was last heard, and its round trip
   agreed MS           wait up to MS milliseconds until all members have our ring; names the others
-  key add KEY|FILE    hold one more key, in hexadecimal or base64, or those of a file
-  key use ID          encrypt with this key; key remove ID: hold it no longer
-  keys                the ids of the keys, the one that encrypts first
+  key add KEY|FILE    add an encryption key, in hexadecimal or base64, or those of a file
+  key use ID          encrypt with this key; key remove ID: remove it
+  keys                the ids of the encryption keys, the one that encrypts first
   encryption MODE     off, accept or require
   leave               drain, wait until all members have the new ring, leave, then exit
   quit                exit at once, without leaving
@@ -68,8 +68,9 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;
   if (!result.options.keys) {
-    // "key add" is the first step of turning encryption on in a running cluster. If it switched
-    // this agent to require, the agent would be cut off from those that don't have the key yet.
+    // "key add" is the first step of turning encryption on in a running cluster. If that command
+    // made this member require encryption, it would be cut off from the members that don't have the
+    // encryption key yet.
     result.options.keys = std::make_shared<lifering::keyring>();
     result.options.keys->set_mode(lifering::encryption_mode::off);
   }

@@ -6,7 +6,8 @@
 
 #include "common/member_flags.hpp"
 
-/// What to run. `options.keys` is never null, so that keys can be added at run time too.
+/// The agent's settings. `options.keys` is never null, so that encryption keys can be added while
+/// the agent runs.
 struct arguments : programs::member_settings {
   bool quit_on_eof = false;
 };

@@ -1,40 +1,67 @@
 #include "commands.hpp"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <array>
 #include <charconv>
 #include <iomanip>
-#include <optional>
+#include <lifering/cluster/json.hpp>
+#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/messenger.hpp>
+#include <lifering/cluster/monitor.hpp>
 #include <sstream>
-#include <string>
+#include <stdexcept>
 #include <utility>
-
-#include "json.hpp"
-#include "keys.hpp"
 
 namespace {
 
-/// Quotes the input for an error message, unless it is so long that it might be a pasted key.
-std::string shown(std::string_view given) {
-  constexpr std::size_t shown_max = 24;
-  if (given.size() > shown_max) return "a text of " + std::to_string(given.size()) + " bytes";
-  return '"' + std::string(given) + '"';
+/// A mistake in a command. Its text becomes the field "error" of the answer, like the text of a
+/// std::system_error that the library throws.
+struct bad_command : std::runtime_error {
+  using runtime_error::runtime_error;
+};
+
+/// The length of an encryption key's id. A longer argument might be the key itself, so no error
+/// message about encryption repeats it.
+constexpr std::size_t key_id_size = 16;
+
+/// Quotes input for an error message, unless it is so long that it might be an encryption key.
+std::string quote_unless_long(std::string_view input) {
+  constexpr std::size_t quoted_max = 24;
+  if (input.size() > quoted_max) return "a text of " + std::to_string(input.size()) + " bytes";
+  return '"' + std::string(input) + '"';
 }
 
-/// Whether it is an error if anything follows the command. An operator who types "leave node-2"
+/// Returns `, not "WORD"` for the end of an error message about encryption. Returns "" if the word
+/// is empty, or so long that it might be an encryption key.
+std::string wrong_word_suffix(std::string_view word) {
+  return word.empty() || word.size() > key_id_size ? "" : ", not " + quote_unless_long(word);
+}
+
+/// Returns the text before the first space, and the text after that space.
+std::pair<std::string_view, std::string_view> split_first_word(std::string_view text) {
+  const std::size_t space = text.find(' ');
+  return {text.substr(0, space), space == text.npos ? "" : text.substr(space + 1)};
+}
+
+/// Reads a decimal number. Returns false if the text has anything else, or the number is too large.
+bool parse_whole_number(std::string_view text, auto& number) {
+  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
+  return error == std::errc{} && end == text.data() + text.size();
+}
+
+/// Whether it is an error if anything follows the command. An operator who types "leave shop-2"
 /// doesn't want this member to leave.
 bool takes_no_argument(std::string_view command) {
-  constexpr std::array<std::string_view, 11> all{
+  constexpr std::array<std::string_view, 11> commands{
       "connectivity", "members", "fingerprint", "stats", "tombstones", "agreement",
       "ready",        "drain",   "keys",        "leave", "quit"};
-  return std::find(all.begin(), all.end(), command) != all.end();
+  return std::ranges::count(commands, command) != 0;
 }
 
 json members_json(const auto& members) {
-  auto list = json::array();
-  for (const lifering::member& member : members)
-    list.push_back(member);
-  return list;
+  return json::array_t(members.begin(), members.end());
 }
 
 json count_or_null(const auto& duration) {
@@ -50,34 +77,49 @@ json peer_json(const lifering::peer_status& peer) {
           {"agrees", peer.agrees ? json(*peer.agrees) : json()}};
 }
 
-json agreed_answer(lifering::cluster& cluster, std::string_view text) {
-  unsigned timeout = 0;
-  const auto [end, wrong] = std::from_chars(text.data(), text.data() + text.size(), timeout);
-  if (wrong != std::errc{} || end != text.data() + text.size()) {
-    return error_answer("agreed takes a timeout in milliseconds, not " + shown(text));
-  }
-  const auto agreed = cluster.agreed(std::chrono::milliseconds(timeout));
-  return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
+json agreement_json(const auto& agreement) {
+  auto peers = json::array();
+  for (const auto& peer : agreement.peers)
+    peers.push_back(peer_json(peer));
+  return {{"fingerprint", lifering::fingerprint_text(agreement.fingerprint)},
+          {"agreeing", agreement.agreeing},
+          {"differing", agreement.differing},
+          {"unheard", agreement.unheard},
+          {"agreed_ms", count_or_null(agreement.agreed_for)},
+          {"peers", peers}};
 }
 
-json agreement_answer(const lifering::cluster& cluster) {
-  const auto seen = lifering::monitor(cluster).agreement();
-  auto peers = json::array();
-  for (const auto& peer : seen.peers)
-    peers.push_back(peer_json(peer));
-  const json agreement{{"fingerprint", lifering::fingerprint_text(seen.fingerprint)},
-                       {"agreeing", seen.agreeing},
-                       {"differing", seen.differing},
-                       {"unheard", seen.unheard},
-                       {"agreed_ms", count_or_null(seen.agreed_for)},
-                       {"peers", peers}};
-  return {{"agreement", agreement}};
+/// All metrics as whole numbers. Durations are therefore given in microseconds, not in seconds.
+json stats_json(const lifering::cluster& cluster) {
+  constexpr std::string_view time_suffix = "_seconds";
+  constexpr double integer_max = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
+  json stats;
+  for (lifering::metric row : lifering::monitor(cluster).stats()) {
+    if (row.name == "build_info") continue;  // This metric has only labels, and no useful value.
+    if (row.name.ends_with(time_suffix)) {
+      row.name.replace(row.name.size() - time_suffix.size(), time_suffix.size(), "_microseconds");
+      row.value *= 1e6;
+    }
+    for (const auto& label : row.labels)
+      row.name += '_' + label.second;
+    stats[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
+  }
+  stats["ring_fingerprint"] = lifering::fingerprint_text(cluster.ring().fingerprint());
+  return stats;
+}
+
+json agreed_answer(lifering::cluster& cluster, std::string_view text) {
+  unsigned timeout = 0;
+  if (!parse_whole_number(text, timeout))
+    throw bad_command("agreed takes a timeout in milliseconds, not " + quote_unless_long(text));
+  const auto agreed = cluster.agreed(std::chrono::milliseconds(timeout));
+  return {{"agreed", static_cast<bool>(agreed)}, {"lagging", agreed.value}};
 }
 
 json owner_answer(const lifering::cluster& cluster, std::string_view key) {
   const auto ring = cluster.ring();
   const auto* owner = ring.owner(key);
-  // Scripts ask this for many thousands of keys, and an initializer list would be much slower.
+  // Scripts look up many thousands of keys, and an initializer list would be much slower.
   json answer;
   answer["key"] = key;
   answer["owner"] = owner != nullptr ? json(owner->name) : json();
@@ -87,11 +129,9 @@ json owner_answer(const lifering::cluster& cluster, std::string_view key) {
 json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
   const std::size_t space = rest.rfind(' ');
   std::size_t count = 0;
-  const auto number = space == std::string_view::npos ? "" : rest.substr(space + 1);
-  const auto [end, error] = std::from_chars(number.data(), number.data() + number.size(), count);
-  if (error != std::errc{} || end != number.data() + number.size()) {
-    return error_answer("owners takes a key and a number, as in: owners some key 2; not " +
-                        shown(rest));
+  if (space == rest.npos || !parse_whole_number(rest.substr(space + 1), count)) {
+    throw bad_command("owners takes a key and a number, as in: owners some key 2; not " +
+                      quote_unless_long(rest));
   }
   const auto key = rest.substr(0, space);
   const auto ring = cluster.ring();
@@ -101,125 +141,121 @@ json owners_answer(const lifering::cluster& cluster, std::string_view rest) {
   return {{"key", key}, {"owners", names}};
 }
 
-/// `stats` has only whole numbers, and so gives times in microseconds.
-json stats_answer(const lifering::cluster& cluster) {
-  constexpr std::string_view time_suffix = "_seconds";
-  constexpr double integer_max = 0x1.fffffffffffffp63;  // The greatest double below 2^64.
-  json all;
-  for (lifering::metric row : lifering::monitor(cluster).stats()) {
-    if (row.name == "build_info") continue;  // It has only labels. `members` gives the version.
-    if (row.name.ends_with(time_suffix)) {
-      row.name.replace(row.name.size() - time_suffix.size(), time_suffix.size(), "_microseconds");
-      row.value *= 1e6;
-    }
-    for (const auto& label : row.labels)
-      row.name += '_' + label.second;
-    all[row.name] = static_cast<std::uint64_t>(std::min(row.value + 0.5, integer_max));
-  }
-  all["ring_fingerprint"] = lifering::fingerprint_text(cluster.ring().fingerprint());
-  return {{"stats", all}};
+lifering::weight read_weight(std::string_view text) {
+  if (const auto weight = lifering::weight::parse(text)) return *weight;
+  throw bad_command("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
+                    quote_unless_long(text));
 }
 
-json weight_answer(lifering::cluster& cluster, std::string_view text) {
-  const auto weight = lifering::weight::parse(text);
-  if (!weight) {
-    return error_answer("set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not " +
-                        shown(text));
-  }
-  return change_answer([&] { cluster.update({.weight = *weight}); });
+bool read_health(std::string_view word) {
+  if (word == "good" || word == "bad") return word == "good";
+  throw bad_command("health takes good or bad, not " + quote_unless_long(word));
 }
 
-json health_answer(lifering::cluster& cluster, std::string_view word) {
-  if (word != "good" && word != "bad") {
-    return error_answer("health takes good or bad, not " + shown(word));
-  }
-  return change_answer([&] { lifering::monitor(cluster).set_health(word == "good"); });
+lifering::encryption_mode read_encryption_mode(std::string_view word) {
+  if (const auto mode = lifering::parse_encryption_mode(word)) return *mode;
+  throw bad_command("encryption takes off, accept or require" + wrong_word_suffix(word));
 }
 
-/// `send NAME TEXT` and `send-reliably NAME TEXT`. A name in double quotes may contain spaces.
+/// Runs `send NAME TEXT` or `send-reliably NAME TEXT`. A name in double quotes may contain spaces.
 /// Inside the quotes, a backslash escapes a quote or another backslash.
-json send_answer(lifering::cluster& cluster, std::string_view rest, bool reliable) {
+void send_message(lifering::messenger messenger, std::string_view rest, bool reliable) {
   std::istringstream words{std::string(rest)};
-  std::string to;
-  words >> std::noskipws >> std::quoted(to);
-  if (to.empty()) return error_answer("a message needs the name of a member and a text");
+  std::string recipient;
+  words >> std::noskipws >> std::quoted(recipient);
+  if (recipient.empty()) throw bad_command("a message needs the name of a member and a text");
   const auto end = words.eof() ? rest.size() : static_cast<std::size_t>(words.tellg());
   const std::string text(rest.substr(std::min(end + 1, rest.size())));
-  return change_answer([&] {
-    reliable ? lifering::messenger(cluster).send_reliably(to, text).or_throw()
-             : lifering::messenger(cluster).send(to, text).or_throw();
-  });
+  reliable ? messenger.send_reliably(recipient, text).or_throw()
+           : messenger.send(recipient, text).or_throw();
 }
 
-/// Runs a command that changes or sends something. Returns nothing for any other command.
-std::optional<json> run_change(lifering::cluster& cluster, std::string_view command,
-                               std::string_view rest) {
-  if (command == "set-meta") {
-    return change_answer([&] { cluster.update({.metadata = std::string(rest)}); });
-  }
-  if (command == "set-service") {
-    return change_answer([&] { cluster.update({.service = std::string(rest)}); });
-  }
-  if (command == "set-weight") return weight_answer(cluster, rest);
-  if (command == "ready") return change_answer([&] { cluster.serve(); });
-  if (command == "drain") return change_answer([&] { cluster.drain(); });
-  if (command == "health") return health_answer(cluster, rest);
-  if (command == "send") return send_answer(cluster, rest, false);
-  if (command == "send-reliably") return send_answer(cluster, rest, true);
-  if (command == "broadcast") {
-    return change_answer(
-        [&] { lifering::messenger(cluster).broadcast(std::string(rest)).or_throw(); });
-  }
-  if (command == "suspect")
-    return change_answer([&] { lifering::monitor(cluster).suspect(rest).or_throw(); });
-  if (command == "forget")
-    return change_answer([&] { lifering::monitor(cluster).forget(rest).or_throw(); });
-  return std::nullopt;
+/// Adds an encryption key, or the keys of a file. A mistyped key looks like the path of a missing
+/// file, so no error message repeats the argument.
+void add_encryption_key(lifering::keyring& keys, std::string_view key_or_path) try {
+  if (key_or_path.empty()) throw bad_command("key add takes a key or the path of a key file");
+  std::string path(key_or_path);
+  if (::access(path.c_str(), F_OK) == 0) return keys.add_file(path).or_throw();
+  lifering::wipe(path);  // It is no path, so it may be an encryption key.
+  keys.add(key_or_path);
+} catch (const std::system_error& error) {
+  if (!std::string_view(error.what()).starts_with("this is no key")) throw;
+  throw bad_command(
+      "this is neither a key, which is 64 hexadecimal digits or 44 characters of base64, nor an "
+      "existing file");
 }
 
-std::optional<json> answer_to(lifering::cluster& cluster, std::string_view command,
-                              std::string_view rest) {
-  if (command == "members") return json{{"members", members_json(cluster.members())}};
-  if (command == "tombstones")
-    return json{{"tombstones", members_json(lifering::monitor(cluster).tombstones())}};
-  if (command == "agreement") return agreement_answer(cluster);
-  if (command == "agreed") return agreed_answer(cluster, rest);
-  if (command == "connectivity")
-    return json{{command, to_string(lifering::monitor(cluster).connectivity())}};
+/// Runs `key add`, `key use` or `key remove`.
+void change_encryption_keys(lifering::keyring& keys, std::string_view rest) {
+  const auto [action, argument] = split_first_word(rest);
+  if (action == "add") return add_encryption_key(keys, argument);
+  if (action != "use" && action != "remove")
+    throw bad_command("key takes add, use or remove" + wrong_word_suffix(action));
+  if (argument.size() > key_id_size) throw bad_command("a key's id has 16 digits; see keys");
+  action == "use" ? keys.use(argument) : keys.remove(argument);
+}
+
+/// Runs a command that changes or sends something. Throws if it fails, or if it is unknown.
+void run_change(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
+  lifering::monitor monitor(cluster);
+  lifering::messenger messenger(cluster);
+  lifering::keyring& keys = *monitor.settings().keys;
+  if (command == "set-meta") return cluster.update({.metadata = std::string(rest)});
+  if (command == "set-service") return cluster.update({.service = std::string(rest)});
+  if (command == "set-weight") return cluster.update({.weight = read_weight(rest)});
+  if (command == "ready") return cluster.serve();
+  if (command == "drain") return cluster.drain();
+  if (command == "health") return monitor.set_health(read_health(rest));
+  if (command == "suspect") return monitor.suspect(rest).or_throw();
+  if (command == "forget") return monitor.forget(rest).or_throw();
+  if (command == "send") return send_message(messenger, rest, false);
+  if (command == "send-reliably") return send_message(messenger, rest, true);
+  if (command == "broadcast") return messenger.broadcast(std::string(rest)).or_throw();
+  if (command == "key") return change_encryption_keys(keys, rest);
+  if (command == "encryption") return keys.set_mode(read_encryption_mode(rest));
+  throw bad_command((command.empty() ? "an empty line" : quote_unless_long(command)) +
+                    " is no command; lifering-agent --help lists them all");
+}
+
+/// Runs any command but `leave` and `quit`, and returns its answer. Throws if it fails.
+json answer_to(lifering::cluster& cluster, std::string_view command, std::string_view rest) {
   if (command == "owner") return owner_answer(cluster, rest);
   if (command == "owners") return owners_answer(cluster, rest);
-  if (command == "fingerprint") {
-    return json{{"fingerprint", lifering::fingerprint_text(cluster.ring().fingerprint())}};
-  }
-  if (command == "stats") return stats_answer(cluster);
-  return run_change(cluster, command, rest);
+  if (command == "agreed") return agreed_answer(cluster, rest);
+  const lifering::monitor monitor(cluster);
+  const lifering::keyring& keys = *monitor.settings().keys;
+  if (command == "members") return {{command, members_json(cluster.members())}};
+  if (command == "tombstones") return {{command, members_json(monitor.tombstones())}};
+  if (command == "agreement") return {{command, agreement_json(monitor.agreement())}};
+  if (command == "connectivity") return {{command, to_string(monitor.connectivity())}};
+  if (command == "stats") return {{command, stats_json(cluster)}};
+  if (command == "keys") return {{command, keys.ids()}, {"encryption", to_string(keys.mode())}};
+  if (command == "fingerprint")
+    return {{command, lifering::fingerprint_text(cluster.ring().fingerprint())}};
+  run_change(cluster, command, rest);
+  return {{"ok", true}};
 }
 
 }  // namespace
 
-next_step run_command(lifering::cluster& cluster, lifering::keyring& keys, std::string_view line,
-                      json& answer) {
+next_step run_command(lifering::cluster& cluster, std::string_view line, json& answer) try {
   if (line.ends_with('\r')) line.remove_suffix(1);
   line.remove_prefix(std::min(line.find_first_not_of(' '), line.size()));
-  const std::size_t space = line.find(' ');
-  const auto command = line.substr(0, space);
-  const auto rest = space == std::string_view::npos ? "" : line.substr(space + 1);
-  const bool has_more = rest.find_first_not_of(' ') != std::string_view::npos;
-  if (takes_no_argument(command) && has_more) {
-    answer = error_answer(std::string(command) + " takes nothing after it");
-    return next_step::go_on;
-  }
+  const auto [command, rest] = split_first_word(line);
+  if (takes_no_argument(command) && rest.find_first_not_of(' ') != rest.npos)
+    throw bad_command(std::string(command) + " takes nothing after it");
   if (command == "leave") return next_step::leave;
-  if (command == "quit") {
-    answer = {{"quit", true}};
-    return next_step::quit;
-  }
-  auto said = answer_about_keys(keys, command, rest);
-  if (!said) said = answer_to(cluster, command, rest);
-  if (!said) {
-    const std::string what = line.empty() ? "an empty line" : shown(command);
-    said = error_answer(what + " is no command; lifering-agent --help lists them all");
-  }
-  answer = std::move(*said);
+  answer = command == "quit" ? json{{"quit", true}} : answer_to(cluster, command, rest);
+  return command == "quit" ? next_step::quit : next_step::go_on;
+} catch (const std::runtime_error& error) {
+  answer = {{"error", error.what()}};
   return next_step::go_on;
+}
+
+std::string answer_line(std::string_view id, const json& answer) {
+  if (id.empty()) return programs::json_line(answer);
+  json object{{"id", id}};
+  for (const auto& [field, value] : answer.get_ref<const json::object_t&>())
+    object[field] = value;
+  return programs::json_line(object);
 }

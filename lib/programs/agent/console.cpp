@@ -6,17 +6,16 @@
 
 #include <array>
 #include <cerrno>
+#include <lifering/cluster/keyring.hpp>
 #include <span>
 #include <utility>
 
-#include "json.hpp"
-
 namespace {
 
-constexpr std::size_t line_max = std::size_t{1} << 20;
+constexpr std::size_t line_size_max = std::size_t{1} << 20;
 
 /// Answers are buffered up to this many bytes, to save system calls.
-constexpr std::size_t answers_max = std::size_t{1} << 16;
+constexpr std::size_t buffered_answers_max = std::size_t{1} << 16;
 
 /// Removes a leading `@ID ` from the line, and returns the ID.
 std::string_view take_id(std::string_view& line) {
@@ -41,7 +40,7 @@ console::console(lifering::cluster& cluster, output& out, bool quit_on_eof,
 
 console::~console() {
   close();
-  output::abandon();
+  output::stop_blocking();
   thread_.join();
   ::close(wakeup_);
 }
@@ -52,11 +51,12 @@ void console::close() noexcept {
 }
 
 next_step console::read_input() {
-  std::array<pollfd, 2> waits{{{STDIN_FILENO, POLLIN, 0}, {wakeup_, POLLIN, 0}}};
-  if (poll(waits.data(), waits.size(), -1) < 0 || closed_) return next_step::go_on;
+  std::array<pollfd, 2> descriptors{{{STDIN_FILENO, POLLIN, 0}, {wakeup_, POLLIN, 0}}};
+  if (poll(descriptors.data(), descriptors.size(), -1) < 0 || closed_) return next_step::go_on;
   std::array<char, 65536> buffer;
-  // A line may contain a key. If the string had to grow, a copy would stay in the freed memory.
-  input_.reserve(line_max + buffer.size());
+  // A line may contain an encryption key. If the string had to grow, a copy of that key would stay
+  // in the freed memory.
+  input_.reserve(line_size_max + buffer.size());
   const auto length = ::read(STDIN_FILENO, buffer.data(), buffer.size());
   if (length < 0 && (errno == EINTR || errno == EAGAIN)) return next_step::go_on;
   if (length <= 0) {
@@ -67,7 +67,7 @@ next_step console::read_input() {
   }
   const auto arrived = std::span(buffer).first(static_cast<std::size_t>(length));
   input_.append(arrived.data(), arrived.size());
-  lifering::wipe(arrived);  // There may be a key in it.
+  lifering::wipe(arrived);  // The input may contain an encryption key.
   return run_lines();
 }
 
@@ -80,18 +80,18 @@ next_step console::run_lines() {
     if (end == input_.npos) break;
     auto line = std::string_view(input_).substr(begin, end - begin);
     begin = end + 1;
-    if (std::exchange(skipping_, false)) continue;
-    id_ = take_id(line);
+    if (std::exchange(skipping_line_, false)) continue;
+    last_id_ = take_id(line);
     json answer;
-    step = run_command(cluster_, *lifering::monitor(cluster_).settings().keys, line, answer);
-    if (step != next_step::leave) answers += answer_line(id_, answer);
-    if (answers.size() > answers_max) out_.write(std::exchange(answers, {}));
+    step = run_command(cluster_, line, answer);
+    if (step != next_step::leave) answers += answer_line(last_id_, answer);
+    if (answers.size() > buffered_answers_max) out_.write(std::exchange(answers, {}));
   }
   lifering::wipe(std::span(input_).first(begin));
   input_.erase(0, begin);
-  if (input_.size() > line_max) {
-    if (!skipping_) answers += json_line(error_answer("the line is too long"));
-    skipping_ = true;
+  if (input_.size() > line_size_max) {
+    if (!skipping_line_) answers += answer_line("", {{"error", "the line is too long"}});
+    skipping_line_ = true;
     lifering::wipe(input_);
     input_.clear();
   }

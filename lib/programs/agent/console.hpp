@@ -9,8 +9,8 @@
 #include "commands.hpp"
 #include "output.hpp"
 
-/// Runs on a thread of its own, so that a command which waits for the network doesn't delay the
-/// handling of signals.
+/// The console runs on a thread of its own, so that a command which waits for the network doesn't
+/// delay the handling of signals.
 class console {
  public:
   /// `on_end` is called at most once, on the console's thread, after `leave`, `quit`, or the end of
@@ -18,14 +18,15 @@ class console {
   console(lifering::cluster& cluster, output& out, bool quit_on_eof,
           std::function<void(next_step)> on_end);
 
-  /// Waits for the running command. Stop the cluster first, which cancels it.
+  /// Waits for the running command to end. Stop the cluster first, which cancels that command.
   ~console();
 
-  /// Starts no further command.
+  /// Makes the console ignore all further commands.
   void close() noexcept;
 
-  /// The id of the `leave` or `quit` command, or empty. Call it only after `on_end`.
-  const std::string& last_id() const noexcept { return id_; }
+  /// The `@ID` that came with the `leave` or `quit` command, or "". Call this only after `on_end`
+  /// has been called.
+  const std::string& last_id() const noexcept { return last_id_; }
 
  private:
   next_step read_input();
@@ -34,10 +35,10 @@ class console {
   lifering::cluster& cluster_;
   output& out_;
   const bool quit_on_eof_;
-  std::string input_;
-  std::string id_;
-  bool skipping_ = false;  ///< The current line is too long, and is being discarded.
+  std::string input_;  ///< The bytes from stdin that don't make a whole line yet.
+  std::string last_id_;
+  bool skipping_line_ = false;  ///< The current line is too long, and is being discarded.
   std::atomic<bool> closed_ = false;
-  const int wakeup_;
+  const int wakeup_;  ///< An eventfd by which close() interrupts the wait for stdin.
   std::thread thread_;
 };

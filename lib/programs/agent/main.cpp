@@ -1,7 +1,6 @@
 // lifering-agent: a member of a cluster as a process of its own, for operators and tests to drive.
 #include <fcntl.h>
 #include <poll.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -10,28 +9,20 @@
 #include <chrono>
 #include <csignal>
 #include <latch>
-#include <lifering/cluster.hpp>
-#include <lifering/cluster/keyring.hpp>
+#include <lifering/cluster/json.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <memory>
 #include <span>
 #include <string>
-#include <string_view>
-#include <utility>
 #include <variant>
 #include <vector>
 
 #include "arguments.hpp"
 #include "common/escape.hpp"
 #include "common/exit_codes.hpp"
-#include "common/log.hpp"
 #include "common/service.hpp"
 #include "console.hpp"
-#include "json.hpp"
-#include "keys.hpp"
-#include "output.hpp"
 
 namespace {
 
@@ -39,7 +30,8 @@ using lifering::log_level;
 using namespace programs;
 using namespace std::chrono_literals;
 
-/// The process ends within 5 s; container runtimes usually wait 10 s between SIGTERM and SIGKILL.
+/// With this timeout the process ends within 5 s of a SIGTERM. Container runtimes usually wait 10 s
+/// before they send SIGKILL.
 constexpr auto leave_timeout = 4500ms;
 
 /// Bounds the time from SIGTERM to the exit even if a thread or a disk is stuck.
@@ -47,42 +39,40 @@ constexpr auto exit_timeout = 8s;
 
 enum class wakeup : char { none, terminate, reload, leave, quit };
 
-/// Wakes the main loop from signal handlers and other threads: a pipe to itself.
+/// Signal handlers and other threads wake the main thread by writing a `wakeup` to this pipe.
 std::array<int, 2> wake_pipe{-1, -1};
 
-void wake(wakeup why) {
-  [[maybe_unused]] const auto written = ::write(wake_pipe[1], &why, 1);
+void wake(wakeup reason) {
+  [[maybe_unused]] const auto written = ::write(wake_pipe[1], &reason, 1);
 }
 
-/// Waits for the next call of wake(). A signal may end the wait before that.
-wakeup await_wakeup() {
+/// Waits for the next call of wake(), and returns its reason. Returns `none` if a signal has
+/// interrupted the wait.
+wakeup wait_for_wakeup() {
   pollfd readable{wake_pipe[0], POLLIN, 0};
-  auto why = wakeup::none;
-  if (poll(&readable, 1, -1) <= 0) return why;
-  return ::read(wake_pipe[0], &why, 1) == 1 ? why : wakeup::none;
+  auto reason = wakeup::none;
+  if (poll(&readable, 1, -1) <= 0) return reason;
+  return ::read(wake_pipe[0], &reason, 1) == 1 ? reason : wakeup::none;
 }
 
 extern "C" void on_signal(int signal) {
   if (signal == SIGHUP) return wake(wakeup::reload);
-  std::signal(signal, SIG_DFL);  // A second one ends the process at once.
+  std::signal(signal, SIG_DFL);  // A second signal of this kind ends the process at once.
   exit_at_the_latest_in(exit_timeout);
-  output::abandon();
+  output::stop_blocking();
   wake(wakeup::terminate);
 }
 
 bool prepare_process() {
   // If stdin, stdout or stderr is closed, /dev/null takes its descriptor before a socket can. For
   // stdout it is opened read-only, so that writes still fail.
-  for (const int standard : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
-    const int mode = standard == STDERR_FILENO ? O_WRONLY : O_RDONLY;
-    if (fcntl(standard, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
+  for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
+    const int mode = descriptor == STDERR_FILENO ? O_WRONLY : O_RDONLY;
+    if (fcntl(descriptor, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
   }
   if (pipe2(wake_pipe.data(), O_NONBLOCK) != 0) return false;
   // The limit of descriptors decides how many clients may follow the ring table.
-  if (rlimit files{}; getrlimit(RLIMIT_NOFILE, &files) == 0) {
-    files.rlim_cur = files.rlim_max;
-    setrlimit(RLIMIT_NOFILE, &files);
-  }
+  raise_descriptor_limit();
   std::signal(SIGPIPE, SIG_IGN);
   std::signal(SIGTERM, on_signal);
   std::signal(SIGINT, on_signal);
@@ -90,7 +80,24 @@ bool prepare_process() {
   return true;
 }
 
-/// Prints the reason for an exit, through `sink` if the user has chosen a format for the log.
+/// Prints a new encryption key as one line. Returns the exit code.
+int print_new_key() {
+  std::array<char, lifering::key_text_size + 1> line{};
+  lifering::generate_key(std::span(line).first<lifering::key_text_size>());
+  line.back() = '\n';
+  const bool written = output().write({line.data(), line.size()});
+  lifering::wipe(line);
+  return written ? exit_ok : exit_failed;
+}
+
+/// The two fields that every event begins with: "event", and "t" in seconds since 1970.
+json event_object(std::string_view kind, std::chrono::system_clock::time_point time) {
+  const auto since_1970 = std::chrono::floor<std::chrono::microseconds>(time.time_since_epoch());
+  return {{"event", kind}, {"t", std::chrono::duration<double>(since_1970).count()}};
+}
+
+/// Prints why the program exits, and returns `exit_code`. The message goes through `sink` if the
+/// user has chosen a format for the log.
 int fail(int exit_code, std::string_view explanation, const lifering::log_sink& sink = {}) {
   sink ? sink(log_level::error, explanation)
        : write_line(STDERR_FILENO, "lifering-agent: " + escape(explanation));
@@ -100,12 +107,8 @@ int fail(int exit_code, std::string_view explanation, const lifering::log_sink& 
 /// One member, driven through stdin, signals and its control address.
 class agent {
  public:
-  explicit agent(const arguments& given)
-      : seeds_(given.seeds),
-        joins_(given.joins()),
-        quit_on_eof_(given.quit_on_eof),
-        keys_(given.options.keys),
-        cluster_(given.options) {}
+  /// The arguments must outlive the agent.
+  explicit agent(const arguments& given) : arguments_(given), cluster_(given.options) {}
 
   int run();
 
@@ -115,40 +118,38 @@ class agent {
   void print_placement_warnings();
   void print_ready();
   void join();
-  void serve(console& input);
+  void run_until_exit(console& input);
   void reload_keys();
   void leave(std::string_view id);
   void log(log_level level, std::string_view line) const {
     lifering::extension(cluster_).log(level, line);
   }
-  bool has_left() const { return cluster_.self().state == lifering::member_state::left; }
-
-  const std::vector<std::string> seeds_;
-  const bool joins_;
-  const bool quit_on_eof_;
-  const std::shared_ptr<lifering::keyring> keys_;
-  std::vector<std::string> placement_warnings_;  ///< Of the last ring. Only listeners use them.
+  const arguments& arguments_;
+  /// The warnings about the previous ring. Only the thread that calls the listeners uses them.
+  std::vector<std::string> placement_warnings_;
   output out_;
   std::atomic<bool> name_taken_ = false;
-  std::latch ready_{1};  ///< No event is printed before the line that says `ready`.
+  /// Holds back all other events until the event `ready` has been printed.
+  std::latch ready_printed_{1};
   lifering::cluster cluster_;
 };
 
 void agent::on_event(const lifering::event& event) {
-  if (const auto* now = std::get_if<lifering::connectivity_event>(&event)) {
+  if (const auto* current = std::get_if<lifering::connectivity_event>(&event)) {
     const std::string ready =
-        now->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
-    notify_service_manager(ready + "STATUS=" + std::string(to_string(now->connectivity)));
+        current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
+    notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
   }
-  // A member that takes keys while it is alone has founded a cluster, perhaps long after its join.
-  // The ring may also consist of one other member, while our first probe of it is under way.
+  // If this member is the only one, and is in the ring, it has bootstrapped a cluster, perhaps long
+  // after its join. The ring may also consist of one other member, while our first probe of that
+  // member is under way; then we are not ready yet.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
     if (!member.settings().serve_alone && ring->members == 1 &&
         ring->after.find(member.settings().name) != nullptr && cluster_.members().size() == 1)
       notify_service_manager("READY=1");
   }
-  ready_.wait();
+  ready_printed_.wait();
   out_.write(json_line(event));
   if (std::holds_alternative<lifering::ring_event>(event)) print_placement_warnings();
   if (const auto* end = std::get_if<lifering::end_event>(&event))
@@ -162,24 +163,29 @@ void agent::on_event(const lifering::event& event) {
 }
 
 /// Warns of members that the placement handles badly, for example of two servers on one address,
-/// which a placement by addresses can't tell apart. Repeats no warning about the previous ring.
+/// which a placement by addresses can't tell apart. A warning that also applied to the previous
+/// ring is not repeated.
 void agent::print_placement_warnings() {
   const auto ring = cluster_.ring().keep();
   if (ring.empty()) return;  // We have left, or no member serves.
   std::vector<lifering::ring_node> nodes;
   for (const auto* node : ring.nodes())
     nodes.push_back(*node);
-  auto found = ring.placement().warnings(nodes);
-  if (const auto unfit = ring.placement().validate(nodes)) found.push_back(unfit->text);
-  std::ranges::sort(found);
-  for (const auto& warning : found)
+  auto warnings = ring.placement().warnings(nodes);
+  if (const auto refusal = ring.placement().validate(nodes)) warnings.push_back(refusal->text);
+  std::ranges::sort(warnings);
+  for (const auto& warning : warnings)
     if (std::ranges::count(placement_warnings_, warning) == 0) log(log_level::warning, warning);
-  placement_warnings_ = std::move(found);
+  placement_warnings_ = std::move(warnings);
 }
 
 void agent::on_message(const lifering::message& message) {
-  ready_.wait();
-  out_.write(event_line(message));
+  json event = event_object("message", message.time);
+  event["from"] = message.from;
+  event["kind"] = to_string(message.kind);
+  event["text"] = message.payload;
+  ready_printed_.wait();
+  out_.write(json_line(event));
 }
 
 void agent::print_ready() {
@@ -190,19 +196,19 @@ void agent::print_ready() {
   event["bind"] = lifering::monitor(cluster_).local_address().to_string();
   event["pid"] = getpid();
   out_.write(json_line(event));
-  ready_.count_down();
+  ready_printed_.count_down();
 }
 
 void agent::join() {
-  if (!joins_) return notify_service_manager("READY=1");
+  if (!arguments_.joins()) return notify_service_manager("READY=1");
   // The library logs why a join failed, and keeps trying.
-  cluster_.join(seeds_, [alone = lifering::monitor(cluster_).settings().serve_alone](
-                            const lifering::result<std::size_t>& joined) {
-    // The first member of a cluster finds nobody to join, and must start all
-    // the same. Any other member is ready when its connectivity is `joined`.
-    const bool first =
+  cluster_.join(arguments_.seeds, [alone = lifering::monitor(cluster_).settings().serve_alone](
+                                      const lifering::result<std::size_t>& joined) {
+    // The first member of a cluster finds nobody to join, but must still report that it is ready.
+    // Any other member is ready when its connectivity becomes `joined`.
+    const bool is_first_member =
         joined ? joined.value == 0 : alone && joined.error == lifering::errc::no_seed_answered;
-    if (first) notify_service_manager("READY=1");
+    if (is_first_member) notify_service_manager("READY=1");
   });
 }
 
@@ -211,27 +217,27 @@ int agent::run() {
   lifering::messenger(cluster_).on_message(
       [this](const lifering::message& message) { on_message(message); });
   try {
-    cluster_.start(seeds_.empty() ? "" : seeds_.front());
-  } catch (const std::system_error& wrong) {
-    ready_.count_down();
+    cluster_.start(arguments_.seeds.empty() ? "" : arguments_.seeds.front());
+  } catch (const std::system_error& error) {
+    ready_printed_.count_down();
     // The options are valid, so an address that doesn't work may do so once the network is up.
-    return fail(wrong.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again,
-                wrong.what(), lifering::monitor(cluster_).settings().log);
+    return fail(error.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again,
+                error.what(), lifering::monitor(cluster_).settings().log);
   }
   const watchdog liveness(cluster_);
   print_ready();
   join();
-  console input(cluster_, out_, quit_on_eof_, [](next_step step) {
+  console input(cluster_, out_, arguments_.quit_on_eof, [](next_step step) {
     wake(step == next_step::leave ? wakeup::leave : wakeup::quit);
   });
-  serve(input);
+  run_until_exit(input);
   cluster_.stop();  // Delivers the last events.
   return name_taken_ ? exit_name_taken : exit_ok;
 }
 
-void agent::serve(console& input) {
+void agent::run_until_exit(console& input) {
   for (;;) {
-    switch (await_wakeup()) {
+    switch (wait_for_wakeup()) {
       case wakeup::reload:
         reload_keys();
         break;
@@ -249,9 +255,10 @@ void agent::serve(console& input) {
 }
 
 void agent::reload_keys() {
-  if (const auto reloaded = keys_->reload(); !reloaded)
+  lifering::keyring& keys = *arguments_.options.keys;
+  if (const auto reloaded = keys.reload(); !reloaded)
     return log(log_level::warning, "the keys stay as they were: " + reloaded.message);
-  log(log_level::info, "read the keys again: " + json_text(keys_->ids()));
+  log(log_level::info, "read the keys again: " + json_text(keys.ids()));
 }
 
 void agent::leave(std::string_view id) {
@@ -259,8 +266,8 @@ void agent::leave(std::string_view id) {
   const auto outcome = cluster_.leave(leave_timeout);
   const auto& [acknowledged, lagging] = outcome.value;
   auto error = outcome.error;
-  const bool left = has_left();
-  // A leave that came through the control address may have been first.
+  const bool left = cluster_.self().state == lifering::member_state::left;
+  // `stopped` is no error if a request to the control address has already made us leave.
   if (left && error == lifering::errc::stopped) error.clear();
   json answer{{"left", left}, {"acknowledged", acknowledged}};
   if (!lagging.empty()) answer["lagging"] = lagging;
@@ -274,10 +281,7 @@ int main(int argc, char** argv) {
   if (!prepare_process()) return fail(exit_failed, "can't make a pipe");
   const auto words = std::span<const char* const>(argv, static_cast<std::size_t>(argc));
   const bool is_keygen = words.size() > 1 && std::string_view(words[1]) == "keygen";
-  if (is_keygen && words.size() == 2) {
-    output out;
-    return generate_key_to(out) ? exit_ok : exit_failed;
-  }
+  if (is_keygen && words.size() == 2) return print_new_key();
   if (is_keygen && std::string_view(words[2]) != "--help")
     return fail(exit_usage, "keygen takes no option");
   try {

@@ -4,21 +4,21 @@
 #include <mutex>
 #include <string_view>
 
-/// A reader that stops reading blocks the writing thread until abandon(); after that, lines that
-/// can't be written at once are dropped. If writes fail, as on a full disk, lines are lost and
-/// stderr gets one warning.
+/// If the reader of stdout stops reading, write() blocks until stop_blocking() is called. After
+/// that call, lines that can't be written at once are dropped. If writes fail, as on a full disk,
+/// lines are lost and one warning is printed on stderr.
 class output {
  public:
-  /// Writes whole lines; false if any of them was lost. Safe from any thread.
+  /// Writes whole lines, and returns false if any of them was lost. Any thread may call this.
   bool write(std::string_view lines);
 
-  /// Makes write() stop blocking. Safe from any thread and from a signal handler.
-  static void abandon() noexcept;
+  /// Makes all calls of write() stop blocking. Any thread, and a signal handler, may call this.
+  static void stop_blocking() noexcept;
 
  private:
   bool write_all(std::string_view text);
 
   std::mutex mutex_;
-  bool in_line_ = false;  ///< The last write stopped in the middle of a line.
-  bool losing_ = false;   ///< The warning was printed, and no write has succeeded since.
+  bool is_mid_line_ = false;  ///< The last write stopped in the middle of a line.
+  bool has_warned_ = false;   ///< Lost lines have been reported, and no write has succeeded since.
 };

@@ -14,7 +14,7 @@ namespace memcache {
 struct arguments {
   programs::member_settings member;
   lifering::cache_node_options node{.memory = std::size_t{256} << 20, .name = "memcache"};
-  lifering::endpoint clients;
+  lifering::endpoint clients;  ///< Where memcached clients connect.
   unsigned threads = 1;
 };
 

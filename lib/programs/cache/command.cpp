@@ -8,104 +8,111 @@ namespace memcache {
 
 namespace {
 
-/// Packs up to eight truth values into a byte, the first into the lowest bit.
-char pack(std::initializer_list<bool> values) {
+/// Packs up to eight booleans into a byte, the first into the lowest bit.
+char pack_bits(std::initializer_list<bool> values) {
   unsigned bits = 0;
   for (unsigned position = 0; const bool each : values)
     bits |= unsigned{each} << position++;
   return static_cast<char>(bits);
 }
 
-/// Removes a byte that pack() has made.
-void unpack(std::string_view& bytes, std::initializer_list<bool*> values) {
+/// Removes a byte that pack_bits() has made from the front of `bytes`, and sets the booleans from
+/// it.
+void unpack_bits(std::string_view& bytes, std::initializer_list<bool*> values) {
   const unsigned bits = take_big_endian<std::uint8_t>(bytes);
   for (unsigned position = 0; bool* each : values)
     *each = (bits >> position++ & 1) != 0;
 }
 
-/// A Unix time becomes a duration here, since the clock of the key's owner may differ from ours.
-void append_expiry(std::string& request, std::int64_t expiry) {
-  const std::int64_t left = seconds_until(expiry);
-  append_big_endian(request, left == 0 && expiry != 0 ? std::int64_t{-1} : left);
+/// Appends an expiry as seconds from now, even if the client gave a Unix time, because the clock of
+/// the key's owner may differ from ours.
+void append_expiry(std::string& body, std::int64_t expiry) {
+  const std::int64_t seconds = seconds_until(expiry);
+  append_big_endian(body, seconds == 0 && expiry != 0 ? std::int64_t{-1} : seconds);
 }
 
 }  // namespace
 
-std::string encode(const command& asked) {
-  std::string request{static_cast<char>(asked.name), pack({asked.creates, asked.meta.has_value()})};
-  append_big_endian(request, asked.room);
-  if (const auto& meta = asked.meta) {
-    request += pack({meta->sets_expiry, meta->invalidates, meta->drops_value, meta->peeks,
-                     meta->wants_value, meta->compares, meta->shows_old_expiry});
-    append_expiry(request, meta->created_expiry);
-    append_expiry(request, meta->recache_expiry);
+std::string encode(const command& request) {
+  std::string body{static_cast<char>(request.name),
+                   pack_bits({request.creates, request.meta.has_value()})};
+  append_big_endian(body, request.value_budget);
+  if (const auto& meta = request.meta) {
+    body += pack_bits({meta->sets_expiry, meta->invalidates, meta->drops_value,
+                       meta->keeps_lru_position, meta->wants_value, meta->checks_cas_id,
+                       meta->shows_old_expiry});
+    append_expiry(body, meta->created_expiry);
+    append_expiry(body, meta->recache_expiry);
   }
-  if (asked.name == verb::get) return request;  // The most frequent request needs no allocation.
-  append_big_endian(request, asked.flags);
-  append_expiry(request, asked.expiry);
-  append_big_endian(request, asked.unique);
-  append_big_endian(request, asked.delta);
-  append_big_endian(request, asked.initial);
+  // A get, the most frequent command, ends here so that its string needs no allocation.
+  if (request.name == verb::get) return body;
+  append_big_endian(body, request.flags);
+  append_expiry(body, request.expiry);
+  append_big_endian(body, request.cas_id);
+  append_big_endian(body, request.delta);
+  append_big_endian(body, request.initial);
+  return body;
+}
+
+command take_command(std::string_view& body) {
+  command request;
+  bool is_meta = false;
+  request.name = take_big_endian<verb>(body);
+  unpack_bits(body, {&request.creates, &is_meta});
+  request.value_budget = take_big_endian<std::uint32_t>(body);
+  if (is_meta) {
+    meta_options& meta = request.meta.emplace();
+    unpack_bits(body,
+                {&meta.sets_expiry, &meta.invalidates, &meta.drops_value, &meta.keeps_lru_position,
+                 &meta.wants_value, &meta.checks_cas_id, &meta.shows_old_expiry});
+    meta.created_expiry = take_big_endian<std::int64_t>(body);
+    meta.recache_expiry = take_big_endian<std::int64_t>(body);
+  }
+  if (request.name == verb::get) return request;
+  request.flags = take_big_endian<std::uint32_t>(body);
+  request.expiry = take_big_endian<std::int64_t>(body);
+  request.cas_id = take_big_endian<std::uint64_t>(body);
+  request.delta = take_big_endian<std::uint64_t>(body);
+  request.initial = take_big_endian<std::uint64_t>(body);
   return request;
 }
 
-command take_command(std::string_view& request) {
-  command asked;
-  bool is_meta = false;
-  asked.name = take_big_endian<verb>(request);
-  unpack(request, {&asked.creates, &is_meta});
-  asked.room = take_big_endian<std::uint32_t>(request);
-  if (is_meta) {
-    meta_options& meta = asked.meta.emplace();
-    unpack(request, {&meta.sets_expiry, &meta.invalidates, &meta.drops_value, &meta.peeks,
-                     &meta.wants_value, &meta.compares, &meta.shows_old_expiry});
-    meta.created_expiry = take_big_endian<std::int64_t>(request);
-    meta.recache_expiry = take_big_endian<std::int64_t>(request);
-  }
-  if (asked.name == verb::get) return asked;
-  asked.flags = take_big_endian<std::uint32_t>(request);
-  asked.expiry = take_big_endian<std::int64_t>(request);
-  asked.unique = take_big_endian<std::uint64_t>(request);
-  asked.delta = take_big_endian<std::uint64_t>(request);
-  asked.initial = take_big_endian<std::uint64_t>(request);
-  return asked;
-}
-
-std::string encode(const answer& given) {
+std::string encode(const answer& response) {
   std::string bytes;
-  bytes.reserve(2 + sizeof given.flags + sizeof given.unique +
-                (given.details ? sizeof *given.details : 0) + given.data.size());
-  bytes += static_cast<char>(given.result);
-  bytes += pack({given.marks.is_stale, given.marks.has_winner, given.details.has_value()});
-  append_big_endian(bytes, given.flags);
-  append_big_endian(bytes, given.unique);
-  if (const auto& details = given.details) {
+  bytes.reserve(2 + sizeof response.flags + sizeof response.cas_id +
+                (response.details ? sizeof *response.details : 0) + response.data.size());
+  bytes += static_cast<char>(response.result);
+  bytes += pack_bits(
+      {response.marks.is_stale, response.marks.is_being_recached, response.details.has_value()});
+  append_big_endian(bytes, response.flags);
+  append_big_endian(bytes, response.cas_id);
+  if (const auto& details = response.details) {
     append_big_endian(bytes, details->seconds_left);
     append_big_endian(bytes, details->seconds_idle);
     append_big_endian(bytes, details->size);
-    bytes += pack({details->was_read, details->wins});
+    bytes += pack_bits({details->was_read, details->must_recache});
   }
-  bytes += given.data;
+  bytes += response.data;
   return bytes;
 }
 
 answer decode_answer(std::string_view bytes) {
-  answer given;
+  answer response;
   bool has_details = false;
-  given.result = take_big_endian<outcome>(bytes);
-  if (given.result > outcome::last) return {.result = outcome::failed, .data = "unknown answer"};
-  unpack(bytes, {&given.marks.is_stale, &given.marks.has_winner, &has_details});
-  given.flags = take_big_endian<std::uint32_t>(bytes);
-  given.unique = take_big_endian<std::uint64_t>(bytes);
+  response.result = take_big_endian<outcome>(bytes);
+  if (response.result > outcome::last) return {.result = outcome::failed, .data = "unknown answer"};
+  unpack_bits(bytes, {&response.marks.is_stale, &response.marks.is_being_recached, &has_details});
+  response.flags = take_big_endian<std::uint32_t>(bytes);
+  response.cas_id = take_big_endian<std::uint64_t>(bytes);
   if (has_details) {
-    entry_details& details = given.details.emplace();
+    entry_details& details = response.details.emplace();
     details.seconds_left = take_big_endian<std::int64_t>(bytes);
     details.seconds_idle = take_big_endian<std::uint32_t>(bytes);
     details.size = take_big_endian<std::uint32_t>(bytes);
-    unpack(bytes, {&details.was_read, &details.wins});
+    unpack_bits(bytes, {&details.was_read, &details.must_recache});
   }
-  given.data = bytes;
-  return given;
+  response.data = bytes;
+  return response;
 }
 
 std::int64_t seconds_until(std::int64_t expiry) {
@@ -118,6 +125,12 @@ std::string_view take_word(std::string_view& text) {
   const std::string_view word = text.substr(0, text.find(' '));
   text.remove_prefix(word.size());
   return word;
+}
+
+std::string_view take_line(std::string_view& text) {
+  const std::string_view line = text.substr(0, text.find('\n'));
+  text.remove_prefix(std::min(line.size() + 1, text.size()));
+  return line;
 }
 
 }  // namespace memcache

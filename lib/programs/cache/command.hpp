@@ -1,5 +1,5 @@
 // memcached's commands and their answers, whichever protocol the client speaks, and the form in
-// which they travel between instances.
+// which they travel between members.
 #pragma once
 
 #include <cstdint>
@@ -12,10 +12,12 @@
 
 namespace memcache {
 
-inline constexpr std::size_t key_max = 250;
-inline constexpr std::size_t item_max = 1 << 20;
+inline constexpr std::size_t key_size_max = 250;
+inline constexpr std::size_t value_size_max = 1 << 20;
 
 // clang-format off
+/// The kinds of command. `gat` is "get and touch". The order matters: `command` tests for ranges of
+/// these values, and members send them to each other as numbers.
 enum class verb : std::uint8_t {
   get, gat,
   set, add, replace, append, prepend, cas,
@@ -27,15 +29,18 @@ enum class verb : std::uint8_t {
 enum class outcome : std::uint8_t {
   done,
   not_found,
-  exists,  ///< An add found an entry, or the entry's unique isn't the expected one.
+  exists,  ///< An add has found an entry, or the entry's CAS id isn't the expected one.
   not_stored,
   not_a_number,
   no_memory,
-  needs_room,   ///< Nothing was done, because the value exceeds `command::room`. No client sees it.
-  needs_write,  ///< Nothing was done, because this get has to change the entry. No client sees it.
-  failed,       ///< The cluster couldn't execute the command.
+  /// Internal: the value is larger than `command::value_budget`, so the connection has to reserve
+  /// more memory and repeat the retrieval.
+  over_budget,
+  /// Internal: this get has to change the entry, so the connection has to repeat it as a write.
+  needs_write,
+  failed,  ///< The cluster couldn't execute the command.
 
-  // The command itself is wrong.
+  // The remaining outcomes mean that the client's command is malformed.
   too_large,
   unknown_command,
   bad_format,
@@ -44,7 +49,7 @@ enum class outcome : std::uint8_t {
   bad_data,
   bad_flag,
   repeated_flag,
-  bad_token,
+  bad_argument,
   bad_mode,
   bad_key,
   opaque_too_long,
@@ -52,93 +57,105 @@ enum class outcome : std::uint8_t {
   last = line_too_long
 };
 
-/// What only the meta commands can ask for.
+/// The options that only memcached's meta commands (mg, ms, md and ma) have.
 struct meta_options {
-  bool sets_expiry = false;  ///< `command::expiry` applies to an entry that exists, too.
-  /// The entry is marked as stale instead of being erased, or instead of a refusal because the
-  /// given unique is too old.
+  bool sets_expiry = false;  ///< Flag T: `command::expiry` also applies to an existing entry.
+  /// Flag I: a delete marks the entry as stale instead of erasing it. A store whose CAS id is too
+  /// old stores a stale entry instead of being refused.
   bool invalidates = false;
-  bool compares = false;  ///< The entry's unique must be `command::unique`, even if that is 0.
-  bool shows_old_expiry = false;    ///< A retrieval has asked for the lifetime before setting it.
-  bool drops_value = false;         ///< The entry stays, with an empty value.
-  bool peeks = false;               ///< The retrieval doesn't count as a use of the entry.
-  bool wants_value = false;         ///< Otherwise the answer has only the value's size.
-  std::int64_t created_expiry = 0;  ///< For an entry that the command `creates`.
-  /// The client wins the right to recache an entry that expires before this. 0 is never.
+  /// Flag C of a delete: the entry's CAS id must be `command::cas_id`, even if that is 0.
+  bool checks_cas_id = false;
+  /// Flag t came before flag T, so the reply shows the time to live from before the change.
+  bool shows_old_expiry = false;
+  bool drops_value = false;  ///< Flag x: a delete keeps the entry, with an empty value.
+  /// Flag u: the retrieval doesn't count as a use of the entry.
+  bool keeps_lru_position = false;
+  bool wants_value = false;         ///< Flag v: the answer has the value, and not only its size.
+  std::int64_t created_expiry = 0;  ///< Flag N: the expiry of an entry that the command creates.
+  /// Flag R: if the entry expires sooner than this, the client is told to recache it. 0 is never.
   std::int64_t recache_expiry = 0;
 
-  // The rest concerns the client's connection only.
+  // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
   bool has_encoded_key = false;  ///< The client has sent the key in base64.
   std::string reply_flags{};     ///< The flags that the reply fills in, separated by spaces.
 };
 
 struct command {
   verb name = verb::noop;
-  std::string key{};  ///< For `stats`, the group of figures.
+  std::string key{};  ///< For `stats`, the group of statistics that the client asks for.
   std::uint32_t flags = 0;
-  std::int64_t expiry = 0;    ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
-  std::uint64_t unique = 0;   ///< What the entry's unique must be. Except with `cas`, 0 means any.
-  std::uint64_t delta = 0;    ///< Of incr and decr.
-  bool creates = false;       ///< Whether incr, decr and a meta get create a missing entry,
-  std::uint64_t initial = 0;  ///< and with which value.
-  std::uint32_t room = 0;     ///< The largest value for which the asking instance has memory.
+  std::int64_t expiry = 0;  ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
+  /// The CAS id that the entry must have. Except with `cas`, 0 means any.
+  std::uint64_t cas_id = 0;
+  std::uint64_t delta = 0;  ///< The amount by which incr and decr change the value.
+  /// Whether incr, decr or a meta get creates an entry that is missing.
+  bool creates = false;
+  std::uint64_t initial = 0;  ///< The value of an entry that incr or decr creates.
+  /// The size of the largest value for which the client's connection has reserved memory.
+  std::uint32_t value_budget = 0;
   std::optional<meta_options> meta{};  ///< Only for a meta command.
 
-  // The rest concerns the client's connection only.
-  std::uint64_t data_size = 0;      ///< Bytes that follow the command on the connection.
-  outcome refusal = outcome::done;  ///< Anything else is the answer to a wrong command.
-  bool quiet = false;
-  bool shows_unique = false;  ///< Text protocol: gets and gats.
+  // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
+  std::uint64_t data_size = 0;  ///< Bytes that follow the command on the connection.
+  /// If this isn't `done`, the command is refused with that error.
+  outcome refusal = outcome::done;
+  bool quiet = false;         ///< The client wants no reply in the usual case, as with "noreply".
+  bool shows_cas_id = false;  ///< Text protocol: the command is gets or gats.
   std::uint8_t opcode = 0;    ///< Binary protocol: repeated in the reply.
   std::uint32_t opaque = 0;   ///< Binary protocol: repeated in the reply.
 
   bool retrieves() const { return name <= verb::gat; }
   bool stores() const { return name >= verb::set && name <= verb::cas; }
-  bool counts() const { return name == verb::incr || name == verb::decr; }
+  bool is_arithmetic() const { return name == verb::incr || name == verb::decr; }
   bool has_key() const { return name <= verb::erase; }
 };
 
-/// The state of an entry in the meta protocol's scheme against stampedes.
+/// The marks by which the meta commands let only one client reload an entry from its database.
 struct recache_marks {
-  bool is_stale = false;    ///< It has been invalidated.
-  bool has_winner = false;  ///< A client has been told to fetch the value anew.
+  bool is_stale = false;           ///< The entry has been invalidated.
+  bool is_being_recached = false;  ///< A client has been told to reload the value.
 };
 
-/// What only the meta commands can ask about an entry.
+/// The facts about an entry that only the meta commands can ask for.
 struct entry_details {
-  std::int64_t seconds_left = -1;  ///< -1 if it doesn't expire.
+  std::int64_t seconds_left = -1;  ///< The time to live, or -1 if the entry doesn't expire.
   std::uint32_t seconds_idle = 0;
   std::uint32_t size = 0;
   bool was_read = false;
-  /// This client is the one that is to fetch the value anew, or that has created the counter.
-  bool wins = false;
+  /// Flag W: this client is the one that has to reload the value. For incr and decr: this command
+  /// has created the counter.
+  bool must_recache = false;
 };
 
 struct answer {
   outcome result = outcome::done;
   std::uint32_t flags = 0;
-  std::uint64_t unique = 0;
+  std::uint64_t cas_id = 0;
   recache_marks marks{};
   std::optional<entry_details> details{};  ///< Only for a meta command.
-  /// The value. For `needs_room` its size in digits, for `failed` the reason, and for `stats` lines
-  /// of a name, a space and a figure.
+  /// Usually the entry's value. For `over_budget` it is the value's size in decimal digits, for
+  /// `failed` the reason, and for `stats` lines of the form "NAME NUMBER".
   std::string_view data{};
 };
 
-/// The request for the key's owner, to which the data of a storage command is appended.
-std::string encode(const command& asked);
-/// Removes a command from the request, which leaves the data. Its times are seconds from now.
-command take_command(std::string_view& request);
+/// Encodes a command for the key's owner. For a storage command, the caller appends the value.
+std::string encode(const command& request);
+/// Decodes the command at the front of `body` and removes it, which leaves the value of a storage
+/// command. All expiries of the result are seconds from now.
+command take_command(std::string_view& body);
 
-std::string encode(const answer& given);
-/// The result refers to `bytes`.
+std::string encode(const answer& response);
+/// The `data` of the result points into `bytes`.
 answer decode_answer(std::string_view bytes);
 
-/// Negative for an expiry in the past.
+/// Converts an expiry in memcached's format to seconds from now. Negative for a time in the past.
 std::int64_t seconds_until(std::int64_t expiry);
 
-/// Removes the first word and returns it; empty at the end.
+/// Removes the first word from the text, and returns it. Returns "" if no word is left.
 std::string_view take_word(std::string_view& text);
+
+/// Removes the first line from the text, and returns it without its line feed.
+std::string_view take_line(std::string_view& text);
 
 using lifering::base::parse_number;
 
@@ -147,7 +164,7 @@ void append_big_endian(std::string& bytes, Number value) {
   lifering::base::append_big_endian(bytes, static_cast<std::uint64_t>(value), sizeof value);
 }
 
-/// Removes a number from the front. Returns 0 if `bytes` is too short.
+/// Removes a big-endian number from the front of `bytes`. Returns 0 if `bytes` is too short.
 template <class Number>
 Number take_big_endian(std::string_view& bytes) {
   if (bytes.size() < sizeof(Number)) return Number{};

@@ -17,16 +17,17 @@ time_point deadline_of(std::int64_t expiry) {
   return item_store::clock::now() + std::chrono::seconds{expiry};
 }
 
-/// The end of an entry that the command changes, but doesn't replace.
-time_point deadline_after(const command& asked, time_point before) {
-  return asked.meta && asked.meta->sets_expiry ? deadline_of(asked.expiry) : before;
+/// When an entry expires after a command that changes it, but doesn't replace it.
+time_point deadline_after_change(const command& request, time_point old_expiry) {
+  return request.meta && request.meta->sets_expiry ? deadline_of(request.expiry) : old_expiry;
 }
 
 entry_details details_of(const answer& item, time_point expires) {
   entry_details details{.size = static_cast<std::uint32_t>(item.data.size())};
   if (expires != item_store::never) {
-    const auto left = std::chrono::ceil<std::chrono::seconds>(expires - item_store::clock::now());
-    details.seconds_left = std::max<std::int64_t>(left.count(), 0);
+    const auto time_left =
+        std::chrono::ceil<std::chrono::seconds>(expires - item_store::clock::now());
+    details.seconds_left = std::max<std::int64_t>(time_left.count(), 0);
   }
   return details;
 }
@@ -47,32 +48,32 @@ std::size_t resident_bytes() {
 item_store::item_store(std::size_t bytes_max)
     : memory_store(bytes_max),
       bytes_max_(bytes_max),
-      last_unique_(std::uint64_t{std::random_device()()} << 30) {}
+      last_cas_id_(std::uint64_t{std::random_device()()} << 30) {}
 
-std::string item_store::read(shard_id shard, std::string_view key, std::string_view request) {
-  const command asked = take_command(request);
-  if (asked.meta) return meta_get(shard, key, asked, false);
+std::string item_store::read(shard_id shard, std::string_view key, std::string_view body) {
+  const command request = take_command(body);
+  if (request.meta) return meta_get(shard, key, request, false);
   const auto found = find(shard, key);
   if (!found) return failure(outcome::not_found);
   const std::size_t size = decode_answer(found->value).data.size();
-  if (size > asked.room) return failure(outcome::needs_room, std::to_string(size));
+  if (size > request.value_budget) return failure(outcome::over_budget, std::to_string(size));
   return std::string(found->value);
 }
 
-std::string item_store::write(shard_id shard, std::string_view key, std::string_view request) {
-  std::string_view data = request;
-  command asked = take_command(data);
-  asked.key = key;
-  if (asked.name == verb::gat) {
-    if (asked.meta) return meta_get(shard, key, asked, true);
-    std::string response = read(shard, key, request);
-    if (decode_answer(response).result == outcome::done) {
-      put(shard, key, response, deadline_of(asked.expiry));
+std::string item_store::write(shard_id shard, std::string_view key, std::string_view body) {
+  std::string_view data = body;
+  command request = take_command(data);
+  request.key = key;
+  if (request.name == verb::gat) {
+    if (request.meta) return meta_get(shard, key, request, true);
+    std::string encoded = read(shard, key, body);
+    if (decode_answer(encoded).result == outcome::done) {
+      put(shard, key, encoded, deadline_of(request.expiry));
     }
-    return response;
+    return encoded;
   }
   const auto found = find(shard, key);
-  return found ? change(shard, asked, data, *found) : create(shard, asked, data);
+  return found ? change(shard, request, data, *found) : create(shard, request, data);
 }
 
 void item_store::restore(shard_id shard, std::string_view key,
@@ -81,153 +82,159 @@ void item_store::restore(shard_id shard, std::string_view key,
   memory_store::restore(shard, key, saved);
 }
 
-// Of all clients that find an entry missing, stale or about to expire, the first one wins the right
-// to fetch its value anew. The entry remembers that, so only such a get has to be a write.
-std::string item_store::meta_get(shard_id shard, std::string_view key, const command& asked,
+// Of all clients that find an entry missing, stale or about to expire, only the first is told to
+// reload its value. That is recorded in the entry, so only that client's get has to be a write.
+std::string item_store::meta_get(shard_id shard, std::string_view key, const command& request,
                                  bool may_write) {
-  const meta_options& meta = *asked.meta;
-  const auto found = peek(shard, key);  // It counts as a use only if we answer.
-  if (!found && !asked.creates) return failure(outcome::not_found);
+  const meta_options& meta = *request.meta;
+  const auto found = peek(shard, key);  // Unlike find(), this doesn't mark the entry as used.
+  if (!found && !request.creates) return failure(outcome::not_found);
   answer item = found ? decode_answer(found->value) : answer{};
-  if (meta.wants_value && item.data.size() > asked.room)
-    return failure(outcome::needs_room, std::to_string(item.data.size()));
+  if (meta.wants_value && item.data.size() > request.value_budget)
+    return failure(outcome::over_budget, std::to_string(item.data.size()));
 
-  const time_point before = found ? found->expires : deadline_of(meta.created_expiry);
-  const time_point expires = deadline_after(asked, before);
-  const bool ends_soon = meta.recache_expiry != 0 && expires < deadline_of(meta.recache_expiry);
-  entry_details details = details_of(item, meta.shows_old_expiry ? before : expires);
-  details.wins = !item.marks.has_winner && (!found || item.marks.is_stale || ends_soon);
-  if (details.wins && !may_write) return failure(outcome::needs_write);
+  const time_point old_expiry = found ? found->expires : deadline_of(meta.created_expiry);
+  const time_point expires = deadline_after_change(request, old_expiry);
+  const bool expires_soon = meta.recache_expiry != 0 && expires < deadline_of(meta.recache_expiry);
+  entry_details details = details_of(item, meta.shows_old_expiry ? old_expiry : expires);
+  details.must_recache =
+      !item.marks.is_being_recached && (!found || item.marks.is_stale || expires_soon);
+  if (details.must_recache && !may_write) return failure(outcome::needs_write);
   if (found) {
     const auto idle = std::chrono::floor<std::chrono::seconds>(clock::now() - found->last_used);
     details.seconds_idle = static_cast<std::uint32_t>(std::max<std::int64_t>(idle.count(), 0));
     details.was_read = found->was_found;
   } else {
-    item.unique = ++last_unique_;
+    item.cas_id = ++last_cas_id_;
     limit_fragmentation(key.size());
   }
-  std::string response = encode(answer{.flags = item.flags,
-                                       .unique = item.unique,
-                                       .marks = item.marks,
-                                       .details = details,
-                                       .data = meta.wants_value ? item.data : ""});
-  if (details.wins || meta.sets_expiry) {
-    item.marks.has_winner = item.marks.has_winner || details.wins;
+  std::string encoded = encode(answer{.flags = item.flags,
+                                      .cas_id = item.cas_id,
+                                      .marks = item.marks,
+                                      .details = details,
+                                      .data = meta.wants_value ? item.data : ""});
+  if (details.must_recache || meta.sets_expiry) {
+    item.marks.is_being_recached = item.marks.is_being_recached || details.must_recache;
     put(shard, key, encode(item), expires);
-    if (details.was_read) find(shard, key);  // The new entry counts as read too.
+    if (details.was_read) find(shard, key);  // Marks the rewritten entry as read again.
   }
-  if (!meta.peeks) find(shard, key);
-  return response;
+  if (!meta.keeps_lru_position) find(shard, key);
+  return encoded;
 }
 
-std::string item_store::invalidate(shard_id shard, const command& asked, entry old) {
-  answer item = asked.meta->drops_value ? answer{} : decode_answer(old.value);
-  item.marks = {.is_stale = asked.meta->invalidates};
+std::string item_store::invalidate(shard_id shard, const command& request, entry old) {
+  answer item = request.meta->drops_value ? answer{} : decode_answer(old.value);
+  item.marks = {.is_stale = request.meta->invalidates};
   const std::string value(item.data);  // put_item() may evict the old entry first.
   item.data = value;
-  return put_item(shard, asked, item, deadline_after(asked, old.expires));
+  return put_item(shard, request, item, deadline_after_change(request, old.expires));
 }
 
-std::string item_store::create(shard_id shard, const command& asked, std::string_view data) {
-  if (asked.name == verb::append || asked.name == verb::prepend) {
+std::string item_store::create(shard_id shard, const command& request, std::string_view data) {
+  if (request.name == verb::append || request.name == verb::prepend) {
     return failure(outcome::not_stored);
   }
-  if (asked.name != verb::set && asked.name != verb::add && !asked.creates) {
+  if (request.name != verb::set && request.name != verb::add && !request.creates) {
     return failure(outcome::not_found);
   }
-  if (!asked.creates)
-    return put_item(shard, asked, {.flags = asked.flags, .data = data}, deadline_of(asked.expiry));
-  const bool has_own_expiry = asked.meta && !asked.meta->sets_expiry;
-  const std::string response =
-      put_item(shard, asked, {.data = std::to_string(asked.initial)},
-               deadline_of(has_own_expiry ? asked.meta->created_expiry : asked.expiry));
-  answer made = decode_answer(response);
-  if (made.details) made.details->wins = true;
-  return encode(made);
+  if (!request.creates)
+    return put_item(shard, request, {.flags = request.flags, .data = data},
+                    deadline_of(request.expiry));
+  const bool uses_created_expiry = request.meta && !request.meta->sets_expiry;
+  const std::string encoded =
+      put_item(shard, request, {.data = std::to_string(request.initial)},
+               deadline_of(uses_created_expiry ? request.meta->created_expiry : request.expiry));
+  answer created = decode_answer(encoded);
+  if (created.details) created.details->must_recache = true;
+  return encode(created);
 }
 
-std::string item_store::change(shard_id shard, const command& asked, std::string_view data,
+std::string item_store::change(shard_id shard, const command& request, std::string_view data,
                                entry old) {
   answer item = decode_answer(old.value);
-  const bool compares =
-      asked.name == verb::cas || asked.unique != 0 || (asked.meta && asked.meta->compares);
-  if (asked.name == verb::cas && asked.meta && asked.meta->invalidates &&
-      asked.unique < item.unique) {
-    // The value is older than an invalidation, but still better than the one before.
-    const recache_marks marks{.is_stale = true, .has_winner = item.marks.has_winner};
-    return put_item(shard, asked, {.flags = asked.flags, .marks = marks, .data = data},
+  const bool checks_cas_id = request.name == verb::cas || request.cas_id != 0 ||
+                             (request.meta && request.meta->checks_cas_id);
+  if (request.name == verb::cas && request.meta && request.meta->invalidates &&
+      request.cas_id < item.cas_id) {
+    // The client loaded this value before the entry was invalidated. It is stored as stale, because
+    // it is still newer than the value that it replaces.
+    const recache_marks marks{.is_stale = true, .is_being_recached = item.marks.is_being_recached};
+    return put_item(shard, request, {.flags = request.flags, .marks = marks, .data = data},
                     old.expires);
   }
-  if (asked.name == verb::add || (compares && asked.unique != item.unique)) {
+  if (request.name == verb::add || (checks_cas_id && request.cas_id != item.cas_id)) {
     return failure(outcome::exists);
   }
   std::string value;
-  if (asked.name != verb::touch && !asked.counts()) item.marks = {};
-  switch (asked.name) {
+  if (request.name != verb::touch && !request.is_arithmetic()) item.marks = {};
+  switch (request.name) {
     case verb::erase:
-      if (asked.meta && (asked.meta->invalidates || asked.meta->drops_value))
-        return invalidate(shard, asked, old);
-      erase(shard, asked.key);
+      if (request.meta && (request.meta->invalidates || request.meta->drops_value))
+        return invalidate(shard, request, old);
+      erase(shard, request.key);
       return encode(answer{});
     case verb::touch:
-      put(shard, asked.key, std::string(old.value), deadline_of(asked.expiry));
-      return encode(answer{.flags = item.flags, .unique = item.unique});
+      put(shard, request.key, std::string(old.value), deadline_of(request.expiry));
+      return encode(answer{.flags = item.flags, .cas_id = item.cas_id});
     case verb::append:
     case verb::prepend:
-      if (item.data.size() + data.size() > item_max) return failure(outcome::not_stored);
+      if (item.data.size() + data.size() > value_size_max) return failure(outcome::not_stored);
       value = item.data;
-      item.data = value.insert(asked.name == verb::append ? value.size() : 0, data);
-      return put_item(shard, asked, item, old.expires);
+      item.data = value.insert(request.name == verb::append ? value.size() : 0, data);
+      return put_item(shard, request, item, old.expires);
     case verb::incr:
     case verb::decr: {
       std::uint64_t count = 0;
       if (!parse_number(take_word(item.data), count)) return failure(outcome::not_a_number);
-      count = asked.name == verb::incr ? count + asked.delta : count - std::min(count, asked.delta);
+      count = request.name == verb::incr ? count + request.delta
+                                         : count - std::min(count, request.delta);
       item.data = value = std::to_string(count);
-      return put_item(shard, asked, item, deadline_after(asked, old.expires));
+      return put_item(shard, request, item, deadline_after_change(request, old.expires));
     }
     default:
-      return put_item(shard, asked, {.flags = asked.flags, .data = data},
-                      deadline_of(asked.expiry));
+      return put_item(shard, request, {.flags = request.flags, .data = data},
+                      deadline_of(request.expiry));
   }
 }
 
-std::string item_store::put_item(shard_id shard, const command& asked, answer item,
+std::string item_store::put_item(shard_id shard, const command& request, answer item,
                                  clock::time_point expires) {
-  limit_fragmentation(asked.key.size() + item.data.size());
-  item.unique = ++last_unique_;
-  if (!put(shard, asked.key, encode(item), expires)) return failure(outcome::no_memory);
-  if (asked.meta) item.details = details_of(item, expires);
-  if (!asked.counts()) item.data = {};
+  limit_fragmentation(request.key.size() + item.data.size());
+  item.cas_id = ++last_cas_id_;
+  if (!put(shard, request.key, encode(item), expires)) return failure(outcome::no_memory);
+  if (request.meta) item.details = details_of(item, expires);
+  if (!request.is_arithmetic()) item.data = {};
   return encode(item);
 }
 
-// When values become larger, they don't fit into the gaps that evicted ones leave between those
-// that stay. glibc keeps such gaps resident unless it is told to return them to the system. Even
-// then a page stays if one small entry is left in it. The entries get that much less room.
+// Lowers the store's limit while fragmentation makes the process too large. When values become
+// larger, they don't fit into the gaps that evicted entries leave. glibc keeps such gaps resident
+// unless it is told to return them to the system, and even then a page stays resident if one small
+// entry is left in it.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
-  bytes_written += 128;  // About an entry's overhead.
+  bytes_written += 128;  // The approximate overhead of one entry.
   const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
-  const usage now = used();
+  const usage in_use = used();
   written_since_check_ += bytes_written;
   if (written_since_check_ >= headroom / 16) {
     written_since_check_ = 0;
 #if defined(__GLIBC__)
     if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
-    // The process can grow without a write, when clients connect or when a move lists the keys of a
-    // shard. A client can put all keys into one shard.
-    const std::size_t key_list = now.key_bytes + now.entries * sizeof(std::string);
+    // Keep a reserve, because the process can grow without a write: when clients connect, or when a
+    // shard moves and its keys are listed. A client can put all keys into one shard.
+    const std::size_t key_list = in_use.key_bytes + in_use.entries * sizeof(std::string);
     const std::size_t needed = resident_bytes() + std::max(key_list, headroom / 4);
     const std::size_t allowed = bytes_max_ + headroom / 8 * 7;
     if (needed > allowed) {
-      limit_ = std::max(now.bytes - std::min(now.bytes, (needed - allowed) / 2), bytes_max_ / 16);
+      limit_ =
+          std::max(in_use.bytes - std::min(in_use.bytes, (needed - allowed) / 2), bytes_max_ / 16);
     } else {
       limit_ = std::min(limit_ + (allowed - needed) / 2, bytes_max_);
     }
   }
   // We approach a lower limit in steps, so that no single write has to evict very much.
-  set_limit(std::max(limit_, now.bytes - std::min(now.bytes, bytes_written)));
+  set_limit(std::max(limit_, in_use.bytes - std::min(in_use.bytes, bytes_written)));
 }
 
 }  // namespace memcache

@@ -1,4 +1,4 @@
-// lifering-cache: any number of instances act as one memcached. See examples/guide/http.md.
+// lifering-cache: any number of members act as one memcached. See examples/guide/http.md.
 #include <signal.h>
 #include <unistd.h>
 
@@ -10,7 +10,6 @@
 #include "arguments.hpp"
 #include "common/escape.hpp"
 #include "common/exit_codes.hpp"
-#include "common/log.hpp"
 #include "common/service.hpp"
 #include "items.hpp"
 #include "server.hpp"
@@ -22,7 +21,7 @@ using namespace std::chrono_literals;
 constexpr auto join_timeout = 3s;
 constexpr auto hand_over_timeout = 60s;
 
-/// Blocks the signals that we handle. Threads that start later inherit that.
+/// Blocks the signals that we handle, and returns them. Threads that start later inherit the mask.
 sigset_t block_signals() {
   sigset_t signals;
   sigemptyset(&signals);
@@ -32,9 +31,10 @@ sigset_t block_signals() {
   return signals;
 }
 
-/// Handles a signal that arrives within `wait`, which is under a second. False if we are to leave.
-bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
-                std::chrono::nanoseconds wait) {
+/// Waits up to `wait`, which must be under a second, for a signal, and handles it. Returns false if
+/// this member has to leave, or has left.
+bool should_keep_running(const lifering::cluster& cluster, const sigset_t& signals,
+                         std::chrono::nanoseconds wait) {
   const timespec timeout{0, static_cast<long>(wait.count())};
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
@@ -50,26 +50,29 @@ bool carries_on(const lifering::cluster& cluster, const sigset_t& signals,
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
-  // The first instance finds no seed. After a refusal, serving alone would hide the mistake.
+  // The first member finds no seed, which is no error. But if a seed has refused us, serving alone
+  // would hide the mistake.
   if (joined.error != lifering::errc::no_seed_answered) joined.or_throw();
 }
 
-/// Nobody can connect to a wildcard, so the IP address that gossip advertises stands in for it.
-/// That address may change while we run.
+/// If --clients is a wildcard, to which nobody can connect, this publishes the member's gossip IP
+/// address with the clients' port as its service address. That IP address may change while we run.
 void publish_clients_address(lifering::cluster& cluster, const memcache::arguments& given) {
   if (!given.member.options.service.empty()) return;
   const lifering::member self = cluster.self();
-  lifering::endpoint at = self.address;
-  at.port = given.clients.port;
-  if (self.service != at.to_string()) cluster.update({.service = at.to_string()});
+  lifering::endpoint address = self.address;
+  address.port = given.clients.port;
+  if (self.service != address.to_string()) cluster.update({.service = address.to_string()});
 }
 
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
-  lifering::part clients_port;  // The member is not ready while that port is closed.
+  // Keeps the member unready until the clients' port is open.
+  lifering::part client_port_readiness;
   lifering::cluster cluster(given.member.options);
-  lifering::extension(cluster).attach(clients_port, "clients");
-  lifering::extension(cluster).report(clients_port, lifering::service_report{.available = false});
+  lifering::extension(cluster).attach(client_port_readiness, "clients");
+  lifering::extension(cluster).report(client_port_readiness,
+                                      lifering::service_report{.available = false});
   cluster.start();
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.node.memory);
@@ -81,11 +84,12 @@ int run(const memcache::arguments& given) {
     const auto joining = lifering::member_phase::joining;
     return cluster.self().phase == joining && given.member.options.phase != joining;
   };
-  for (bool ready = false; carries_on(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
+  for (bool ready = false;
+       should_keep_running(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
     publish_clients_address(cluster, given);
     if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
     clients.start();
-    lifering::extension(cluster).detach(clients_port);
+    lifering::extension(cluster).detach(client_port_readiness);
     programs::notify_service_manager("READY=1");
     programs::write_line(STDOUT_FILENO, "ready");
     ready = true;
@@ -95,7 +99,8 @@ int run(const memcache::arguments& given) {
   const auto handed_over = clients.leave(hand_over_timeout);
   if (!handed_over)
     programs::write_line(STDERR_FILENO, "lifering-cache: not all entries were handed over");
-  static_cast<void>(cluster.leave(2s));  // Peers that miss the leave find the port closed.
+  // An error is harmless here: peers that miss the leave notice that the gossip port is closed.
+  static_cast<void>(cluster.leave(2s));
   return handed_over ? programs::exit_ok : programs::exit_failed;
 }
 

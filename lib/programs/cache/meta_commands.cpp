@@ -1,23 +1,24 @@
-#include "meta_commands.hpp"
-
+// The meta commands of memcached's text protocol: mg, ms, md, ma and mn. Each is a key and a list
+// of flags, which choose what it does and what its reply shows.
 #include <algorithm>
 #include <array>
-#include <cstdint>
+
+#include "protocol.hpp"
 
 namespace memcache {
 namespace {
 
-constexpr std::size_t opaque_max = 32;
+constexpr std::size_t opaque_size_max = 32;
 constexpr std::string_view base64_digits =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 struct meta_syntax {
   std::string_view word;
   verb name;
-  std::string_view flags;  ///< Beside `common_flags`.
+  std::string_view flags;  ///< The flags that the command allows beside `common_flags`.
 };
 
-/// P and L are hints for proxies, which a server ignores.
+/// The flags that all meta commands allow. P and L are hints for proxies, which a server ignores.
 constexpr std::string_view common_flags = "bkqOPL";
 /// The flags that ask for something in the reply.
 constexpr std::string_view reply_flags = "cfhklstO";
@@ -26,11 +27,11 @@ constexpr auto meta_syntaxes = std::to_array<meta_syntax>({{"mg", verb::get, "cf
                                                            {"md", verb::erase, "xCIT"},
                                                            {"ma", verb::incr, "ctvCDJMNT"}});
 
-bool has(std::string_view letters, char letter) {
+bool contains(std::string_view letters, char letter) {
   return letters.find(letter) != letters.npos;
 }
 
-/// Empty if the text is not base64.
+/// Returns "" if the text is not base64.
 std::string from_base64(std::string_view text) {
   if (text.size() % 4 != 0) return {};
   for (int padding = 0; padding < 2 && text.ends_with('='); ++padding)
@@ -38,7 +39,7 @@ std::string from_base64(std::string_view text) {
   std::string bytes;
   std::size_t bits = 0;
   for (int count = 0; const char digit : text) {
-    if (!has(base64_digits, digit)) return {};
+    if (!contains(base64_digits, digit)) return {};
     bits = (bits << 6 | base64_digits.find(digit)) & 0xffff;
     count += 6;
     if (count >= 8) bytes += static_cast<char>(bits >> (count -= 8));
@@ -59,88 +60,88 @@ std::string to_base64(std::string_view bytes) {
   return text.append((4 - text.size() % 4) % 4, '=');
 }
 
-outcome read_mode(std::string_view token, command& into) {
+outcome read_mode(std::string_view argument, command& parsed) {
   constexpr std::string_view letters = "SERAPI+D-";
   constexpr std::array verbs{verb::set,  verb::add,  verb::replace, verb::append, verb::prepend,
                              verb::incr, verb::incr, verb::decr,    verb::decr};
-  if (token.size() != 1 || !has(letters, token[0])) return outcome::bad_mode;
-  const command chosen{.name = verbs[letters.find(token[0])]};
-  if (chosen.stores() != into.stores()) return outcome::bad_mode;
-  into.name = chosen.name;
+  if (argument.size() != 1 || !contains(letters, argument[0])) return outcome::bad_mode;
+  const command chosen{.name = verbs[letters.find(argument[0])]};
+  if (chosen.stores() != parsed.stores()) return outcome::bad_mode;
+  parsed.name = chosen.name;
   return outcome::done;
 }
 
 template <class Number>
-outcome read_number(std::string_view token, auto& into) {
+outcome read_number(std::string_view argument, auto& parsed) {
   Number value = 0;
-  if (!parse_number(token, value)) return outcome::bad_token;
-  into = value;
+  if (!parse_number(argument, value)) return outcome::bad_argument;
+  parsed = value;
   return outcome::done;
 }
 
-outcome read_flag(char letter, std::string_view token, command& into) {
-  meta_options& meta = *into.meta;
-  into.quiet = into.quiet || letter == 'q';
-  into.creates = into.creates || letter == 'N';
+outcome read_flag(char letter, std::string_view argument, command& parsed) {
+  meta_options& meta = *parsed.meta;
+  parsed.quiet = parsed.quiet || letter == 'q';
+  parsed.creates = parsed.creates || letter == 'N';
   meta.has_encoded_key = meta.has_encoded_key || letter == 'b';
-  meta.peeks = meta.peeks || letter == 'u';
+  meta.keeps_lru_position = meta.keeps_lru_position || letter == 'u';
   meta.wants_value = meta.wants_value || letter == 'v';
   meta.drops_value = meta.drops_value || letter == 'x';
   meta.invalidates = meta.invalidates || letter == 'I';
   meta.sets_expiry = meta.sets_expiry || letter == 'T';
   switch (letter) {
     case 'C':
-      return read_number<std::uint64_t>(token, into.unique);
+      return read_number<std::uint64_t>(argument, parsed.cas_id);
     case 'D':
-      return read_number<std::uint64_t>(token, into.delta);
+      return read_number<std::uint64_t>(argument, parsed.delta);
     case 'F':
-      return read_number<std::uint32_t>(token, into.flags);
+      return read_number<std::uint32_t>(argument, parsed.flags);
     case 'J':
-      return read_number<std::uint64_t>(token, into.initial);
+      return read_number<std::uint64_t>(argument, parsed.initial);
     case 'M':
-      return read_mode(token, into);
+      return read_mode(argument, parsed);
     case 'N':
-      return read_number<std::int32_t>(token, meta.created_expiry);
+      return read_number<std::int32_t>(argument, meta.created_expiry);
     case 'O':
-      return token.size() < opaque_max ? outcome::done : outcome::opaque_too_long;
+      return argument.size() < opaque_size_max ? outcome::done : outcome::opaque_too_long;
     case 'R':
-      return read_number<std::int32_t>(token, meta.recache_expiry);
+      return read_number<std::int32_t>(argument, meta.recache_expiry);
     case 'T':
-      return read_number<std::int32_t>(token, into.expiry);
+      return read_number<std::int32_t>(argument, parsed.expiry);
     default:
       return outcome::done;
   }
 }
 
-outcome read_flags(std::string_view rest, std::string_view allowed, command& into) {
+outcome read_flags(std::string_view rest, std::string_view allowed, command& parsed) {
   std::string seen;
   for (std::string_view flag; !(flag = take_word(rest)).empty(); seen += flag[0]) {
-    if (!has(common_flags, flag[0]) && !has(allowed, flag[0])) return outcome::bad_flag;
-    if (has(seen, flag[0])) return outcome::repeated_flag;
-    if (const outcome read = read_flag(flag[0], flag.substr(1), into); read != outcome::done)
-      return read;
-    if (has(reply_flags, flag[0]))
-      into.meta->reply_flags.append(" ").append(flag[0] == 'O' ? flag : flag.substr(0, 1));
+    if (!contains(common_flags, flag[0]) && !contains(allowed, flag[0])) return outcome::bad_flag;
+    if (contains(seen, flag[0])) return outcome::repeated_flag;
+    if (const outcome result = read_flag(flag[0], flag.substr(1), parsed); result != outcome::done)
+      return result;
+    if (contains(reply_flags, flag[0]))
+      parsed.meta->reply_flags.append(" ").append(flag[0] == 'O' ? flag : flag.substr(0, 1));
   }
-  if (into.meta->has_encoded_key && (into.key = from_base64(into.key)).empty())
+  if (parsed.meta->has_encoded_key && (parsed.key = from_base64(parsed.key)).empty())
     return outcome::bad_key;
-  if (into.name == verb::get && into.meta->sets_expiry) into.name = verb::gat;
-  into.meta->compares = has(seen, 'C') && into.name == verb::erase;
-  into.meta->shows_old_expiry = seen.find('t') < seen.find('T');
-  if (has(seen, 'C') && (into.name == verb::set || into.name == verb::replace))
-    into.name = verb::cas;
+  if (parsed.name == verb::get && parsed.meta->sets_expiry) parsed.name = verb::gat;
+  parsed.meta->checks_cas_id = contains(seen, 'C') && parsed.name == verb::erase;
+  parsed.meta->shows_old_expiry = seen.find('t') < seen.find('T');
+  if (contains(seen, 'C') && (parsed.name == verb::set || parsed.name == verb::replace))
+    parsed.name = verb::cas;
   return outcome::done;
 }
 
-/// Empty for an error.
-std::string_view status_code(const command& asked, outcome result) {
+/// The two letters with which the reply begins, or "" if the outcome is an error.
+std::string_view status_code(const command& request, outcome result) {
   switch (result) {
     case outcome::done:
-      return asked.name == verb::noop ? "MN" : asked.meta->wants_value ? "VA" : "HD";
+      return request.name == verb::noop ? "MN" : request.meta->wants_value ? "VA" : "HD";
     case outcome::not_found:
-      return asked.retrieves() ? "EN" : asked.name == verb::replace ? "NS" : "NF";
+      return request.retrieves() ? "EN" : request.name == verb::replace ? "NS" : "NF";
     case outcome::exists:
-      return asked.name == verb::add ? "NS" : "EX";
+      return request.name == verb::add ? "NS" : "EX";
     case outcome::not_stored:
       return "NS";
     default:
@@ -148,26 +149,28 @@ std::string_view status_code(const command& asked, outcome result) {
   }
 }
 
-/// What follows the flag's letter in the reply. Nothing if the flag is left out.
-std::optional<std::string> flag_value(std::string_view flag, const command& asked,
-                                      const answer& given) {
+/// The text that follows a flag's letter in the reply. Returns nothing if the reply omits that
+/// flag.
+std::optional<std::string> reply_flag_value(std::string_view flag, const command& request,
+                                            const answer& response) {
   if (flag[0] == 'O') return std::string(flag.substr(1));
-  if (flag[0] == 'k') return asked.meta->has_encoded_key ? to_base64(asked.key) + " b" : asked.key;
-  if (flag[0] == 'c' && asked.stores()) return std::to_string(given.unique);
-  if (!given.details) return std::nullopt;
+  if (flag[0] == 'k')
+    return request.meta->has_encoded_key ? to_base64(request.key) + " b" : request.key;
+  if (flag[0] == 'c' && request.stores()) return std::to_string(response.cas_id);
+  if (!response.details) return std::nullopt;
   switch (flag[0]) {
     case 'c':
-      return std::to_string(given.unique);
+      return std::to_string(response.cas_id);
     case 'f':
-      return std::to_string(given.flags);
+      return std::to_string(response.flags);
     case 'h':
-      return given.details->was_read ? "1" : "0";
+      return response.details->was_read ? "1" : "0";
     case 'l':
-      return std::to_string(given.details->seconds_idle);
+      return std::to_string(response.details->seconds_idle);
     case 's':
-      return std::to_string(given.details->size);
+      return std::to_string(response.details->size);
     default:
-      return std::to_string(given.details->seconds_left);
+      return std::to_string(response.details->seconds_left);
   }
 }
 
@@ -178,44 +181,47 @@ std::optional<command> parse_meta_command(std::string_view name, std::string_vie
   const auto syntax = std::ranges::find(meta_syntaxes, name, &meta_syntax::word);
   if (syntax == meta_syntaxes.end()) return std::nullopt;
 
-  command asked{.name = syntax->name, .key = std::string(take_word(rest)), .delta = 1};
-  asked.meta.emplace();
-  if (asked.stores()) {
+  command request{.name = syntax->name, .key = std::string(take_word(rest)), .delta = 1};
+  request.meta.emplace();
+  if (request.stores()) {
     std::uint32_t size = 0;
     if (!parse_number(take_word(rest), size))
       return command{.name = verb::quit, .refusal = outcome::bad_format};
-    asked.data_size = std::uint64_t{size} + 2;
+    request.data_size = std::uint64_t{size} + 2;
   }
-  const bool has_key = !asked.key.empty() && asked.key.size() <= key_max;
-  const outcome read = has_key ? read_flags(rest, syntax->flags, asked) : outcome::bad_format;
-  if (read != outcome::done) return command{.data_size = asked.data_size, .refusal = read};
-  return asked;
+  const bool has_key = !request.key.empty() && request.key.size() <= key_size_max;
+  const outcome result = has_key ? read_flags(rest, syntax->flags, request) : outcome::bad_format;
+  if (result != outcome::done) return command{.data_size = request.data_size, .refusal = result};
+  return request;
 }
 
-bool append_meta_reply(const command& asked, const answer& given, std::string& output) {
-  const std::string_view code = status_code(asked, given.result);
+bool append_meta_reply(const command& request, const answer& response, std::string& output) {
+  const std::string_view code = status_code(request, response.result);
   if (code.empty()) return false;
-  // A quiet command omits the reply that needs no attention: a miss, or a change of an entry.
-  const bool has_created = given.details && given.details->wins;
-  if (asked.quiet && !has_created &&
-      given.result == (asked.retrieves() ? outcome::not_found : outcome::done))
+  // A quiet retrieval gets no reply for a miss. Any other quiet command gets none for a success,
+  // unless it has created a counter.
+  const bool has_created = response.details && response.details->must_recache;
+  if (request.quiet && !has_created &&
+      response.result == (request.retrieves() ? outcome::not_found : outcome::done))
     return true;
 
   output.append(code);
-  if (code == "VA") output.append(" ").append(std::to_string(given.data.size()));
-  std::string_view flags = asked.meta->reply_flags;
+  if (code == "VA") output.append(" ").append(std::to_string(response.data.size()));
+  std::string_view flags = request.meta->reply_flags;
   for (std::string_view flag; !(flag = take_word(flags)).empty();) {
-    if (const auto value = flag_value(flag, asked, given))
+    if (const auto value = reply_flag_value(flag, request, response))
       output.append(" ").append(1, flag[0]).append(*value);
   }
-  if (asked.retrieves() && given.details) {
-    if (given.marks.has_winner) output.append(" Z");
-    if (given.marks.is_stale) output.append(" X");
-    if (given.details->wins) output.append(" W");
+  if (request.retrieves() && response.details) {
+    if (response.marks.is_being_recached) output.append(" Z");
+    if (response.marks.is_stale) output.append(" X");
+    if (response.details->must_recache) output.append(" W");
   }
   if (code == "VA") {
-    output.reserve(output.size() + given.data.size() + 16);  // Or the end would double it.
-    output.append("\r\n").append(given.data);
+    // Without this, appending the final "\r
+    // " could double the capacity of a large string.
+    output.reserve(output.size() + response.data.size() + 16);
+    output.append("\r\n").append(response.data);
   }
   output.append("\r\n");
   return true;

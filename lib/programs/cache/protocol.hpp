@@ -10,7 +10,8 @@
 
 namespace memcache {
 
-/// A parser never needs more input at once than this. A retrieval's line may be longer.
+/// A parser never needs more buffered input than this many bytes. The line of a retrieval may be
+/// longer, because its keys are parsed one by one.
 inline constexpr std::size_t command_size_max = 2048;
 
 class protocol {
@@ -21,16 +22,27 @@ class protocol {
   /// input. If the connection must be closed, the command is `quit`.
   virtual std::optional<command> parse(std::string_view& input) = 0;
 
-  /// The bytes that end the data of a storage command. They count towards `command::data_size`.
+  /// The bytes that follow the value of a storage command. They count towards `command::data_size`.
   virtual std::string_view data_end() const = 0;
 
   /// Appends the reply to `output`, unless the command is to have none.
-  virtual void reply(const command& asked, const answer& given, std::string& output) const = 0;
+  virtual void reply(const command& request, const answer& response, std::string& output) const = 0;
 };
 
 inline constexpr char binary_request_magic = '\x80';
 
 std::unique_ptr<protocol> make_text_protocol();
 std::unique_ptr<protocol> make_binary_protocol();
+
+/// Parses a meta command of the text protocol, whose line begins with the word `name`. Returns
+/// nothing if that word names no meta command.
+///
+/// The value of a malformed `ms` is never executed as commands: the result has the `data_size` to
+/// skip, or closes the connection if that size can't be read.
+std::optional<command> parse_meta_command(std::string_view name, std::string_view rest);
+
+/// Appends the reply to a meta command, unless the command is to have none. Returns false, and
+/// appends nothing, if the answer is an error.
+bool append_meta_reply(const command& request, const answer& response, std::string& output);
 
 }  // namespace memcache

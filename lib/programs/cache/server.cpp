@@ -1,6 +1,5 @@
 #include "server.hpp"
 
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -8,76 +7,80 @@
 #include <asio/post.hpp>
 #include <ctime>
 #include <future>
-#include <lifering/detail/extension.hpp>
 
+#include "common/service.hpp"
+#include "connection.hpp"
 #include "net/sockets/listening.hpp"
-#include "session.hpp"
 
 namespace memcache {
 namespace {
 
-/// Clients get at least the resources that go with this much memory for entries.
+/// The limits for clients are derived from --memory, but never from less than this many bytes.
 constexpr std::size_t memory_floor = 16 * worker::memory_min;
-/// However busy these clients are, the node still answers its peers in time.
-constexpr std::size_t node_clients_max = 128;
+/// The cache node's thread serves at most this many clients, so that it answers other members in
+/// time however busy those clients are.
+constexpr std::size_t node_thread_clients_max = 128;
 
-/// Raises the process's limit of descriptors as far as it may, and returns the clients' share. The
-/// rest is for other instances, gossip and the control address.
+/// Raises the process's limit of descriptors, and returns how many of them clients may use. The
+/// rest is for other members, gossip and the control address.
 std::size_t descriptors_for_clients() {
-  rlimit files{};
-  ::getrlimit(RLIMIT_NOFILE, &files);
-  const rlimit raised{files.rlim_max, files.rlim_max};
-  if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
-  const auto limit = static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur, SIZE_MAX));
+  const std::size_t limit = programs::raise_descriptor_limit();
   return limit - std::min<std::size_t>(limit / 2, 2048);
 }
 
-void add_figure(std::string& text, std::string_view name, auto value) {
+void add_stat(std::string& text, std::string_view name, auto value) {
   text.append(name).append(" ").append(std::to_string(value)).append("\n");
 }
 
 }  // namespace
 
-server::server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
-               lifering::cache_detail::node_shell& node)
+server::server(const lifering::endpoint& address, unsigned threads,
+               const lifering::cluster& cluster, lifering::cache_detail::node_shell& node)
     : node_(node),
       memory_(node.settings().memory),
-      port_(at.port),
+      port_(address.port),
       clients_max_(std::min(descriptors_for_clients(),
-                            std::max(memory_, memory_floor) / 4 / session::own_memory)),
+                            std::max(memory_, memory_floor) / 4 / connection::own_memory)),
       threads_(
           std::min<std::size_t>(threads, std::max(memory_, memory_floor) / 8 / worker::memory_min)),
-      own_threads_(std::max<std::size_t>(threads_ - 1, 1)),
-      acceptor_(own_threads_[0].io),
-      accept_timer_(own_threads_[0].io),
-      flush_timer_(own_threads_[0].io) {
+      io_threads_(std::max<std::size_t>(threads_ - 1, 1)),
+      acceptor_(io_threads_[0].io),
+      accept_timer_(io_threads_[0].io),
+      flush_timer_(io_threads_[0].io) {
   lifering::endpoint bound;
-  lifering::throw_if(lifering::net::open_port({at, SOCK_STREAM, "--clients"}, acceptor_, bound));
-  const std::size_t to_lend = std::max(memory_, memory_floor) / 8 / (own_threads_.size() + 1);
-  workers_.emplace_back(node.io(), to_lend);
-  for (own_thread& each : own_threads_) {
-    workers_.emplace_back(each.io, to_lend);
+  lifering::throw_if(
+      lifering::net::open_port({address, SOCK_STREAM, "--clients"}, acceptor_, bound));
+  const std::size_t memory_per_worker =
+      std::max(memory_, memory_floor) / 8 / (io_threads_.size() + 1);
+  workers_.emplace_back(node.io(), memory_per_worker);
+  for (io_thread& each : io_threads_) {
+    workers_.emplace_back(each.io, memory_per_worker);
     each.thread = std::jthread([&each](const std::stop_token& stop) {
-      const std::stop_callback on_error(stop, [&each] { each.io.stop(); });
+      const std::stop_callback on_stop(stop, [&each] { each.io.stop(); });
       each.io.run();
     });
   }
   lifering::extension(cluster).attach(*this);
 }
 
+std::uint64_t server::count_commands(std::initializer_list<verb> verbs,
+                                     std::optional<outcome> result) const {
+  std::uint64_t total = 0;
+  for (const worker& each : workers_) {
+    for (const verb name : verbs)
+      total += each.command_count(name, result);
+  }
+  return total;
+}
+
 void server::add_metrics(std::vector<lifering::metric>& all) {
-  const auto retrievals = [this](outcome result) {
-    std::uint64_t total = 0;
-    for (const worker& each : workers_)
-      total += each.counted(verb::get, result) + each.counted(verb::gat, result);
-    return static_cast<double>(total);
-  };
-  all.push_back(
-      {"cache_hits", "Retrievals that found their key.", {}, true, retrievals(outcome::done)});
-  all.push_back(
-      {"cache_misses", "Retrievals that didn't.", {}, true, retrievals(outcome::not_found)});
-  all.push_back(
-      {"cache_clients", "Open connections of clients.", {}, false, static_cast<double>(clients())});
+  const auto hits = static_cast<double>(count_commands({verb::get, verb::gat}, outcome::done));
+  const auto misses =
+      static_cast<double>(count_commands({verb::get, verb::gat}, outcome::not_found));
+  const auto clients = static_cast<double>(client_count());
+  all.push_back({"cache_hits", "Retrievals that found their key.", {}, true, hits});
+  all.push_back({"cache_misses", "Retrievals that didn't.", {}, true, misses});
+  all.push_back({"cache_clients", "Open connections of clients.", {}, false, clients});
 }
 
 void server::start() {
@@ -99,17 +102,17 @@ lifering::result<> server::leave(std::chrono::milliseconds timeout) {
       .get();
   for (worker& each : workers_) {
     asio::post(each.io, [&each] {
-      for (session* client : std::set(each.sessions))
+      for (connection* client : std::set(each.connections))
         client->shut_down();
     });
   }
-  while (clients() != 0)
+  while (client_count() != 0)
     std::this_thread::sleep_for(std::chrono::milliseconds{1});
-  for (own_thread& each : own_threads_) {
+  for (io_thread& each : io_threads_) {
     each.work.reset();
     each.thread.join();
   }
-  // Nobody else knows of a delayed flush, and early is better than never.
+  // Only this member knows of a delayed flush_all, so it flushes now instead of never.
   if (flush_pending_) {
     const auto cleared = std::make_shared<std::promise<void>>();
     node_.clear({}, [cleared](const lifering::result<>&) { cleared->set_value(); });
@@ -118,36 +121,36 @@ lifering::result<> server::leave(std::chrono::milliseconds timeout) {
   return node_.leave(timeout);
 }
 
-std::size_t server::clients() const {
+std::size_t server::client_count() const {
   std::size_t total = 0;
   for (const worker& each : workers_)
     total += each.clients;
   return total;
 }
 
-worker& server::next_home() {
-  if (workers_[0].clients < node_clients_max) return workers_[accepted_ % threads_];
-  return workers_[1 + accepted_ % own_threads_.size()];
+worker& server::next_worker() {
+  if (workers_[0].clients < node_thread_clients_max) return workers_[accepted_ % threads_];
+  return workers_[1 + accepted_ % io_threads_.size()];
 }
 
 void server::accept() {
-  worker& home = next_home();
-  acceptor_.async_accept(home.io, [this, &home](std::error_code error, client_socket socket) {
+  worker& chosen = next_worker();
+  acceptor_.async_accept(chosen.io, [this, &chosen](std::error_code error, client_socket socket) {
     if (!acceptor_.is_open()) return;
-    if (error) {  // Most likely out of descriptors.
+    if (error) {  // Most likely the process is out of descriptors.
       accept_timer_.expires_after(std::chrono::milliseconds{50});
       return accept_timer_.async_wait([this](std::error_code) { accept(); });
     }
-    if (clients() >= clients_max_) {
+    if (client_count() >= clients_max_) {
       ++rejected_;
-      // A new socket has room for this, so the write doesn't block.
+      // The send buffer of a new socket is empty, so this short write doesn't block.
       socket.write_some(asio::buffer(std::string_view("ERROR Too many open connections\r\n")),
                         error);
     } else {
-      ++home.clients;
+      ++chosen.clients;
       ++accepted_;
-      asio::post(home.io, [this, &home, client = std::move(socket)]() mutable {
-        std::make_shared<session>(std::move(client), *this, home)->proceed();
+      asio::post(chosen.io, [this, &chosen, client = std::move(socket)]() mutable {
+        std::make_shared<connection>(std::move(client), *this, chosen)->proceed();
       });
     }
     accept();
@@ -162,7 +165,7 @@ void server::schedule_flush(std::chrono::seconds delay) {
     flush_timer_.async_wait([this](std::error_code canceled) {
       if (canceled) return;
       flush_pending_ = false;
-      node_.clear({}, posted_to(own_threads_[0].io.get_executor(),
+      node_.clear({}, posted_to(io_threads_[0].io.get_executor(),
                                 [this](const lifering::result<>& cleared) {
                                   if (!cleared) schedule_flush(std::chrono::seconds{1});
                                 }));
@@ -172,44 +175,39 @@ void server::schedule_flush(std::chrono::seconds delay) {
 
 std::optional<std::string> server::stats(std::string_view group) const {
   if (group.empty()) return general_stats();
-  if (group == "items" || group == "slabs") return "";  // There are no slab classes.
+  // Unlike memcached, this cache has no slab classes to report.
+  if (group == "items" || group == "slabs") return "";
   if (group != "settings") return std::nullopt;
   std::string text = "evictions on\ncas_enabled yes\nbinding_protocol auto-negotiate\n";
-  add_figure(text, "maxbytes", memory_);
-  add_figure(text, "maxconns", clients_max_);
-  add_figure(text, "tcpport", port_);
-  add_figure(text, "udpport", 0);
-  add_figure(text, "num_threads", threads_);
-  add_figure(text, "item_size_max", item_max);
+  add_stat(text, "maxbytes", memory_);
+  add_stat(text, "maxconns", clients_max_);
+  add_stat(text, "tcpport", port_);
+  add_stat(text, "udpport", 0);
+  add_stat(text, "num_threads", threads_);
+  add_stat(text, "item_size_max", value_size_max);
   return text;
 }
 
 std::string server::general_stats() const {
   std::string text = "version " + std::string(protocol_version) + '\n';
-  const auto add = [&](std::string_view name, auto value) { add_figure(text, name, value); };
-  const auto sum = [this](auto... which) {
-    std::uint64_t total = 0;
-    for (const worker& each : workers_)
-      total += each.counted(which...);
-    return total;
-  };
+  const auto add = [&](std::string_view name, auto value) { add_stat(text, name, value); };
   add("pid", ::getpid());
   add("uptime", (std::chrono::steady_clock::now() - started_) / std::chrono::seconds{1});
   add("time", std::time(nullptr));
   add("threads", threads_);
   add("max_connections", clients_max_);
-  add("curr_connections", clients());
+  add("curr_connections", client_count());
   add("total_connections", accepted_.load());
   add("rejected_connections", rejected_.load());
 
-  add("cmd_get", sum(verb::get) + sum(verb::gat));
-  add("cmd_set", sum(verb::set) + sum(verb::add) + sum(verb::replace) + sum(verb::append) +
-                     sum(verb::prepend) + sum(verb::cas));
-  add("cmd_touch", sum(verb::touch));
-  add("cmd_flush", sum(verb::flush));
+  add("cmd_get", count_commands({verb::get, verb::gat}));
+  add("cmd_set", count_commands({verb::set, verb::add, verb::replace, verb::append, verb::prepend,
+                                 verb::cas}));
+  add("cmd_touch", count_commands({verb::touch}));
+  add("cmd_flush", count_commands({verb::flush}));
   const auto add_hits_and_misses = [&](const std::string& name, auto... verbs) {
-    add(name + "_hits", (sum(verbs, outcome::done) + ...));
-    add(name + "_misses", (sum(verbs, outcome::not_found) + ...));
+    add(name + "_hits", count_commands({verbs...}, outcome::done));
+    add(name + "_misses", count_commands({verbs...}, outcome::not_found));
   };
   add_hits_and_misses("get", verb::get, verb::gat);
   add_hits_and_misses("delete", verb::erase);
@@ -217,7 +215,7 @@ std::string server::general_stats() const {
   add_hits_and_misses("decr", verb::decr);
   add_hits_and_misses("touch", verb::touch);
   add_hits_and_misses("cas", verb::cas);
-  add("cas_badval", sum(verb::cas, outcome::exists));
+  add("cas_badval", count_commands({verb::cas}, outcome::exists));
 
   const auto state = node_.stats();
   add("curr_items", state.entries);

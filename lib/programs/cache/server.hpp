@@ -1,5 +1,5 @@
-// Accepts clients, and spreads them over threads that each run an io_context. The first of these
-// threads is the node's own, where a request for another instance is cheapest.
+// Accepts memcached clients, and spreads them over threads that each run an io_context. The first
+// of these threads is the cache node's own, where a request to another member is cheapest.
 #pragma once
 
 #include <asio/executor_work_guard.hpp>
@@ -20,20 +20,20 @@
 
 namespace memcache {
 
-/// Clients choose their dialect by the version: this one has the meta commands. Some of
-/// them accept nothing but three numbers.
+/// The version of memcached that we claim to be. Clients choose their commands by it, and this
+/// version has the meta commands. Some clients accept nothing but three numbers here.
 inline constexpr std::string_view protocol_version = "1.6.18";
 
 class server : lifering::part {
  public:
-  /// Takes the port, but refuses clients until start(). Throws if the port can't be had.
+  /// Binds the port, but refuses clients until start(). Throws if the port can't be bound.
   ///
-  /// The node's `memory` is the limit for entries. The limits for clients are derived from it:
-  /// their connections may take a quarter as much, and the values on their way an eighth. The
-  /// number of threads is reduced if they couldn't each get enough of that eighth.
-  server(const lifering::endpoint& at, unsigned threads, const lifering::cluster& cluster,
+  /// The cache node's `memory` is the limit for entries. The limits for clients are derived from
+  /// it: their connections may take a quarter as much, and values in transit an eighth. The number
+  /// of threads is reduced if that eighth doesn't give each of them `worker::memory_min`.
+  server(const lifering::endpoint& address, unsigned threads, const lifering::cluster& cluster,
          lifering::cache_detail::node_shell& node);
-  /// Stops the node, unless leave() has done so.
+  /// Stops the cache node, unless leave() has done so.
   ~server();
 
   void start();
@@ -41,23 +41,28 @@ class server : lifering::part {
   /// node_shell::leave().
   lifering::result<> leave(std::chrono::milliseconds timeout);
 
-  // For sessions, from any thread.
+  // Connections call the next three functions, from any thread.
   lifering::cache_detail::node_shell& node() const { return node_; }
-  /// Lines of a name, a space and a figure. Nothing if there is no such group.
+  /// The statistics of a group, as lines of the form "NAME NUMBER". Returns nothing for an unknown
+  /// group.
   std::optional<std::string> stats(std::string_view group) const;
-  /// Replaces the delayed flush that is pending at this instance; 0 only cancels it.
+  /// Schedules a flush_all, and cancels the one that is pending on this member. A delay of 0 only
+  /// cancels.
   void schedule_flush(std::chrono::seconds delay);
 
  private:
-  struct own_thread {
+  struct io_thread {
     asio::io_context io{1};
     asio::executor_work_guard<executor> work{io.get_executor()};
     std::jthread thread;
   };
 
   void accept();
-  worker& next_home();
-  std::size_t clients() const;
+  worker& next_worker();
+  std::size_t client_count() const;
+  /// How many commands of these kinds all workers have answered with `result`, or with any outcome.
+  std::uint64_t count_commands(std::initializer_list<verb> verbs,
+                               std::optional<outcome> result = {}) const;
   std::string general_stats() const;
   void add_metrics(std::vector<lifering::metric>& all) override;
 
@@ -69,11 +74,12 @@ class server : lifering::part {
   std::atomic<std::uint64_t> accepted_ = 0;
   std::atomic<std::uint64_t> rejected_ = 0;
   const std::size_t threads_;
-  std::deque<own_thread> own_threads_;  ///< At least one.
-  std::deque<worker> workers_;          ///< That of the node's thread, and one for each own thread.
+  std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.
+  /// The worker of the cache node's thread, followed by one for each of `io_threads_`.
+  std::deque<worker> workers_;
   bool has_left_ = false;
 
-  // Used on the first of our own threads.
+  // The remaining fields are used only on the first of `io_threads_`.
   asio::ip::tcp::acceptor acceptor_;
   asio::steady_timer accept_timer_;
   asio::steady_timer flush_timer_;

@@ -3,7 +3,6 @@
 #include <array>
 #include <utility>
 
-#include "meta_commands.hpp"
 #include "protocol.hpp"
 
 namespace memcache {
@@ -20,45 +19,45 @@ constexpr auto verbs_by_word = std::to_array<std::pair<std::string_view, verb>>(
 // clang-format on
 
 template <class Number>
-Number take_argument(std::string_view& rest, command& into, outcome error = outcome::bad_format) {
+Number take_argument(std::string_view& rest, command& parsed, outcome error = outcome::bad_format) {
   const std::string_view word = take_word(rest);
   Number value = 0;
-  if (!parse_number(word, value)) into.refusal = word.empty() ? outcome::unknown_command : error;
+  if (!parse_number(word, value)) parsed.refusal = word.empty() ? outcome::unknown_command : error;
   return value;
 }
 
-/// What follows the first word of a command other than a retrieval.
-void parse_arguments(std::string_view rest, command& into) {
-  if (into.has_key() || into.name == verb::stats) into.key = take_word(rest);
+/// Parses what follows the first word of any command other than a retrieval.
+void parse_arguments(std::string_view rest, command& parsed) {
+  if (parsed.has_key() || parsed.name == verb::stats) parsed.key = take_word(rest);
   const bool may_be_quiet =
-      into.has_key() || into.name == verb::flush || into.name == verb::verbosity;
+      parsed.has_key() || parsed.name == verb::flush || parsed.name == verb::verbosity;
   if (may_be_quiet && rest.ends_with(" noreply")) {
-    into.quiet = true;
+    parsed.quiet = true;
     rest = rest.substr(0, rest.rfind(' '));
   }
-  if (into.stores()) {
-    into.flags = take_argument<std::uint32_t>(rest, into);
-    into.expiry = take_argument<std::int32_t>(rest, into);
-    std::string_view at_size = rest;
-    const std::uint32_t size = take_argument<std::uint32_t>(rest, into);
+  if (parsed.stores()) {
+    parsed.flags = take_argument<std::uint32_t>(rest, parsed);
+    parsed.expiry = take_argument<std::int32_t>(rest, parsed);
     // Whatever else is wrong with the line, a value that it announces must not be read as commands.
-    if (std::uint32_t same = 0; parse_number(take_word(at_size), same))
-      into.data_size = std::uint64_t{size} + 2;
-    if (into.name == verb::cas) into.unique = take_argument<std::uint64_t>(rest, into);
-  } else if (into.counts()) {
-    into.delta = take_argument<std::uint64_t>(rest, into, outcome::bad_delta);
-  } else if (into.name == verb::touch || (into.name == verb::flush && !rest.empty())) {
-    into.expiry = take_argument<std::int32_t>(rest, into, outcome::bad_expiry);
-  } else if (into.name == verb::verbosity) {
-    take_argument<std::uint64_t>(rest, into);
-  } else if (into.name == verb::version) {
+    std::string_view from_size = rest;
+    if (std::uint32_t size = 0; parse_number(take_word(from_size), size))
+      parsed.data_size = std::uint64_t{size} + 2;
+    take_argument<std::uint32_t>(rest, parsed);
+    if (parsed.name == verb::cas) parsed.cas_id = take_argument<std::uint64_t>(rest, parsed);
+  } else if (parsed.is_arithmetic()) {
+    parsed.delta = take_argument<std::uint64_t>(rest, parsed, outcome::bad_delta);
+  } else if (parsed.name == verb::touch || (parsed.name == verb::flush && !rest.empty())) {
+    parsed.expiry = take_argument<std::int32_t>(rest, parsed, outcome::bad_expiry);
+  } else if (parsed.name == verb::verbosity) {
+    take_argument<std::uint64_t>(rest, parsed);
+  } else if (parsed.name == verb::version) {
     rest = {};  // memcached ignores arguments since 1.6, and memccapable checks that.
-  } else if (into.name == verb::erase && rest == " 0") {
-    rest = {};  // Old clients send a hold time.
+  } else if (parsed.name == verb::erase && rest == " 0") {
+    rest = {};  // Old clients send "delete KEY 0", where 0 is an obsolete hold time.
   }
-  if (into.key.size() > key_max) into.refusal = outcome::bad_format;
-  if (!take_word(rest).empty() || (into.has_key() && into.key.empty())) {
-    into.refusal = outcome::unknown_command;
+  if (parsed.key.size() > key_size_max) parsed.refusal = outcome::bad_format;
+  if (!take_word(rest).empty() || (parsed.has_key() && parsed.key.empty())) {
+    parsed.refusal = outcome::unknown_command;
   }
 }
 
@@ -86,59 +85,47 @@ std::string_view success_line(verb name) {
   }
 }
 
+/// The replies with which memcached reports failures. Any other failure is "ERROR".
+constexpr auto failure_lines = std::to_array<std::pair<outcome, std::string_view>>({
+    {outcome::not_found, "NOT_FOUND"},
+    {outcome::exists, "EXISTS"},
+    {outcome::not_stored, "NOT_STORED"},
+    {outcome::not_a_number, "CLIENT_ERROR cannot increment or decrement non-numeric value"},
+    {outcome::no_memory, "SERVER_ERROR out of memory storing object"},
+    {outcome::failed, "SERVER_ERROR "},
+    {outcome::too_large, "SERVER_ERROR object too large for cache"},
+    {outcome::bad_format, "CLIENT_ERROR bad command line format"},
+    {outcome::bad_expiry, "CLIENT_ERROR invalid exptime argument"},
+    {outcome::bad_delta, "CLIENT_ERROR invalid numeric delta argument"},
+    {outcome::bad_data, "CLIENT_ERROR bad data chunk"},
+    {outcome::bad_flag, "CLIENT_ERROR invalid flag"},
+    {outcome::repeated_flag, "CLIENT_ERROR duplicate flag"},
+    {outcome::bad_argument, "CLIENT_ERROR bad token in command line format"},
+    {outcome::bad_mode, "CLIENT_ERROR invalid mode for M token"},
+    {outcome::bad_key, "CLIENT_ERROR error decoding key"},
+    {outcome::opaque_too_long, "CLIENT_ERROR opaque token too long"},
+    {outcome::line_too_long, "CLIENT_ERROR line too long"},
+});
+
 std::string_view failure_line(verb name, outcome result) {
-  const bool is_unconditional = name >= verb::set && name <= verb::prepend;
-  switch (result) {
-    case outcome::not_found:
-      return is_unconditional ? "NOT_STORED" : "NOT_FOUND";
-    case outcome::exists:
-      return is_unconditional ? "NOT_STORED" : "EXISTS";
-    case outcome::not_stored:
-      return "NOT_STORED";
-    case outcome::not_a_number:
-      return "CLIENT_ERROR cannot increment or decrement non-numeric value";
-    case outcome::no_memory:
-      return "SERVER_ERROR out of memory storing object";
-    case outcome::failed:
-      return "SERVER_ERROR ";
-    case outcome::too_large:
-      return "SERVER_ERROR object too large for cache";
-    case outcome::bad_format:
-      return "CLIENT_ERROR bad command line format";
-    case outcome::bad_expiry:
-      return "CLIENT_ERROR invalid exptime argument";
-    case outcome::bad_delta:
-      return "CLIENT_ERROR invalid numeric delta argument";
-    case outcome::bad_data:
-      return "CLIENT_ERROR bad data chunk";
-    case outcome::bad_flag:
-      return "CLIENT_ERROR invalid flag";
-    case outcome::repeated_flag:
-      return "CLIENT_ERROR duplicate flag";
-    case outcome::bad_token:
-      return "CLIENT_ERROR bad token in command line format";
-    case outcome::bad_mode:
-      return "CLIENT_ERROR invalid mode for M token";
-    case outcome::bad_key:
-      return "CLIENT_ERROR error decoding key";
-    case outcome::opaque_too_long:
-      return "CLIENT_ERROR opaque token too long";
-    case outcome::line_too_long:
-      return "CLIENT_ERROR line too long";
-    default:
-      return "ERROR";
-  }
+  // Of the storage commands, only cas tells a missing entry from an existing one.
+  const bool stores_without_cas = name >= verb::set && name <= verb::prepend;
+  if (stores_without_cas && (result == outcome::not_found || result == outcome::exists))
+    result = outcome::not_stored;
+  const auto found =
+      std::ranges::find(failure_lines, result, &std::pair<outcome, std::string_view>::first);
+  return found == failure_lines.end() ? "ERROR" : found->second;
 }
 
-/// A retrieval becomes one command for each key, and a `noop` for its END. Keys are taken as they
-/// arrive, so a line with any number of them needs no memory.
+/// A retrieval becomes one command for each key, and a `noop` that produces the final END. Keys are
+/// parsed as they arrive, so a line with any number of keys needs no extra memory.
 class text_protocol final : public protocol {
  public:
   std::optional<command> parse(std::string_view& input) override {
     if (retrieval_) return next_key(input);
     const std::size_t line_end = input.find('\n');
-    const bool is_whole = line_end != input.npos;
-    if (!is_whole && input.size() < command_size_max) return std::nullopt;
+    const bool is_whole_line = line_end != input.npos;
+    if (!is_whole_line && input.size() < command_size_max) return std::nullopt;
     std::string_view rest = input.substr(0, line_end);
     while (rest.ends_with('\r') || rest.ends_with(' '))
       rest.remove_suffix(1);
@@ -146,62 +133,66 @@ class text_protocol final : public protocol {
     const auto known =
         std::ranges::find(verbs_by_word, word, &std::pair<std::string_view, verb>::first);
 
-    command asked;
-    if (auto meta = parse_meta_command(word, rest); meta && is_whole) {
+    command request;
+    if (auto meta = parse_meta_command(word, rest); meta && is_whole_line) {
       input.remove_prefix(line_end + 1);
       return meta;
     }
     if (known == verbs_by_word.end()) {
       if (is_web_request(word, rest)) return command{.name = verb::quit};
-      asked.refusal = outcome::unknown_command;
-    } else if (asked.name = known->second; !asked.retrieves()) {
-      parse_arguments(rest, asked);
+      request.refusal = outcome::unknown_command;
+    } else if (request.name = known->second; !request.retrieves()) {
+      parse_arguments(rest, request);
     } else {
-      asked.shows_unique = word.ends_with('s');
-      if (asked.name == verb::gat) {
-        asked.expiry = take_argument<std::int32_t>(rest, asked, outcome::bad_expiry);
+      request.shows_cas_id = word.ends_with('s');
+      if (request.name == verb::gat) {
+        request.expiry = take_argument<std::int32_t>(rest, request, outcome::bad_expiry);
       }
-      if (rest.empty()) asked.refusal = outcome::unknown_command;
-      if (asked.refusal == outcome::done) {
+      if (rest.empty()) request.refusal = outcome::unknown_command;
+      if (request.refusal == outcome::done) {
         input.remove_prefix(static_cast<std::size_t>(rest.data() - input.data()));
-        retrieval_ = asked;
+        retrieval_ = request;
         return next_key(input);
       }
     }
-    if (!is_whole) return command{.name = verb::quit, .refusal = outcome::line_too_long};
+    if (!is_whole_line) return command{.name = verb::quit, .refusal = outcome::line_too_long};
     input.remove_prefix(line_end + 1);
-    if (asked.refusal == outcome::done) return asked;
-    return command{.data_size = asked.data_size, .refusal = asked.refusal, .quiet = asked.quiet};
+    if (request.refusal == outcome::done) return request;
+    return command{
+        .data_size = request.data_size, .refusal = request.refusal, .quiet = request.quiet};
   }
 
   std::string_view data_end() const override { return "\r\n"; }
 
-  void reply(const command& asked, const answer& given, std::string& output) const override {
-    if (asked.meta && append_meta_reply(asked, given, output)) return;
-    // Errors of a meta command are worded as the others are, but are never left out.
-    if (asked.quiet && !asked.meta) return;
-    if (asked.retrieves() && given.result == outcome::not_found) return;
-    if (given.result != outcome::done) {
-      output.append(failure_line(asked.name, given.result)).append(given.data);
-    } else if (asked.retrieves()) {
-      output.append("VALUE ").append(asked.key).append(" ").append(std::to_string(given.flags));
-      output.append(" ").append(std::to_string(given.data.size()));
-      if (asked.shows_unique) output.append(" ").append(std::to_string(given.unique));
-      output.reserve(output.size() + given.data.size() + 16);  // Or the end would double it.
-      output.append("\r\n").append(given.data);
-    } else if (asked.counts()) {
-      output.append(given.data);
-    } else if (asked.name == verb::version) {
-      output.append("VERSION ").append(given.data);
-    } else if (asked.name == verb::quit) {
+  void reply(const command& request, const answer& response, std::string& output) const override {
+    if (request.meta && append_meta_reply(request, response, output)) return;
+    // A meta command's error has the same text as any other error, but is sent even if the command
+    // is quiet.
+    if (request.quiet && !request.meta) return;
+    if (request.retrieves() && response.result == outcome::not_found) return;
+    if (response.result != outcome::done) {
+      output.append(failure_line(request.name, response.result)).append(response.data);
+    } else if (request.retrieves()) {
+      output.append("VALUE ")
+          .append(request.key)
+          .append(" ")
+          .append(std::to_string(response.flags));
+      output.append(" ").append(std::to_string(response.data.size()));
+      if (request.shows_cas_id) output.append(" ").append(std::to_string(response.cas_id));
+      // Without this, appending the final "\r
+      // " could double the capacity of a large string.
+      output.reserve(output.size() + response.data.size() + 16);
+      output.append("\r\n").append(response.data);
+    } else if (request.is_arithmetic()) {
+      output.append(response.data);
+    } else if (request.name == verb::version) {
+      output.append("VERSION ").append(response.data);
+    } else if (request.name == verb::quit) {
       return;
     } else {
-      for (std::string_view figures = given.data; !figures.empty();) {
-        const std::string_view line = figures.substr(0, figures.find('\n'));
-        output.append("STAT ").append(line).append("\r\n");
-        figures.remove_prefix(std::min(line.size() + 1, figures.size()));
-      }
-      output.append(success_line(asked.name));
+      for (std::string_view stats = response.data; !stats.empty();)
+        output.append("STAT ").append(take_line(stats)).append("\r\n");
+      output.append(success_line(request.name));
     }
     output.append("\r\n");
   }
@@ -219,15 +210,15 @@ class text_protocol final : public protocol {
     const auto key_end =
         std::ranges::find_if(input, [](char c) { return c == ' ' || c == '\r' || c == '\n'; });
     const std::string_view key(input.begin(), key_end);
-    if (key.size() > key_max) {
+    if (key.size() > key_size_max) {
       retrieval_->refusal = outcome::bad_format;
       return next_key(input);
     }
     if (key_end == input.end()) return std::nullopt;
-    command asked = *retrieval_;
-    asked.key = key;
+    command request = *retrieval_;
+    request.key = key;
     input.remove_prefix(key.size());
-    return asked;
+    return request;
   }
 
   std::optional<command> retrieval_;  ///< The retrieval whose keys are being read.

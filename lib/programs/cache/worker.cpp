@@ -4,22 +4,24 @@
 #include <numeric>
 #include <utility>
 
-#include "session.hpp"
+#include "connection.hpp"
 
 namespace memcache {
 namespace {
 
 using namespace std::chrono_literals;
 
-// How long a client may keep borrowed memory waiting, while others can't go on without it, and
-// while others merely can't work ahead.
-constexpr auto patience_while_blocked = 1s;
-constexpr auto patience_while_slowed = 10s;
+// A client that holds borrowed memory, but neither reads nor sends, is disconnected after one of
+// these times. The first applies while other clients wait for memory, and the second while they
+// merely can't pipeline their commands.
+constexpr auto stall_limit_while_others_wait = 1s;
+constexpr auto stall_limit_otherwise = 10s;
+
 }  // namespace
 
 bool worker::try_borrow(std::size_t bytes) {
   if (lent_ + bytes > memory_ / 2) {
-    watch_slow_clients();
+    schedule_stall_check();
     return false;
   }
   lent_ += bytes;
@@ -29,9 +31,9 @@ bool worker::try_borrow(std::size_t bytes) {
 void worker::borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
                     std::function<void(bool)> done) {
   waiters_.push_back({bytes, deadline, std::move(done)});
-  give_back(0);
+  give_back(0);  // Grants the memory at once if there is enough.
   refuse_overdue_waiters();
-  if (!waiters_.empty()) watch_slow_clients();
+  if (!waiters_.empty()) schedule_stall_check();
 }
 
 void worker::give_back(std::size_t bytes) {
@@ -52,18 +54,19 @@ void worker::refuse_overdue_waiters() {
   });
 }
 
-void worker::watch_slow_clients() {
-  if (std::exchange(watching_, true)) return;
+void worker::schedule_stall_check() {
+  if (std::exchange(is_check_scheduled_, true)) return;
   timer_.expires_after(100ms);
   timer_.async_wait([this](std::error_code) {
-    watching_ = false;
-    const auto patience = waiters_.empty() ? patience_while_slowed : patience_while_blocked;
+    is_check_scheduled_ = false;
+    const auto stall_limit =
+        waiters_.empty() ? stall_limit_otherwise : stall_limit_while_others_wait;
     const auto now = std::chrono::steady_clock::now();
-    for (session* each : sessions) {
-      if (each->stalled_before(now - patience)) each->shut_down();
+    for (connection* each : connections) {
+      if (each->is_stalled_since(now - stall_limit)) each->shut_down();
     }
     refuse_overdue_waiters();
-    if (!waiters_.empty()) watch_slow_clients();
+    if (!waiters_.empty()) schedule_stall_check();
   });
 }
 
@@ -72,12 +75,9 @@ void worker::count(verb name, outcome result) {
   counter.store(counter.load(std::memory_order_relaxed) + 1, std::memory_order_relaxed);
 }
 
-std::uint64_t worker::counted(verb name, outcome result) const {
-  return counts_.at(static_cast<std::size_t>(name)).at(static_cast<std::size_t>(result));
-}
-
-std::uint64_t worker::counted(verb name) const {
+std::uint64_t worker::command_count(verb name, std::optional<outcome> result) const {
   const auto& by_outcome = counts_.at(static_cast<std::size_t>(name));
+  if (result) return by_outcome.at(static_cast<std::size_t>(*result));
   return std::accumulate(by_outcome.begin(), by_outcome.end(), std::uint64_t{0});
 }
 

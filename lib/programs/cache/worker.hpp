@@ -1,5 +1,5 @@
-// The sessions of one thread, with the memory that they may borrow for large values and for
-// pipelined commands.
+// The client connections of one thread, with the memory that they may borrow for large values and
+// for pipelined commands.
 #pragma once
 
 #include <array>
@@ -17,49 +17,52 @@
 
 namespace memcache {
 
-class session;
+class connection;
 using executor = asio::io_context::executor_type;
 
-/// Makes a reply for the node, which posts the handler with its argument to `home`. The handler is
-/// destroyed there too.
-auto posted_to(executor home, auto handler) {
-  return [work = asio::make_work_guard(home), handler = std::move(handler)](auto outcome) mutable {
+/// Wraps a handler as a callback for the cache node. The callback posts the handler and its
+/// argument to the executor `target`, where the handler is also destroyed.
+auto posted_to(executor target, auto handler) {
+  return [work = asio::make_work_guard(target), handler = std::move(handler)](auto result) mutable {
     asio::post(work.get_executor(),
-               [call = std::move(handler), with = std::move(outcome)]() mutable {
-                 call(std::move(with));
+               [call = std::move(handler), argument = std::move(result)]() mutable {
+                 call(std::move(argument));
                });
     work.reset();
   };
 }
 
-/// Memory is lent in two ways. A session that works ahead of its oldest command gets it at once or
-/// not at all, and only while half is free. A session waits for memory only for its oldest command.
-/// So those who wait hold at most half between them, and can't block each other.
+/// Memory is lent in two ways. For a command that is pipelined behind others, a connection gets it
+/// at once or not at all, and only while half of it stays free. A connection waits for memory only
+/// for its oldest command. So the waiting connections together hold at most half, and can't
+/// deadlock.
 ///
 /// When memory is short, clients that hold some or wait for some, but don't read or don't send,
 /// are disconnected.
 class alignas(64) worker {
  public:
-  /// Half of this holds the largest value.
-  static constexpr std::size_t memory_min = 4 * item_max;
+  /// The least memory of a worker. Half of it is enough for the largest value.
+  static constexpr std::size_t memory_min = 4 * value_size_max;
 
   worker(asio::io_context& context, std::size_t memory) : io(context), memory_(memory) {}
 
-  // Only on the worker's thread.
+  // The next four functions may be called only on the worker's thread.
   bool try_borrow(std::size_t bytes);
-  /// Posts `done` with true when the bytes are the caller's, or with false at the deadline.
+  /// Waits for memory. Posts `done` with true once the bytes are lent, or with false at the
+  /// deadline.
   void borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
               std::function<void(bool)> done);
   void give_back(std::size_t bytes);
   void count(verb name, outcome result);
 
-  /// How many commands of a kind have had that outcome, or any outcome. Safe from any thread.
-  std::uint64_t counted(verb name, outcome result) const;
-  std::uint64_t counted(verb name) const;
+  /// How many commands of a kind have ended with `result`, or with any outcome. Any thread may call
+  /// this.
+  std::uint64_t command_count(verb name, std::optional<outcome> result) const;
 
   asio::io_context& io;
-  std::set<session*> sessions;
-  std::atomic<std::size_t> clients = 0;  ///< Includes those whose session is about to be made.
+  std::set<connection*> connections;
+  /// The number of clients, including accepted ones that aren't in `connections` yet.
+  std::atomic<std::size_t> clients = 0;
 
  private:
   struct waiter {
@@ -68,18 +71,18 @@ class alignas(64) worker {
     std::function<void(bool)> done;
   };
 
-  void watch_slow_clients();
+  void schedule_stall_check();
   void refuse_overdue_waiters();
 
   const std::size_t memory_;
   std::size_t lent_ = 0;
   std::list<waiter> waiters_;
   asio::steady_timer timer_{io};
-  bool watching_ = false;
+  bool is_check_scheduled_ = false;
 
-  static constexpr auto verbs = static_cast<std::size_t>(verb::quit) + 1;
-  static constexpr auto outcomes = static_cast<std::size_t>(outcome::last) + 1;
-  std::array<std::array<std::atomic<std::uint64_t>, outcomes>, verbs> counts_{};
+  static constexpr auto verb_count = static_cast<std::size_t>(verb::quit) + 1;
+  static constexpr auto outcome_count = static_cast<std::size_t>(outcome::last) + 1;
+  std::array<std::array<std::atomic<std::uint64_t>, outcome_count>, verb_count> counts_{};
 };
 
 }  // namespace memcache

@@ -1,4 +1,4 @@
-# What the programs share.
+# The code that the programs share.
 
 # The parser of flags. It needs nothing of the library, so lifering-sim links it too.
 add_library(lifering_command_line STATIC command_line.cpp)
@@ -13,7 +13,7 @@ if(NOT LIFERING_BUILD_PROGRAMS)
   return()
 endif()
 
-add_library(lifering_programs_common STATIC escape.cpp log.cpp service.cpp)
+add_library(lifering_programs_common STATIC escape.cpp service.cpp)
 if(NOT LIFERING_CONTROL)
   target_sources(lifering_programs_common PRIVATE ../../control/settings/member_flags.cpp)
   target_compile_definitions(lifering_programs_common PRIVATE LIFERING_WITHOUT_CONTROL)

@@ -16,8 +16,8 @@ namespace {
 
 using word_list = std::vector<std::string>;
 
-/// The values that were given for each flag, by the flag's name. A switch that is off has an entry
-/// without values, which hides the sources below it.
+/// The values that were given for each flag, by the flag's name. A switch that is turned off has an
+/// entry without values, so that a source of lower priority can't turn it on.
 using value_map = std::map<std::string_view, std::vector<flag_value>>;
 
 const flag config_flag{"config", "FILE", "", {}};
@@ -26,15 +26,14 @@ std::string in_quotes(std::string_view text) {
   return '"' + std::string(text) + '"';
 }
 
-std::string see_help(const syntax& of) {
-  return "; " + std::string(of.program) + " --help lists them all";
+[[noreturn]] void refuse_unknown(const syntax& rules, const std::string& option) {
+  throw usage_error(option + " is no option; " + std::string(rules.program) +
+                    " --help lists them all");
 }
 
 const flag* find_flag(std::span<const flag> flags, std::string_view name) {
-  for (const flag& row : flags) {
-    if (name == row.name) return &row;
-  }
-  return nullptr;
+  const auto found = std::ranges::find(flags, name, &flag::name);
+  return found == flags.end() ? nullptr : &*found;
 }
 
 /// The flag that a word such as `--zone` or `--zone=a` names, or null.
@@ -42,7 +41,7 @@ const flag* flag_in_word(std::span<const flag> flags, std::string_view word) {
   return word.starts_with("--") ? find_flag(flags, word.substr(2, word.find('=') - 2)) : nullptr;
 }
 
-// The command line.
+// Reading the command line.
 
 /// Refuses two mistakes that CLI11 would accept: a value for a switch, and a forgotten value, for
 /// which it would take the next flag. Also turns `--zone=` into `--zone ""`, because CLI11 would
@@ -79,7 +78,7 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
     const std::string name = "--" + std::string(row.name);
     options.push_back((row.is_switch() ? app.add_flag(name) : app.add_option(name))->take_all());
   }
-  std::reverse(words.begin(), words.end());  // CLI11 takes them from the back.
+  std::reverse(words.begin(), words.end());  // CLI11 expects the words in reverse order.
   try {
     app.parse(words);
   } catch (const CLI::ParseError& error) {
@@ -93,10 +92,11 @@ word_list read_command_line(std::span<const flag> flags, word_list words, value_
   return app.remaining();
 }
 
-// The environment and the file. CLI11 can apply both by itself, but then the file would win over
-// the environment, and an error message couldn't say where a wrong value came from.
+// Reading the environment and the file. CLI11 can apply both by itself, but then the file would win
+// over the environment, and an error message couldn't say where a wrong value came from.
 
-/// Adds the flag's variable to `values`, unless the flag is there already.
+/// Adds the value of the flag's environment variable to `values`, unless the flag was given on the
+/// command line.
 void read_variable(const flag& row, value_map& values) {
   if (values.contains(row.name)) return;
   if (auto given = row.values_in_environment()) values.emplace(row.name, *std::move(given));
@@ -123,7 +123,7 @@ std::string with_quoted_characters_hidden(std::string line) {
   return line;
 }
 
-std::vector<CLI::ConfigItem> read_items(const flag_value& path) {
+std::vector<CLI::ConfigItem> read_config_items(const flag_value& path) {
   std::ifstream file(path.text);
   std::stringstream text;
   for (std::string line; std::getline(file, line);) {
@@ -142,18 +142,16 @@ std::vector<CLI::ConfigItem> read_items(const flag_value& path) {
   }
 }
 
-/// Adds the keys of the file to `values`, except for the flags that are there already.
-void read_file(const syntax& of, const flag_value& path, value_map& values) {
+/// Adds the settings in the configuration file to `values`, except for the flags that the command
+/// line or the environment has given.
+void read_config_file(const syntax& rules, const flag_value& path, value_map& values) {
   std::map<const flag*, word_list> texts;
-  for (const CLI::ConfigItem& item : read_items(path)) {
+  for (const CLI::ConfigItem& item : read_config_items(path)) {
     if (item.name == "++" || item.name == "--") continue;  // A [section] begins or ends.
     std::string name = item.fullname();
     std::replace(name.begin(), name.end(), '_', '-');
-    const flag* row = find_flag(of.flags, name);
-    if (row == nullptr) {
-      throw usage_error(in_quotes(item.fullname()) + " in " + path.text + " is no option" +
-                        see_help(of));
-    }
+    const flag* row = find_flag(rules.flags, name);
+    if (row == nullptr) refuse_unknown(rules, in_quotes(item.fullname()) + " in " + path.text);
     for (std::string text : item.inputs) {
       std::replace(text.begin(), text.end(), quoted_hash, '#');
       std::replace(text.begin(), text.end(), quoted_bracket, '[');
@@ -166,15 +164,15 @@ void read_file(const syntax& of, const flag_value& path, value_map& values) {
   }
 }
 
-/// Prints the help or the version if the words ask for it.
-bool prints_answer(const syntax& of, const word_list& words) {
+/// Prints the help or the version if the words ask for it, and returns whether they did.
+bool print_help_or_version(const syntax& rules, const word_list& words) {
   for (const std::string& word : words) {
     if (word == "--help" || (word == "-h" && &word == &words.front())) {
-      std::cout << of.help << std::flush;
+      std::cout << rules.help << std::flush;
       return true;
     }
     if (word == "--version") {
-      std::cout << of.program << ' ' << LIFERING_VERSION_MAJOR << '.' << LIFERING_VERSION_MINOR
+      std::cout << rules.program << ' ' << LIFERING_VERSION_MAJOR << '.' << LIFERING_VERSION_MINOR
                 << '.' << LIFERING_VERSION_PATCH << std::endl;
       return true;
     }
@@ -182,7 +180,8 @@ bool prints_answer(const syntax& of, const word_list& words) {
   return false;
 }
 
-/// One flag of --help: its usage, and beside or below that its help, broken into lines.
+/// Formats one flag for --help: its usage, and beside or below that its help text, broken into
+/// lines.
 std::string help_entry(const std::string& usage, std::string_view help) {
   constexpr std::size_t help_column = 22;
   constexpr std::size_t width = 100;
@@ -202,39 +201,39 @@ std::string help_entry(const std::string& usage, std::string_view help) {
 
 }  // namespace
 
-std::optional<operands> parse(const syntax& of, std::span<const char* const> arguments) {
-  const auto dashes = std::find(arguments.begin(), arguments.end(), std::string_view("--"));
-  const word_list words(arguments.begin(), dashes);
-  if (prints_answer(of, words)) return std::nullopt;
+std::optional<operands> parse(const syntax& rules, std::span<const char* const> arguments) {
+  const auto double_dash = std::find(arguments.begin(), arguments.end(), std::string_view("--"));
+  const word_list words(arguments.begin(), double_dash);
+  if (print_help_or_version(rules, words)) return std::nullopt;
 
-  std::vector<flag> flags = of.flags;
+  std::vector<flag> flags = rules.flags;
   flags.push_back(config_flag);
   value_map values;
   operands result;
   result.words = read_command_line(flags, checked_words(flags, words), values);
-  if (dashes != arguments.end()) result.rest.assign(dashes + 1, arguments.end());
-  if (of.reads_environment) {
-    for (const flag& row : of.flags)
+  if (double_dash != arguments.end()) result.rest.assign(double_dash + 1, arguments.end());
+  if (rules.reads_environment) {
+    for (const flag& row : rules.flags)
       read_variable(row, values);
-    if (of.reads_config_variable) read_variable(config_flag, values);
+    if (rules.reads_config_variable) read_variable(config_flag, values);
   }
-  if (values.contains(config_flag.name)) read_file(of, values[config_flag.name].back(), values);
+  if (values.contains(config_flag.name))
+    read_config_file(rules, values[config_flag.name].back(), values);
 
-  // The actions run before unknown flags are refused, so that --json applies to that error too.
-  for (const flag& row : of.flags) {
+  // The flags' actions run before unknown flags are refused, so that --json also formats that
+  // error.
+  for (const flag& row : rules.flags) {
     for (const flag_value& given : values[row.name])
       row.action(given);
   }
   for (const std::string& word : result.words) {
-    if (of.takes_words && !word.starts_with("--")) continue;
-    throw usage_error(in_quotes(word.substr(0, word.find('='))) + " is no option" + see_help(of));
+    if (rules.takes_words && !word.starts_with("--")) continue;
+    refuse_unknown(rules, in_quotes(word.substr(0, word.find('='))));
   }
-  if (!of.takes_words && !result.rest.empty()) {
-    throw usage_error(in_quotes(result.rest[0]) + " is no option" + see_help(of));
-  }
-  for (const std::string_view name : of.required) {
+  if (!rules.takes_words && !result.rest.empty()) refuse_unknown(rules, in_quotes(result.rest[0]));
+  for (const std::string_view name : rules.required) {
     if (!values[name].empty()) continue;
-    throw usage_error("--" + std::string(name) + " is required; " + std::string(of.program) +
+    throw usage_error("--" + std::string(name) + " is required; " + std::string(rules.program) +
                       " --help says more");
   }
   return result;

@@ -24,7 +24,7 @@ using lifering::detail::flag, lifering::detail::flag_action, lifering::detail::f
 
 /// Everything that parse() needs to know about a program.
 struct syntax {
-  std::string_view program;  ///< Its name in error messages and in --version.
+  std::string_view program;  ///< The program's name in error messages and in --version.
   std::string help{};        ///< What --help prints.
 
   /// The actions run in the order of this table, whatever the order on the command line. The flags
@@ -39,17 +39,17 @@ struct syntax {
 
 /// The arguments that are neither flags nor their values.
 struct operands {
-  std::vector<std::string> words;  ///< Those before `--`, or all if there is no `--`.
-  std::vector<std::string> rest;   ///< Those after `--`, even if they look like flags.
+  std::vector<std::string> words;  ///< The operands before `--`, or all if there is no `--`.
+  std::vector<std::string> rest;   ///< The operands after `--`, even if they look like flags.
 };
 
 /// Reads `arguments`, which don't include the program's name, and runs the actions of the flags.
 /// After --help or --version it prints the answer on stdout instead, and returns nothing. Throws
 /// usage_error.
-std::optional<operands> parse(const syntax& of, std::span<const char* const> arguments);
+std::optional<operands> parse(const syntax& rules, std::span<const char* const> arguments);
 
-/// The flags and their help in two columns, followed by a paragraph about the environment and
-/// --config. It is the middle part of a program's --help.
+/// Formats the flags and their help texts in two columns, followed by a paragraph about the
+/// environment and --config. The result is the middle part of a program's --help.
 std::string describe(std::span<const flag> flags);
 
 }  // namespace programs

@@ -10,8 +10,8 @@ namespace programs {
 /// Keeps the fields in the order in which they were added. Scripts rely on that order.
 using json = nlohmann::ordered_json;
 
-/// The value on one line. Names, keys and metadata may hold any bytes, for which dump() would throw
-/// by default; here a byte that is not UTF-8 becomes U+FFFD.
+/// Formats the value on one line. Names, keys and metadata may hold any bytes, for which dump()
+/// would throw by default; here a byte that is not UTF-8 becomes U+FFFD.
 inline std::string json_text(const json& value) {
   return value.dump(-1, ' ', false, json::error_handler_t::replace);
 }

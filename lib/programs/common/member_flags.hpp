@@ -1,4 +1,5 @@
-// The library's table of a member's flags, with the placements of other systems if they are built.
+// Makes the library's table of a member's flags available to the programs. If lifering::compat is
+// built, --placement also accepts the placements of other systems, such as nginx.
 #pragma once
 
 #include <lifering/detail/member_flags.hpp>
@@ -22,8 +23,8 @@ inline lifering::foreign_placement read_foreign_placement(const flag_value& give
         "slots, mixed, classic, nginx, haproxy, ketama, envoy_ring, maglev, redis_slots or kafka");
   }
   return lifering::compat::parse(given.text).foreign;
-} catch (const std::system_error& wrong) {
-  throw usage_error(given.source + ": " + wrong.what());
+} catch (const std::system_error& error) {
+  throw usage_error(given.source + ": " + error.what());
 }
 #else
 inline constexpr lifering::detail::foreign_placement_reader read_foreign_placement = nullptr;

@@ -1,5 +1,7 @@
 #include "common/service.hpp"
 
+#include <poll.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -16,11 +18,11 @@
 namespace programs {
 
 void notify_service_manager(std::string_view state) {
-  const char* given = std::getenv("NOTIFY_SOCKET");
-  if (given == nullptr) return;
+  const char* path = std::getenv("NOTIFY_SOCKET");
+  if (path == nullptr) return;
   sockaddr_un address{AF_UNIX, {}};
-  const auto length = std::string_view(given).copy(address.sun_path, sizeof address.sun_path);
-  if (address.sun_path[0] == '@') address.sun_path[0] = '\0';  // The abstract namespace.
+  const auto length = std::string_view(path).copy(address.sun_path, sizeof address.sun_path);
+  if (address.sun_path[0] == '@') address.sun_path[0] = '\0';  // @ means an abstract socket.
   const int socket = ::socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
   if (socket < 0) return;
   ::sendto(socket, state.data(), state.size(), MSG_DONTWAIT, reinterpret_cast<sockaddr*>(&address),
@@ -32,21 +34,38 @@ watchdog::watchdog(const lifering::cluster& member) {
   using std::chrono::microseconds;
   // See sd_watchdog_enabled(3).
   const char* timeout = std::getenv("WATCHDOG_USEC");
-  const char* watched = std::getenv("WATCHDOG_PID");
-  if (timeout == nullptr || (watched != nullptr && watched != std::to_string(::getpid()))) return;
+  const char* watched_pid = std::getenv("WATCHDOG_PID");
+  if (timeout == nullptr || (watched_pid != nullptr && watched_pid != std::to_string(::getpid())))
+    return;
   const auto interval = std::clamp(microseconds(std::strtoll(timeout, nullptr, 10) / 4),
                                    microseconds(10'000), microseconds(250'000));
-  thread_ = std::jthread([state = lifering::monitor(member), interval](std::stop_token stop) {
+  thread_ = std::jthread([monitor = lifering::monitor(member), interval](std::stop_token stop) {
     for (; !stop.stop_requested(); std::this_thread::sleep_for(interval)) {
-      if (state.protocol_lag().count() == 0) notify_service_manager("WATCHDOG=1");
+      if (monitor.protocol_lag().count() == 0) notify_service_manager("WATCHDOG=1");
     }
   });
 }
 
 void exit_at_the_latest_in(std::chrono::seconds time) noexcept {
-  // The default action of the signal would not do: it is ignored in a container's first process.
+  // SIGALRM needs a handler, because the first process of a container ignores signals that have
+  // none.
   std::signal(SIGALRM, [](int) { ::_exit(exit_failed); });
   ::alarm(static_cast<unsigned>(time.count()));
+}
+
+std::size_t raise_descriptor_limit() {
+  rlimit files{};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  const rlimit raised{files.rlim_max, files.rlim_max};
+  if (::setrlimit(RLIMIT_NOFILE, &raised) == 0) files = raised;
+  return static_cast<std::size_t>(std::min<rlim_t>(files.rlim_cur, SIZE_MAX));
+}
+
+void write_line(int descriptor, std::string_view line) {
+  const std::string text = std::string(line) + '\n';
+  pollfd writable{descriptor, POLLOUT, 0};
+  if (::poll(&writable, 1, 1000) <= 0) return;
+  [[maybe_unused]] const auto written = ::write(descriptor, text.data(), text.size());
 }
 
 }  // namespace programs

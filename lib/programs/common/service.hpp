@@ -1,5 +1,5 @@
-// What a service manager expects of a program: that it reports its state, shows that it is alive,
-// and ends when it is told to.
+// What a long-running program needs: reports to its service manager, a bound on the time to exit,
+// many file descriptors, and output that never blocks for long.
 #pragma once
 
 #include <chrono>
@@ -13,7 +13,8 @@ namespace programs {
 void notify_service_manager(std::string_view state);
 
 /// Tells systemd's watchdog several times a second that the member is alive, but only while the
-/// protocol's thread keeps its schedule. Does nothing unless the unit has set `WatchdogSec`.
+/// thread of the membership protocol isn't late. Does nothing unless the systemd unit sets
+/// `WatchdogSec`.
 class watchdog {
  public:
   /// The member must outlive this object.
@@ -26,5 +27,13 @@ class watchdog {
 /// Ends the process with `exit_failed` after this time, whatever its threads are waiting for. A
 /// program calls this when it begins to shut down. Safe in a signal handler.
 void exit_at_the_latest_in(std::chrono::seconds time) noexcept;
+
+/// Raises the process's limit of open file descriptors as far as allowed, and returns that limit.
+std::size_t raise_descriptor_limit();
+
+/// Writes one line to stdout or stderr, or drops it if the descriptor doesn't become writable
+/// within a second. It bypasses stdio, because exit() would wait for a thread that is blocked in
+/// stdio.
+void write_line(int descriptor, std::string_view line);
 
 }  // namespace programs

@@ -1,0 +1,135 @@
+// One client's connection. Pipelined commands run concurrently unless they have the same key, and
+// are answered in order.
+//
+// A connection has memory of its own for one command with a small value, so such a command never
+// waits for other clients. Everything beyond that is borrowed from the worker before it is used.
+// Since the size of a value isn't known beforehand, a retrieval carries a budget. If the value is
+// larger, the key's owner answers with its size, and the retrieval is repeated with a larger
+// budget.
+#pragma once
+
+#include <array>
+#include <asio/ip/tcp.hpp>
+#include <bitset>
+#include <chrono>
+#include <deque>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "protocol.hpp"
+#include "server.hpp"
+
+namespace memcache {
+
+using client_socket = asio::basic_stream_socket<asio::ip::tcp, executor>;
+
+class connection : public std::enable_shared_from_this<connection> {
+ public:
+  using time_point = std::chrono::steady_clock::time_point;
+
+  /// The memory that a connection may take without borrowing, this object included.
+  static constexpr std::size_t own_memory = 8 << 10;
+
+  connection(client_socket socket, server& owning_server, worker& owning_worker);
+  ~connection();
+
+  /// Parses, starts and answers as many commands as possible, and then waits asynchronously for the
+  /// socket or for memory.
+  void proceed();
+  /// Accepts no further command, and stops waiting for the client to read or send.
+  void shut_down();
+  /// Whether the client holds borrowed memory, or waits for some, and has neither read nor sent
+  /// enough since before `limit`. Each byte that it transfers shortens the time that counts as
+  /// stalled.
+  bool is_stalled_since(time_point limit);
+
+ private:
+  enum class stage : std::uint8_t { needs_memory, receiving, running, done };
+  /// Why next_command() has returned. `must_yield` means that other connections get the thread now.
+  enum class step : std::uint8_t { made_progress, needs_input, blocked, must_yield };
+
+  /// A command that has been started, and whose reply isn't in `output_` yet.
+  struct operation {
+    command request;
+    stage state = stage::running;
+    std::size_t reserved = 0;  ///< The bytes of `held_` that are reserved for this operation.
+    /// The encoded command while its value is received, and later the encoded answer.
+    std::string bytes{};
+  };
+
+  // Parsing commands, and passing them to the cache node.
+  step next_command();
+  step receive_data();
+  bool may_start(const command& request) const;
+  std::size_t key_bit(const std::string& key) const;
+  void start(operation& current);
+  void refuse(operation& current);
+  void run_keyless_command(operation& current);
+  void execute(operation& current);
+  void submit(operation& current, std::string body);
+  void send_reads();
+
+  // Turning answers into replies.
+  void complete(operation& current, std::string bytes);
+  void take_response(operation& current, lifering::result<std::string>&& encoded);
+  void resume();
+
+  // Reserving and releasing memory.
+  bool try_reserve(std::size_t bytes);
+  bool try_reserve_value(operation& pending, std::size_t value_size);
+  void reserve_and_execute(operation& pending, std::size_t value_size);
+  void wait_for_memory();
+  void release(std::size_t bytes);
+
+  void read();
+  bool write();
+
+  client_socket socket_;
+  server& server_;
+  worker& worker_;
+  std::unique_ptr<protocol> protocol_;
+
+  std::array<char, command_size_max> buffer_;
+  std::string_view input_;  ///< The part of `buffer_` that is not yet consumed.
+  /// The bytes of a refused command's value that are yet to be discarded.
+  std::uint64_t to_skip_ = 0;
+  /// The bytes of the newest operation's value that are yet to be received.
+  std::size_t to_receive_ = 0;
+  std::optional<command> parsed_;  ///< A command that has been parsed, but can't start yet.
+  /// In the order of their replies. The first one is never in the stage `done`.
+  std::deque<operation> operations_;
+  /// A filter with one bit for the hash of each operation's key. If a new command's bit is clear,
+  /// no search of `operations_` for the same key is needed.
+  std::bitset<2048> keys_in_use_;
+  /// The keys and encoded commands of gets that other members must answer, and their operations.
+  /// send_reads() sends them as one batch.
+  std::vector<std::pair<std::string, std::string>> unsent_reads_;
+  std::vector<operation*> unsent_read_operations_;
+  std::string output_;
+
+  std::size_t held_ = 0;         ///< The bytes that are reserved for the operations and the output.
+  std::size_t output_held_ = 0;  ///< The bytes of `held_` that are reserved for `output_`.
+  std::size_t borrowed_ = 0;     ///< The bytes of `held_` that are borrowed from the worker.
+  /// The budget that would have sufficed for the recently retrieved values.
+  std::size_t usual_value_size_ = 0;
+  /// The work since the connection last yielded the thread, in bytes.
+  std::size_t work_done_ = 0;
+  /// When the wait for memory ends. Commands that have arrived together share one deadline, until
+  /// one of them gets its memory.
+  time_point borrowing_deadline_ = time_point::max();
+  /// Since when we have been waiting for the client to send a value, and to read its replies. Each
+  /// is max() while we aren't waiting for that.
+  time_point receiving_since_ = time_point::max();
+  time_point writing_since_ = time_point::max();
+
+  bool reading_ = false;  ///< A read is pending, or the connection has yielded and will be resumed.
+  bool writing_ = false;  ///< We wait for the socket to become writable.
+  bool borrowing_ = false;      ///< The oldest operation waits in the worker's queue for memory.
+  bool closing_ = false;        ///< No further command is accepted.
+  bool shutting_down_ = false;  ///< Like `closing_`, and we no longer wait for the client.
+};
+
+}  // namespace memcache
