@@ -2,12 +2,12 @@
 
 add_subdirectory(basics)
 
-# tutorial.md, which has a test of its own. services/greeter/CMakeLists.txt is the reader's file.
+# The service of tutorial.md, which has a test of its own. Readers of the tutorial build it with services/greeter/CMakeLists.txt.
 if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
 
-# The services on Boost.Beast, which is slow to compile. services/CMakeLists.txt is the reader's file.
+# The services on Boost.Beast, which is slow to compile. Readers of the guide build them with services/CMakeLists.txt.
 find_package(Boost 1.74 CONFIG QUIET)
 if(Boost_FOUND AND NOT LIFERING_SANITIZE)
   add_library(http_server STATIC services/http_server.cpp)
@@ -43,7 +43,7 @@ elseif(NOT Boost_FOUND)
   message(STATUS "shop, tenant_router and the guide's other services left out: they need Boost 1.74 or later")
 endif()
 
-# gRPC's libraries aren't built with sanitizers, and its classes differ in a program that is.
+# gRPC's libraries aren't built with sanitizers, and the layout of its classes differs in a program that is.
 if(TARGET lifering::postgres AND LIFERING_CONTROL AND NOT LIFERING_SANITIZE)
   add_subdirectory(services/tenant_service)
 endif()

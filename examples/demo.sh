@@ -4,9 +4,9 @@
 #
 #   bash examples/demo.sh [--stay]
 #
-# Installs what is missing, builds two programs, runs the story in under a minute and checks each step of it against what the
-# processes themselves say. Exits 0 only if all of it held. With --stay, the cluster then runs on until Ctrl-C, with a status page
-# and the `lifering` program to steer it.
+# Installs what is missing, builds two programs, runs the demo in under a minute and checks each step against the processes' own reports.
+# Exits with 0 only if all checks pass. With --stay, the cluster then runs on until Ctrl-C, with a status page and the `lifering` program to
+# control it.
 #
 # To be ready sooner, it builds with little optimisation, in build/demo. For real use and for measurements, build the release preset.
 set -euo pipefail
@@ -44,12 +44,12 @@ cleanup() {
   fi
 }
 
-# within SECONDS COMMAND...: waits until the command succeeds, and fails when the time or the whole minute is up.
+# within SECONDS COMMAND...: waits until the command succeeds, and fails when that time is up or $deadline has passed.
 within() {
   local end=$((SECONDS + $1))
   shift
   until "$@"; do
-    ((SECONDS < end && SECONDS < minute_is_up)) || return 1
+    ((SECONDS < end && SECONDS < deadline)) || return 1
     sleep 0.05
   done
 }
@@ -80,20 +80,20 @@ start() {
   fi
 }
 
-# has_gone NAME: closes the agent's pipe, and leaves it out of further checks.
-has_gone() {
+# remove_agent NAME: closes the agent's pipe, and leaves it out of further checks.
+remove_agent() {
   local fd=${input[$1]}
   exec {fd}>&-
   unset "pid[$1]" "input[$1]"
 }
 
-living() { printf '%s\n' "${!pid[@]}" | sort; }
+running_agents() { printf '%s\n' "${!pid[@]}" | sort; }
 
 # answers_after NAME LINES: the agent's answers, without events, that follow the first LINES lines of its output.
 answers_after() { tail -n +$(($2 + 1)) "$work/$1.out" | grep -v '^{"event"' || true; }
 has_answers() { (($(answers_after "$1" "$2" | wc -l) >= $3)); }
 
-# ask NAME < commands > answers, of which there is one a command, in order.
+# ask NAME < COMMANDS: sends the commands to the agent, and prints one answer for each, in order.
 ask() {
   local name=$1 commands=$work/commands before wanted writer
   cat >"$commands"
@@ -108,8 +108,8 @@ ask() {
 
 fingerprint() { ask "$1" <<<fingerprint | sed -E 's/.*"fingerprint":"([0-9a-f]{16})".*/\1/'; }
 
-# when NAME EVENT MEMBER: how many seconds after $since NAME reported that event of that member, if it has.
-when() {
+# event_delay NAME EVENT MEMBER: prints how many seconds after $since the agent NAME reported that event about MEMBER, if it has.
+event_delay() {
   { grep -F "{\"event\":\"$2\"" "$work/$1.out" || true; } |
     sed -nE "s/^[^,]*,\"t\":([0-9.]+),\"member\":\{\"name\":\"$3\",.*/\1/p" |
     awk -v since="$since" '$1 >= since { printf "%.2f", $1 - since; exit }'
@@ -124,12 +124,12 @@ step() (
   grep -E '^[0-9]+ counter-[0-9]$' <&3 >>"$work/steps"
 ) 2>/dev/null
 
-# client NAME: takes steps through that process until $work/enough exists. It repeats a step that fails through any process.
+# client NAME: raises the counter through that process until $work/enough exists. A step that fails is repeated through a random process.
 client() {
   local number=0 through
-  while [[ ! -e $work/enough ]] && ((++number && SECONDS < minute_is_up)); do
+  while [[ ! -e $work/enough ]] && ((++number && SECONDS < deadline)); do
     through=$1
-    until step "$through" "$1-$number" || ((SECONDS >= minute_is_up)); do
+    until step "$through" "$1-$number" || ((SECONDS >= deadline)); do
       through=counter-$((1 + RANDOM % 3))
       sleep 0.05
     done
@@ -140,12 +140,12 @@ steps() { wc -l <"$work/steps"; }
 has_steps() { (($(steps) >= $1)); }
 counts_without_gaps() { cmp -s <(cut -d ' ' -f 1 "$work/steps" | sort -n) <(seq "$(steps)"); }
 
-# --- What must hold ---
+# --- Checks ---
 
 chapter=
 failures=()
 
-tell() {
+begin_chapter() {
   chapter=$1
   echo "$chapter:"
 }
@@ -162,35 +162,36 @@ check() {
   fi
 }
 
-every_living() { # COMMAND NAME-COMES-HERE ARGUMENT...
+every_agent() { # COMMAND ARGUMENT...: runs `COMMAND NAME ARGUMENT...` for each running agent.
   local command=$1 name
   shift
-  for name in $(living); do "$command" "$name" "$@" || return 1; done
+  for name in $(running_agents); do "$command" "$name" "$@" || return 1; done
 }
 
 sees_alive() { (($(ask "$1" <<<members | grep -o '"state":"alive"' | wc -l) == $2)); }
-has_reported() { [[ -n $(when "$@") ]]; }
-has_not_reported() { [[ -z $(when "$@") ]]; }
+has_reported() { [[ -n $(event_delay "$@") ]]; }
+has_not_reported() { [[ -z $(event_delay "$@") ]]; }
 
 fingerprints_agree() {
   local name
-  [[ $(for name in $(living); do fingerprint "$name"; done | sort -u) =~ ^[0-9a-f]{16}$ ]]
+  [[ $(for name in $(running_agents); do fingerprint "$name"; done | sort -u) =~ ^[0-9a-f]{16}$ ]]
 }
 
-# look_up FILE: asks every living process for the owner of each key; `key<TAB>owner` lines go to the file.
-look_up() {
+# look_up_owners FILE: asks every running agent for the owner of each key; `key<TAB>owner` lines go to the file.
+look_up_owners() {
   local name
   seq "$keys" | sed 's/^/owner key-/' >"$work/questions"
-  for name in $(living); do
+  for name in $(running_agents); do
     ask "$name" <"$work/questions" | grep '^{"key":".*","owner":"' |
       cut -d '"' -f 4,8 --output-delimiter=$'\t' >"$work/$name.owners"
     [[ $(wc -l <"$work/$name.owners") == "$keys" ]] || return 1
   done
-  cp "$work/$(living | head -n 1).owners" "$1"
-  for name in $(living); do cmp -s "$1" "$work/$name.owners" || return 1; done
+  cp "$work/$(running_agents | head -n 1).owners" "$1"
+  for name in $(running_agents); do cmp -s "$1" "$work/$name.owners" || return 1; done
 }
 
-# count_moved BEFORE AFTER CONDITION: the keys whose owner changed, under a condition on was and is.
+# count_moved BEFORE AFTER CONDITION: counts the keys whose owner has changed, and that meet an awk condition on the old owner `was` and the
+# new owner `is`.
 count_moved() {
   paste "$1" "$2" | awk -F '\t' "{ was = \$2; is = \$4 } was != is && ($3) { n++ } END { print n + 0 }"
 }
@@ -200,10 +201,10 @@ moved_only_to() { (($(count_moved "$1" "$2" "is != \"$3\"") == 0)); }
 owns_none() { ! grep -q $'\t'"$2\$" "$1"; }
 owns_all_it_had() { (($(count_moved "$1" "$2" "was == \"$3\"") == 0)); }
 
-# --- What is shown ---
+# --- Output ---
 
 show_members() { # OWNERS
-  ask "$(living | head -n 1)" <<<members | grep -o '{"name":[^}]*}' |
+  ask "$(running_agents | head -n 1)" <<<members | grep -o '{"name":[^}]*}' |
     sed -E 's/.*"name":"([^"]*)".*"address":"([^"]*)".*"state":"([^"]*)".*/\1\t\2\t\3/' | sort |
     awk -F '\t' -v keys="$keys" -v owners="$1" '
       BEGIN {
@@ -215,16 +216,16 @@ show_members() { # OWNERS
 
 show_fingerprints() {
   local name
-  for name in $(living); do echo "  $name has the ring $(fingerprint "$name")"; done
+  for name in $(running_agents); do echo "  $name has the ring $(fingerprint "$name")"; done
 }
 
-show_notices() { # EVENT MEMBER
+show_event_delays() { # EVENT MEMBER
   local name
-  for name in $(living); do echo "  $name reported $2 as $1 after $(when "$name" "$1" "$2") s"; done
+  for name in $(running_agents); do echo "  $name reported $2 as $1 after $(event_delay "$name" "$1" "$2") s"; done
 }
 
-# first_free: the first of ten ports in a row that nothing on this machine holds.
-first_free() {
+# first_free_port: the first of ten ports in a row that nothing on this machine holds.
+first_free_port() {
   local first port
   while true; do
     first=$((20000 + RANDOM % 10000))
@@ -236,32 +237,32 @@ first_free() {
   done
 }
 
-# --- The story ---
+# --- The chapters of the demo ---
 
 five_form_a_cluster() {
-  tell "Five processes form a cluster"
+  begin_chapter "Five processes form a cluster"
   local port name
-  port=$(first_free)
+  port=$(first_free_port)
   for name in "${names[@]}"; do address[$name]=127.0.0.1:$((port++)); done
   for name in "${names[@]}"; do control[$name]=127.0.0.1:$((port++)); done
   for name in "${names[@]}"; do start "$name"; done
   [[ -z $stay ]] || echo "  Watch it at http://${control[cache-1]}/"
-  check "every process sees five live members" within 15 every_living sees_alive 5
+  check "every process sees five live members" within 15 every_agent sees_alive 5
   check "all fingerprints agree" within 5 fingerprints_agree
-  check "all five name the same owner for each of $keys keys" look_up "$work/five"
+  check "all five name the same owner for each of $keys keys" look_up_owners "$work/five"
   show_members "$work/five"
   show_fingerprints
 }
 
 one_is_killed() {
-  tell "cache-3 is killed with SIGKILL"
+  begin_chapter "cache-3 is killed with SIGKILL"
   since=$EPOCHREALTIME
   kill -KILL "${pid[cache-3]}"
-  has_gone cache-3
-  check "every survivor reported it as failed" within 15 every_living has_reported failed cache-3
-  show_notices failed cache-3
+  remove_agent cache-3
+  check "every survivor reported it as failed" within 15 every_agent has_reported failed cache-3
+  show_event_delays failed cache-3
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "the survivors name the same owner for each key" look_up "$work/killed"
+  check "the survivors name the same owner for each key" look_up_owners "$work/killed"
   check "only the dead one's keys moved" moved_only_from "$work/five" "$work/killed" cache-3
   check "the dead one owns none" owns_none "$work/killed" cache-3
   echo "  $(count_moved "$work/five" "$work/killed" 1) of $keys keys moved"
@@ -269,27 +270,27 @@ one_is_killed() {
 }
 
 one_leaves() {
-  tell "cache-5 leaves"
+  begin_chapter "cache-5 leaves"
   local process=${pid[cache-5]}
   since=$EPOCHREALTIME
   echo leave >&"${input[cache-5]}"
   check "it ended by itself" within 10 has_ended "$process"
-  has_gone cache-5
-  check "every survivor reported it as left" within 10 every_living has_reported left cache-5
-  show_notices left cache-5
-  check "none reported it as failed" every_living has_not_reported failed cache-5
+  remove_agent cache-5
+  check "every survivor reported it as left" within 10 every_agent has_reported left cache-5
+  show_event_delays left cache-5
+  check "none reported it as failed" every_agent has_not_reported failed cache-5
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "the survivors name the same owner for each key" look_up "$work/left"
+  check "the survivors name the same owner for each key" look_up_owners "$work/left"
   check "only its keys moved" moved_only_from "$work/killed" "$work/left" cache-5
 }
 
 the_killed_one_returns() {
-  tell "cache-3 starts again under its name"
+  begin_chapter "cache-3 starts again under its name"
   since=$EPOCHREALTIME
   start cache-3
-  check "every process sees four live members" within 15 every_living sees_alive 4
+  check "every process sees four live members" within 15 every_agent sees_alive 4
   check "all fingerprints agree again" within 5 fingerprints_agree
-  check "all four name the same owner for each key" look_up "$work/returned"
+  check "all four name the same owner for each key" look_up_owners "$work/returned"
   check "keys moved to it alone" moved_only_to "$work/left" "$work/returned" cache-3
   check "all keys that it had are its own again" owns_all_it_had "$work/five" "$work/returned" cache-3
   show_members "$work/returned"
@@ -297,10 +298,10 @@ the_killed_one_returns() {
 }
 
 a_counter_loses_nothing() {
-  tell "Three other processes raise a durable counter, and its holder is killed"
+  begin_chapter "Three other processes raise a durable counter, and its holder is killed"
   local port name holder before clients=()
-  port=$(first_free)
-  minute_is_up=$((SECONDS + 55))
+  port=$(first_free_port)
+  deadline=$((SECONDS + 55))
   : >"$work/steps"
   for name in counter-{1..3}; do
     http_port[$name]=$((port + ${name#*-} + 3))
@@ -373,7 +374,7 @@ quietly "Configuring" cmake --preset demo ${stay:+-D LIFERING_CONTROL=ON}
 quietly "Building" cmake --build --preset demo --target lifering-agent counter ${stay:+lifering-cli}
 [[ ! -t 1 ]] || printf '\r\033[KInstalled and built in %d s.\n' "$SECONDS"
 
-minute_is_up=$((SECONDS + 55))
+deadline=$((SECONDS + 55))
 work=$(mktemp -d "${TMPDIR:-/tmp}/lifering-demo.XXXXXX")
 trap cleanup EXIT
 five_form_a_cluster

@@ -1,3 +1,4 @@
+// Computes to which cache nginx's consistent hashing sends a URL, so that a purge goes only there.
 #include <iostream>
 #include <lifering/compat.hpp>
 #include <lifering/ring.hpp>

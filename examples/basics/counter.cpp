@@ -1,5 +1,6 @@
-// A durable counter on several processes of one host; the last act of demo.sh. Any of them takes
-// `POST /steps/CLIENTS_KEY`, and answers with the new count and the name of the counter's holder.
+// A durable counter on several members on one host, as the last part of demo.sh runs it. Any member
+// takes `POST /steps/IDEMPOTENCY_KEY`, and answers with the new count and the name of the counter's
+// holder.
 //
 //     counter NAME GOSSIP_ADDRESS SEED HTTP_PORT FOLDER
 #include <httplib.h>
@@ -19,13 +20,14 @@ struct counter final : lifering::tenant {
   long count;
 };
 
-// cpp-httplib blocks, so each message gets a thread.
+// Carries a message of lifering to another member. cpp-httplib blocks, so each message gets a
+// thread.
 void post_to_member(const std::string& address, const std::string& message,
                     const lifering::tenants_options::reply_handler& on_reply) {
   std::thread([=] {
-    const auto got =
+    const auto response =
         httplib::Client(address).Post("/lifering", message, "application/octet-stream");
-    on_reply(got ? got->body : httplib::to_string(got.error()));
+    on_reply(response ? response->body : httplib::to_string(response.error()));
   }).detach();
 }
 

@@ -1,3 +1,4 @@
+// Shows that only members with the cluster's encryption key can join it.
 #include <array>
 #include <chrono>
 #include <iostream>

@@ -1,3 +1,4 @@
+// Joins a cluster, prints the owner of each key on stdin, and leaves when stdin ends.
 #include <cstdlib>
 #include <iostream>
 #include <lifering/cluster.hpp>

@@ -1,3 +1,4 @@
+// Uses lifering from an event loop of your own: each callback posts its result to the loop.
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 
@@ -14,7 +15,7 @@
 // Stands for your loop. With libuv, post() would use a uv_async_t.
 class event_loop {
  public:
-  // Has the loop's thread call this function. Any thread may do that.
+  // Makes the loop's thread call this function. Any thread may call post().
   void post(std::function<void()> function) {
     const std::lock_guard lock(mutex_);
     posted_.push_back(std::move(function));
@@ -47,7 +48,8 @@ class event_loop {
 };
 
 int main() {
-  static event_loop loop;  // It comes first, since lifering's threads post to it until they end.
+  // Declared first, so that it outlives lifering's threads, which post to it.
+  static event_loop loop;
   static lifering::cluster cluster({.name = "a", .cluster = "embedding", .bind = "127.0.0.1:0"});
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });
   cluster.wait_for_end([](const lifering::result<>& outcome) {
@@ -58,11 +60,12 @@ int main() {
   });
   lifering::ownership tenants(cluster.start(), lifering::file_lease_store("leases"), {});
 
-  // A request. The callback may run on another thread, so it only passes the answer to the loop.
+  // This stands for a client's request. The callback may run on another thread, so it only passes
+  // the answer to the loop.
   tenants.enter("acme", std::chrono::minutes(1), [](lifering::result<lifering::entry> answer) {
     loop.post([entered = std::make_shared<decltype(answer)>(std::move(answer))] {
       std::cout << (entered->value.guard ? "acme is held here" : entered->message) << '\n';
-      std::raise(SIGTERM);  // As your supervisor would.
+      std::raise(SIGTERM);  // In production, systemd or Kubernetes sends this.
     });
   });
   std::cout << "the request waits for the lease, and the loop runs\n";

@@ -1,14 +1,14 @@
+// A distributed hash table in which every request reaches the key's owner in one hop.
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/testing.hpp>
 #include <map>
-#include <optional>
 #include <string>
 
-class dht_node {
+class dht_member {
  public:
-  explicit dht_node(const lifering::options& options) : cluster_(options) {
+  explicit dht_member(const lifering::options& options) : cluster_(options) {
     // Listeners run one at a time, so the table needs no lock.
     messages_.on_query("put", [this](const lifering::incoming_query& query) {
       const auto equals = query.payload.find('=');
@@ -22,7 +22,7 @@ class dht_node {
     cluster_.start();
   }
 
-  std::size_t nodes() const { return cluster_.ring().size(); }
+  std::size_t member_count() const { return cluster_.ring().size(); }
   std::string get(const std::string& key) { return ask_owner(key, "get", key); }
   std::string put(const std::string& key, const std::string& value) {
     return ask_owner(key, "put", key + '=' + value);
@@ -45,13 +45,13 @@ int main() {
   lifering::testing::network network;
   const auto options_for = [&](const char* name) {
     auto options = network.options(name);
-    options.protocol.tolerated_outage =
-        std::chrono::minutes(1);  // Entries don't follow their keys.
+    // This table doesn't move entries to a new owner, so a short outage must not move keys.
+    options.protocol.tolerated_outage = std::chrono::minutes(1);
     return options;
   };
-  dht_node a(options_for("a")), b(options_for("b")), c(options_for("c"));
-  if (!lifering::testing::eventually([&] { return a.nodes() + b.nodes() + c.nodes() == 9; }))
-    return 1;
+  dht_member a(options_for("a")), b(options_for("b")), c(options_for("c"));
+  const auto all_met = [&] { return a.member_count() + b.member_count() + c.member_count() == 9; };
+  if (!lifering::testing::eventually(all_met)) return 1;
 
   std::cout << "a puts apple: " << a.put("apple", "red") << '\n';
   std::cout << "b gets apple: " << b.get("apple") << '\n';

@@ -1,3 +1,4 @@
+// Finds the owners of keys from a process that is no member, by following the cluster's ring table.
 #include <unistd.h>
 
 #include <iostream>
@@ -10,7 +11,7 @@
 
 int main() {
   // The cluster. In production these are three processes, and `control` is "0.0.0.0:7947".
-  const std::string token = "a-long-random-read-token";
+  const std::string read_token = "a-long-random-read-token";
   lifering::testing::network network;
   std::map<std::string, lifering::cluster> members;
   std::vector<std::string> control_addresses;
@@ -18,7 +19,7 @@ int main() {
     auto options = network.options(name);
     options.service = name + ".example:8080";
     options.control = "/tmp/shop-" + std::to_string(::getpid()) + name + ".sock";
-    options.control_read_token = token;
+    options.control_read_token = read_token;
     members.try_emplace(name, options).first->second.start();
     control_addresses.push_back(options.control.text());
   }
@@ -29,10 +30,10 @@ int main() {
 
   // The front-end, which is no member.
   const lifering::ring_client client(
-      {.members = control_addresses, .token = token, .cluster = "test"});
+      {.members = control_addresses, .token = read_token, .cluster = "test"});
   client.wait_for_table(std::chrono::seconds(30)).or_throw();
 
-  // Prints where three tenants go, as soon as the client's ring has so many members.
+  // Waits until the client's ring has `size` members, and then prints the owners of three tenants.
   const auto show_ring_of = [&](std::size_t size) {
     return lifering::testing::eventually([&] {
       const auto ring = client.ring();

@@ -1,15 +1,15 @@
-// Keeps a proxy's list of servers the cluster's: writes nginx's upstream or HAProxy's backend from
-// the members, and has the proxy reload it whenever they change.
+// Keeps a proxy's list of servers equal to the cluster's members. It writes nginx's upstream or
+// HAProxy's backend, and makes the proxy reload it whenever the members change.
 //
 //     proxy_upstreams nginx|haproxy NAME GOSSIP_IP:PORT CLUSTER FILE RELOAD_COMMAND [SEED...]
 //
-// The instances are members named by the address that the proxy reaches them at, "10.0.0.1:8080",
-// with the placement `nginx` or `haproxy:number=name`. Then the proxy sends each key where the
-// members themselves say that it belongs, and an instance never forwards. This program is a member
-// without weight, so that it owns nothing. The proxy's own configuration includes FILE (nginx, in
+// Each member is named after the address at which the proxy reaches it, such as "10.0.0.1:8080",
+// and uses the placement `nginx` or `haproxy:number=name`. The proxy then sends each key to the
+// member that lifering names as its owner, so no member has to forward a request. This program
+// joins as an observer, which owns no keys. The proxy's own configuration includes FILE (nginx, in
 // its http block) or is given it as one more -f (HAProxy), and sends requests to "lifering"; the
 // key is the header X-Key. If the cluster is encrypted, set LIFERING_KEY_FILE. The program ends
-// with its stdin.
+// when its stdin ends.
 //
 // RELOAD_COMMAND must return only when the reload is complete. HAProxy ignores SIGUSR2 while it
 // starts or reloads, so with a bare `kill` it can miss the second of two quick changes.
@@ -21,19 +21,20 @@
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/compat.hpp>
+#include <limits>
 #include <optional>
 #include <string>
 #include <vector>
 
 namespace {
 
-using nodes = std::vector<lifering::ring_node>;
+using server_list = std::vector<lifering::ring_node>;
 
-/// Why the proxy can't have this server, or nothing. A member chooses its own name, so the name
-/// must be exactly an address. Anything else could add directives to the proxy's configuration, or
-/// make the proxy refuse the whole file.
-std::optional<std::string> fault_of(const lifering::ring_node& server,
-                                    const lifering::placement_options& placement) {
+/// Returns why the proxy can't use this server, or nothing if it can. A member chooses its own
+/// name, so the name must be exactly an address. Anything else could add directives to the proxy's
+/// configuration, or make the proxy refuse the whole file.
+std::optional<std::string> refusal_reason(const lifering::ring_node& server,
+                                          const lifering::placement_options& placement) {
   const auto address = lifering::endpoint::parse(server.name);
   if (!address || address->to_string() != server.name || address->port == 0 ||
       address->scope != 0 || address->is_unspecified()) {
@@ -44,20 +45,22 @@ std::optional<std::string> fault_of(const lifering::ring_node& server,
 }
 
 struct selection {
-  nodes servers;         ///< In the order of their names, as the placements count them.
-  std::string left_out;  ///< A line for each member that the proxy can't have.
+  /// Sorted by name, which is the order in which the placements number them.
+  server_list servers;
+  std::string left_out;  ///< A line of explanation for each member that the proxy can't use.
 };
 
-/// Reads the members and not the ring, which isn't updated while one member's weight is absurd.
+/// Chooses the servers for the proxy. This reads the members and not the ring, because the ring
+/// isn't updated while one member has a weight that the placement refuses.
 selection select_servers(const lifering::member_list& members,
                          const lifering::placement_options& placement) {
   selection result;
   for (const auto& member : members) {
     if (!member.takes_keys()) continue;
     const lifering::ring_node server{member.name, member.weight};
-    if (const auto fault = fault_of(server, placement)) {
+    if (const auto reason = refusal_reason(server, placement)) {
       result.left_out += "proxy_upstreams: the member at " + member.address.to_string() +
-                         " is left out: " + *fault + '\n';
+                         " is left out: " + *reason + '\n';
     } else {
       result.servers.push_back(server);
     }
@@ -65,7 +68,7 @@ selection select_servers(const lifering::member_list& members,
   return result;
 }
 
-std::string nginx_upstream(const nodes& servers) {
+std::string nginx_upstream(const server_list& servers) {
   std::string text = "upstream lifering {\n  hash $http_x_key consistent;\n";
   for (const auto& server : servers) {
     text += "  server " + server.name + " weight=" + to_string(server.weight) + ";\n";
@@ -73,12 +76,13 @@ std::string nginx_upstream(const nodes& servers) {
   return text + "}\n";
 }
 
-/// HAProxy makes points of a server's number, which is written here as the placement counts it.
-std::string haproxy_backend(const nodes& servers, const lifering::placement_options& placement) {
+/// HAProxy hashes each server's `id`, so we write the same numbers that our placement uses.
+std::string haproxy_backend(const server_list& servers,
+                            const lifering::placement_options& placement) {
   std::string text = "backend lifering\n  balance hdr(X-Key)\n  hash-type consistent\n";
   const auto numbers = lifering::compat::haproxy_numbers(placement, servers);
   for (std::size_t i = 0; i < servers.size(); ++i) {
-    std::string name = servers[i].name;  // HAProxy's own names have no brackets.
+    std::string name = servers[i].name;  // HAProxy allows no brackets in a server's name.
     std::erase_if(name, [](char c) { return c == '[' || c == ']'; });
     text += "  server " + name + ' ' + servers[i].name + " id " +
             std::to_string(numbers[i].second) + " weight " + to_string(servers[i].weight) + '\n';
@@ -86,23 +90,32 @@ std::string haproxy_backend(const nodes& servers, const lifering::placement_opti
   return text;
 }
 
-/// Replaces the file as a whole, so that the proxy never reads a part.
-bool write_whole(const std::string& file, const std::string& text) {
+/// Replaces the file atomically, so that the proxy never reads half of it.
+bool replace_file(const std::string& file, const std::string& text) {
   const std::string next = file + ".next";
   std::remove(next.c_str());
-  std::FILE* out = std::fopen(next.c_str(), "wx");  // With "x" it follows no planted link.
+  // With "x", fopen() follows no symbolic link that an attacker has put there.
+  std::FILE* out = std::fopen(next.c_str(), "wx");
   if (out == nullptr) return false;
   const bool is_complete = std::fputs(text.c_str(), out) >= 0;
   return std::fclose(out) == 0 && is_complete && std::rename(next.c_str(), file.c_str()) == 0;
 }
 
-int run(const std::vector<std::string>& given) {
-  const bool is_nginx = given[0] == "nginx";
+}  // namespace
+
+int main(int argc, char** argv) try {
+  const std::vector<std::string> arguments(argv + 1, argv + argc);
+  if (arguments.size() < 6 || (arguments[0] != "nginx" && arguments[0] != "haproxy")) {
+    std::cerr << "usage: proxy_upstreams nginx|haproxy NAME GOSSIP_IP:PORT CLUSTER FILE "
+                 "RELOAD_COMMAND [SEED...]\n";
+    return 2;
+  }
+  const bool is_nginx = arguments[0] == "nginx";
   auto options = lifering::options::local();
-  options.name = given[1];
-  options.bind = given[2];
-  options.cluster = given[3];
-  options.seeds.assign(given.begin() + 6, given.end());
+  options.name = arguments[1];
+  options.bind = arguments[2];
+  options.cluster = arguments[3];
+  options.seeds.assign(arguments.begin() + 6, arguments.end());
   options.weight = *lifering::weight::from_thousandths(0);
   lifering::compat::haproxy haproxy;
   haproxy.number = lifering::compat::haproxy::numbers::name;
@@ -116,42 +129,26 @@ int run(const std::vector<std::string>& given) {
     if (left_out != reported) std::cerr << (reported = left_out);
     const std::string text =
         is_nginx ? nginx_upstream(servers) : haproxy_backend(servers, options.placement);
-    // A proxy can't have a list of no server; it keeps the last one.
+    // A proxy refuses an empty list of servers, so in that case it keeps the previous list.
     if (servers.empty() || text == written) return;
-    if (!write_whole(given[4], text)) {
-      std::cerr << "proxy_upstreams: " << given[4] << " can't be written\n";
+    if (!replace_file(arguments[4], text)) {
+      std::cerr << "proxy_upstreams: " << arguments[4] << " can't be written\n";
       return;
     }
     written = text;
-    if (std::system(given[5].c_str()) != 0) std::cerr << "proxy_upstreams: reload failed\n";
-    for (const auto& trap : options.placement.warnings(servers)) {
-      std::cerr << "proxy_upstreams: " << trap << '\n';
+    if (std::system(arguments[5].c_str()) != 0) std::cerr << "proxy_upstreams: reload failed\n";
+    for (const auto& warning : options.placement.warnings(servers)) {
+      std::cerr << "proxy_upstreams: " << warning << '\n';
     }
     std::cout << servers.size() << " servers" << std::endl;
   });
   cluster.start().serve_when_joined();
   if (cluster.self().phase == lifering::member_phase::joining)
-    cluster.wait_for_end().or_throw();  // A seed has refused us.
+    cluster.wait_for_end().or_throw();  // A seed has refused us; this throws the reason.
 
-  for (std::string line; std::getline(std::cin, line);) {
-  }
+  std::cin.ignore(std::numeric_limits<std::streamsize>::max());  // Waits for the end of stdin.
   if (const auto left = cluster.leave(); !left) std::cerr << left.message << '\n';
-  return 0;
-}
-
-}  // namespace
-
-int main(int argc, char** argv) {
-  const std::vector<std::string> given(argv + 1, argv + argc);
-  if (given.size() < 6 || (given[0] != "nginx" && given[0] != "haproxy")) {
-    std::cerr << "usage: proxy_upstreams nginx|haproxy NAME GOSSIP_IP:PORT CLUSTER FILE "
-                 "RELOAD_COMMAND [SEED...]\n";
-    return 2;
-  }
-  try {
-    return run(given);
-  } catch (const std::exception& error) {
-    std::cerr << "proxy_upstreams: " << error.what() << '\n';
-    return 2;
-  }
+} catch (const std::exception& error) {
+  std::cerr << "proxy_upstreams: " << error.what() << '\n';
+  return 2;
 }

@@ -1,3 +1,4 @@
+// Chooses three replicas for each key, in different racks as far as possible.
 #include <iostream>
 #include <lifering/ring.hpp>
 

@@ -1,5 +1,5 @@
 // Shards a table over four SQLite files, adds a fifth file, and moves exactly the rows that diff()
-// names. Each row is stored with its key's token, so a range of tokens is a range of an index.
+// names. Each row is stored with its key's hash, so a range of hashes is a range of an index.
 // Writes the files shard-1.db to shard-5.db in the current folder, and replaces their rows.
 #include <sqlite3.h>
 
@@ -18,7 +18,7 @@ constexpr int user_count = 10'000;
 
 struct user {
   std::string id;
-  std::uint32_t token;
+  std::uint32_t hash;
 };
 
 /// One SQLite file. All changes are one transaction, which commit() ends.
@@ -31,8 +31,8 @@ class shard {
     check(status);
     execute("BEGIN");
     execute("DROP TABLE IF EXISTS users");
-    execute("CREATE TABLE users (id TEXT PRIMARY KEY, token INTEGER NOT NULL)");
-    execute("CREATE INDEX by_token ON users (token)");
+    execute("CREATE TABLE users (id TEXT PRIMARY KEY, hash INTEGER NOT NULL)");
+    execute("CREATE INDEX by_hash ON users (hash)");
   }
 
   void commit() {
@@ -43,13 +43,13 @@ class shard {
   void insert(const user& row) {
     const auto query = prepare("INSERT OR REPLACE INTO users VALUES (?, ?)");
     check(sqlite3_bind_text(query.get(), 1, row.id.c_str(), -1, nullptr));
-    check(sqlite3_bind_int64(query.get(), 2, row.token));
+    check(sqlite3_bind_int64(query.get(), 2, row.hash));
     check(sqlite3_step(query.get()));
   }
 
-  /// Calls `visit` for the rows whose tokens are from `from` to `to`, both included.
+  /// Calls `visit` for the rows whose hashes are from `from` to `to`, both included.
   void select(std::uint32_t from, std::uint32_t to, const std::function<void(const user&)>& visit) {
-    const auto query = prepare("SELECT id, token FROM users" + where_token(from, to));
+    const auto query = prepare("SELECT id, hash FROM users" + where_hash(from, to));
     while (check(sqlite3_step(query.get())) == SQLITE_ROW) {
       visit({reinterpret_cast<const char*>(sqlite3_column_text(query.get(), 0)),
              static_cast<std::uint32_t>(sqlite3_column_int64(query.get(), 1))});
@@ -57,14 +57,14 @@ class shard {
   }
 
   void erase(std::uint32_t from, std::uint32_t to) {
-    execute("DELETE FROM users" + where_token(from, to));
+    execute("DELETE FROM users" + where_hash(from, to));
   }
 
  private:
   using statement = std::unique_ptr<sqlite3_stmt, int (*)(sqlite3_stmt*)>;
 
-  static std::string where_token(std::uint32_t from, std::uint32_t to) {
-    return " WHERE token BETWEEN " + std::to_string(from) + " AND " + std::to_string(to);
+  static std::string where_hash(std::uint32_t from, std::uint32_t to) {
+    return " WHERE hash BETWEEN " + std::to_string(from) + " AND " + std::to_string(to);
   }
 
   int check(int status) const {

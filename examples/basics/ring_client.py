@@ -31,11 +31,11 @@ import zlib
 Member = collections.namedtuple("Member", "name address service services")
 
 BODY_BYTES_MAX = 16 << 20
-ENTRIES_MAX = 1 << 18  # Further services and sharers, which take far more room in memory than in a table.
-MINORITY_ANSWERS = 16  # After so many, we believe that no larger side can be reached.
+ENTRIES_MAX = 1 << 18  # Limits named services and sharers, which take far more room in memory than in a table.
+MINORITY_ANSWERS = 16  # After this many answers from a partition's minority, we assume that no larger side can be reached.
 
 
-def token_of(key):
+def hash_of(key):
     x = zlib.crc32(key)
     x = (x ^ x >> 16) * 0x85EBCA6B & 0xFFFFFFFF
     x = (x ^ x >> 13) * 0xC2B2AE35 & 0xFFFFFFFF
@@ -68,9 +68,9 @@ class Reader(io.BytesIO):
         return Member(self.text(), self.text(), self.text(), dict((self.text(), self.text()) for _ in self.each_entry(1)))
 
 
-def require(holds, otherwise):
-    if not holds:
-        raise ValueError("the table is refused: " + otherwise)
+def require(condition, reason):
+    if not condition:
+        raise ValueError("the table is refused: " + reason)
 
 
 class Table:
@@ -129,7 +129,7 @@ class Table:
 
     def route(self, key, request_number):
         """As owner(), but if several members share the key, `request_number` selects one in turn."""
-        segment = token_of(key) >> (32 - self.bits)
+        segment = hash_of(key) >> (32 - self.bits)
         sharers = self._shared.get(segment)
         number = sharers[request_number % len(sharers)] if sharers else self._owners[segment]
         return self.members[number - 1] if key and number else None
@@ -161,7 +161,7 @@ class RingClient:
     """Keeps `table` current on a background thread. It is None until the first table has come.
 
     `members` are control addresses, as HOST:PORT. The other arguments mean what they do in
-    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address or token.
+    <lifering/ring_client.hpp>; times are in seconds. Raises ValueError for a malformed address or bearer token.
     """
 
     def __init__(self, members, token="", ring="", cluster="", heartbeat=5, timeout=2):
@@ -170,7 +170,7 @@ class RingClient:
         self._members = list(members)
         for address in self._members:
             if not re.fullmatch(r"([\w.-]+|\[[\w:.%]+\]):\d{1,5}", address) or not 0 < int(address.rpartition(":")[2]) < 65536:
-                shown = re.sub(r"(?s).*@", "...@", address)  # A URL may have a token before its @.
+                shown = re.sub(r"(?s).*@", "...@", address)  # A URL may have a bearer token before its @.
                 raise ValueError(f"{shown!r} is no control address; write HOST:PORT")
         if not self._members:
             raise ValueError("members is empty; give the control address of a member")
@@ -178,7 +178,7 @@ class RingClient:
             raise ValueError("the token may have only visible ASCII characters, and no line break")
         self._token = token
         self._query = {"format": 1, "changes": 1, "ring": ring, "cluster": cluster}
-        self._latest = None  # The table that we have received last. It is `table`, unless it is a minority's.
+        self._latest = None  # The table that we received last. It is `table`, unless it came from a partition's minority.
         self._heartbeat, self._timeout = heartbeat, timeout
         self._confirmed_at = -math.inf
         self._has_table, self._closed = threading.Event(), threading.Event()
@@ -201,17 +201,17 @@ class RingClient:
         in which no member has answered for a majority."""
         while not self._closed.is_set():
             next_round = time.monotonic() + 0.5
-            self._has_followed, self._best_minority = False, None
+            self._has_seen_majority, self._best_minority = False, None
             for address in self._members:
                 endpoints = self._resolve(address)
                 for endpoint in endpoints:
                     self._follow(address, endpoint, MINORITY_ANSWERS / (len(self._members) * len(endpoints)))
-            if self._best_minority and not self._has_followed:
+            if self._best_minority and not self._has_seen_majority:
                 self._accept(self._best_minority)
             self._closed.wait(next_round - time.monotonic())
 
     def _resolve(self, address):
-        """The family and the socket address of everything that the name stands for. Each may be another member."""
+        """Returns the family and the socket address of each IP address of the host name. Each may be another member."""
         host, _, port = address.rpartition(":")
         try:
             found = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM)
@@ -220,28 +220,28 @@ class RingClient:
             return []
         return [(family, socket_address) for family, _, _, _, socket_address in found]
 
-    def _follow(self, address, endpoint, doubts_max):
-        """Follows an address for as long as it answers for the majority. It may lead to many members, so a minority's
-        answer is a reason to ask there again."""
-        # A sidecar accepts connections for a dead member too, so only an address that has answered may hold a request.
-        doubts, has_answered = 0, False
+    def _follow(self, address, endpoint, minority_answers_max):
+        """Keeps asking one address for as long as its tables come from a majority. A load balancer may hide many members
+        behind the address, so after a table from a minority we ask it again, up to `minority_answers_max` times."""
+        # A sidecar accepts connections for a dead member too, so we long-poll only an address that has answered.
+        minority_answers, has_answered = 0, False
         # The pause keeps a faulty server from making us spin.
-        while doubts < doubts_max and not self._closed.wait(0.02):
+        while minority_answers < minority_answers_max and not self._closed.wait(0.02):
             best = self._best_minority
             is_current = self.table and self._latest is self.table and not best
             table, has_answered = self._ask(address, endpoint, self._heartbeat if is_current and has_answered else 0)
             if table and not table.minority:
                 self._accept(table)
-                self._has_followed, self._best_minority, doubts = True, None, 0
+                self._has_seen_majority, self._best_minority, minority_answers = True, None, 0
                 continue
-            if not table and not (has_answered and doubts):
+            if not table and not (has_answered and minority_answers):
                 return
             if table and not (best and table.is_smaller_than(best)):
                 self._best_minority = table
-            doubts += 1
+            minority_answers += 1
 
     def _accept(self, table):
-        # An address may pass to another cluster, whose members will refuse this id.
+        # An address may later belong to another cluster. We send our cluster's id, so that its members refuse us.
         self._query["cluster"] = self._query["cluster"] or table.cluster
         self.table = self._latest = table
         self._confirmed_at, self.last_error = time.monotonic(), None

@@ -1,4 +1,5 @@
-// The ring of a Consul service's healthy instances, for services whose membership Consul keeps.
+// Builds a ring from the healthy servers of a Consul service, for applications whose membership
+// Consul keeps.
 //
 //     ring_from_consul SERVICE [CONSUL]      CONSUL defaults to http://127.0.0.1:8500
 //
@@ -15,7 +16,8 @@
 
 namespace {
 
-/// A node for each distinct ADDRESS:PORT in Consul's answer, with `Weights.Passing` as its weight.
+/// Returns a ring node for each distinct ADDRESS:PORT in Consul's answer, with `Weights.Passing` as
+/// its weight.
 std::vector<lifering::ring_node> read_nodes(const std::string& answer) {
   std::vector<lifering::ring_node> nodes;
   std::set<std::string> names;
@@ -34,7 +36,8 @@ std::vector<lifering::ring_node> read_nodes(const std::string& answer) {
   return nodes;
 }
 
-/// Blocking queries: Consul answers when the list has changed since `index`, or after five minutes.
+/// Keeps the ring up to date with blocking queries: Consul answers when the list has changed since
+/// `index`, or after five minutes.
 void follow(const std::string& service, const std::string& consul, lifering::hash_ring& ring) {
   httplib::Client client(consul);
   client.set_read_timeout(std::chrono::minutes(6));
@@ -50,8 +53,8 @@ void follow(const std::string& service, const std::string& consul, lifering::has
       if (answer->status != 200) throw std::runtime_error("HTTP " + std::to_string(answer->status));
       const auto change = ring.assign(read_nodes(body));
       const auto next = std::stoull(answer->get_header_value("X-Consul-Index"));
-      index = next < index ? 0 : next;  // Consul may have started anew.
-      if (change.changed) std::cerr << change.nodes << " instances\n";
+      index = next < index ? 0 : next;  // A lower index means that Consul has restarted.
+      if (change.changed) std::cerr << change.nodes << " servers\n";
     } catch (const std::exception& error) {
       std::cerr << "Consul at " << consul << ": " << error.what() << "; the last list stays\n";
       std::this_thread::sleep_for(std::chrono::seconds(1));

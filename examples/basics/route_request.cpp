@@ -1,4 +1,4 @@
-// The first example of the README, with what it needs to run.
+// The first example of the README, with the code around it that it needs to run.
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <string>

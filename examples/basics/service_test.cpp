@@ -1,3 +1,4 @@
+// Tests an application through a partition and a crash, on a network in memory.
 #include <iostream>
 #include <lifering/cluster.hpp>
 #include <lifering/testing.hpp>
@@ -5,12 +6,12 @@
 #include <stdexcept>
 #include <string>
 
-// The service under test. It takes its options from outside, so that a test can supply them.
+// The application under test. It takes its options from outside, so that a test can supply them.
 class shop {
  public:
   explicit shop(const lifering::options& options) : cluster_(options) { cluster_.start(); }
 
-  // The name of the instance that handles this customer, or "" if there is none.
+  // The name of the member that handles this customer, or "" if there is none.
   std::string route(const std::string& customer) const {
     const auto owner = cluster_.owner(customer);
     return owner ? owner->name : "";
@@ -39,7 +40,7 @@ int main() {
   const auto a_and_b_take_over = [&] {
     return a.route(customer) != "c" && a.route(customer) == b.route(customer);
   };
-  expect("all instances route the customer to c", all_route_to_c);
+  expect("all members route the customer to c", all_route_to_c);
 
   network.partition({"c"});
   expect("a and b take over while c is cut off", a_and_b_take_over);

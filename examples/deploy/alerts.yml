@@ -2,7 +2,7 @@
 groups:
   - name: lifering
     rules:
-      # Members that left, were replaced or had no keys are not missed. What a member without peers believes doesn't count.
+      # Members that left, were replaced or had no keys don't count as missing. Reports from a member without peers are ignored.
       - alert: LiferingMembersMissing
         expr: max by (job) (lifering_members_unreplaced and ignoring (reason) lifering_connectivity{reason="joined"} == 1) > 0
         for: 2m
@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: "{{ $value }} failed in {{ $labels.job }}; run lifering members --all, then lifering why NAME"
 
-      # Also finds groups that have never met. In a partition members are missing instead.
+      # This also finds groups of members that have never met. A partition fires LiferingMembersMissing instead.
       - alert: LiferingViewsDiffer
         expr: |
           count by (job) (count_values by (job) ("ring",
@@ -38,7 +38,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no peers; run lifering why with its gossip address on another host"
 
-      # A single burst has left the window before the alert fires.
+      # Counts rejected senders. A single burst has left the 2-minute window before the alert can fire.
       - alert: LiferingDecoys
         expr: |
           sum by (job) (increase(lifering_dropped_total{
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} keeps turning a sender away; the logs have its address, run lifering why HOST:PORT"
 
-  # A rule is silent where its part of lifering isn't used.
+  # The rules of a component never fire where that component isn't used.
   - name: lifering-ownership
     rules:
       - alert: LiferingNoKeyIsServed
@@ -86,7 +86,7 @@ groups:
         annotations:
           summary: "The state store of {{ $labels.job }} has lost changes of tenants that were acknowledged"
 
-      # A member that crashes counts nothing. LiferingMembersMissing reports it, unless it is back within two minutes.
+      # A member that crashes can't count its lost keys. LiferingMembersMissing reports it, unless it is back within two minutes.
       - alert: LiferingKeysLost
         expr: increase(lifering_ownership_lost_total[10m]) > 0
         labels: {severity: warning}
@@ -118,7 +118,7 @@ groups:
 
   - name: lifering-cache
     rules:
-      # The library's cache then loads every key, and its process stays ready. So nothing else may show this.
+      # A cache that isn't serving loads every key from the database, and its process stays ready. So no other alert may show this.
       - alert: LiferingCacheNotServing
         expr: lifering_shards_serving == 0
         for: 2m
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the loads of {{ $labels.cache }} in {{ $labels.job }} fail; check its database"
 
-      # A single crash has left the window before the alert fires.
+      # A single crash has left the 10-minute window before the alert can fire.
       - alert: LiferingCacheKeepsLosingEntries
         expr: sum by (job, service) (increase(lifering_shards_lost_total[10m])) > 0
         for: 12m
@@ -167,7 +167,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ $value | printf "%.1f" }} times the usual load; its status page names the tenants'
 
-      # Between its bars a member is tried again, so the gauge is not 1 all the time.
+      # The balancer tries a barred member again from time to time, so the gauge is not 1 all the time.
       - alert: LiferingLoadDoesNotArrive
         expr: avg_over_time(lifering_balancer_barred[10m]) > 0.5
         for: 10m

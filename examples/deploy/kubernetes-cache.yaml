@@ -1,4 +1,4 @@
-# Three instances of lifering-cache, which act as one memcached at lifering-cache:11211. Build the image with the Containerfile beside
+# Three members of lifering-cache, which act as one memcached at lifering-cache:11211. Build the image with the Containerfile beside
 # this file, put its name below, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic lifering-cache --from-file=cluster.key=/dev/stdin
@@ -6,7 +6,7 @@
 #   kubectl exec lifering-cache-0 -- lifering status
 #
 # Give the pods of its clients the label lifering-cache-client: "true".
-# What clients connect to. Any instance answers for any key.
+# What clients connect to. Any member answers for any key.
 apiVersion: v1
 kind: Service
 metadata:
@@ -16,7 +16,7 @@ spec:
   ports:
     - {name: memcached, port: 11211}
 ---
-# The seed.
+# The seed: this name resolves to the addresses of all pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -86,17 +86,17 @@ spec:
             - --bind=[::]:7946
             - --advertise=$(POD_IP)
             - --join=lifering-cache-peers
-            # Keep this above half of the pods, so that two groups can't each found a cache.
+            # Keep this above half of the pods, so that two groups can't each bootstrap a cache.
             - --bootstrap-expect=2
             - --peers=[::]:8946
             - --clients=[::]:11211
             - --replicas=2
             - --memory=256
-            # The default follows the node's cores, not the pod's share of them.
+            # The default follows the host's cores, not the pod's share of them.
             - --threads=2
             - --key-file=/etc/lifering/cluster.key
             - --encryption=require
-            # A sidecar (Istio, Linkerd) makes remote clients arrive from loopback. If the pod has one, add a token
+            # A sidecar (Istio, Linkerd) makes remote clients arrive from loopback. If the pod has one, add a bearer token
             # to the secret, and set LIFERING_CONTROL_TOKEN_FILE below; the cache and `lifering` both read it.
             - --control=[::]:7947
             - --log-format=json
@@ -117,7 +117,7 @@ spec:
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
-          # The instance serves on until the Service has stopped sending it new connections.
+          # The member keeps serving until the Service has stopped sending it new connections.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
           # No CPU limit: a throttled member misses probes.

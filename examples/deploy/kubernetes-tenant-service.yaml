@@ -1,4 +1,4 @@
-# Three instances of tenant_service, at tenant-service:9000. It is the pattern for a service of your own that uses ownership. Build the
+# Three members of tenant_service, at tenant-service:9000. It is the pattern for a service of your own that uses ownership. Build the
 # image with ../services/tenant_service/Containerfile, put its name below, load ../services/tenant_service/schema.sql into a PostgreSQL database, and then:
 #
 #   lifering-agent keygen | kubectl create secret generic tenant-service --from-file=cluster.key=/dev/stdin \
@@ -9,7 +9,7 @@
 #
 # database.env sets PGHOST, PGDATABASE, PGUSER and PGPASSWORD. Give the pods of clients the label tenant-service-client: "true".
 # The leases are in that database. A service that keeps them in Kubernetes instead needs kubernetes-leases.yaml too.
-# What clients connect to. Any instance answers for any key.
+# What clients connect to. Any member answers for any key.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,7 +19,7 @@ spec:
   ports:
     - {name: grpc, port: 9000}
 ---
-# The seed.
+# The seed: this name resolves to the addresses of all pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -116,7 +116,7 @@ spec:
           readinessProbe:
             httpGet: {path: /ready, port: control}
             periodSeconds: 2
-          # The instance serves on until the Service has stopped sending it new connections.
+          # The member keeps serving until the Service has stopped sending it new connections.
           lifecycle:
             preStop: {exec: {command: [sleep, "5"]}}
           # No CPU limit: a throttled member misses probes, and loses its lease.
@@ -157,7 +157,7 @@ spec:
       ports:
         - {port: 7946, protocol: UDP}
         - {port: 7946, protocol: TCP}
-        - {port: 9000}  # An instance forwards calls to their holders.
+        - {port: 9000}  # A member forwards calls to their holders.
     # Clients are not authenticated, so this label is all that keeps others out.
     - from:
         - podSelector: {matchLabels: {tenant-service-client: "true"}}

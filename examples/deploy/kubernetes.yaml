@@ -74,7 +74,7 @@ spec:
             - --no-serve-alone
             - --key-file=/etc/lifering/cluster.key
             - --encryption=require
-            # A sidecar (Istio, Linkerd) makes remote clients arrive from loopback. If the pod has one, add a token
+            # A sidecar (Istio, Linkerd) makes remote clients arrive from loopback. If the pod has one, add a bearer token
             # to the secret, and set LIFERING_CONTROL_TOKEN_FILE below; the agent and `lifering` both read it.
             - --control=[::]:7947
             - --log-format=json

@@ -1,4 +1,5 @@
-// The conventions of these examples: their own variables, their ports and their exit codes.
+// What these examples share: reading their own environment variables, their ports and their exit
+// codes.
 #pragma once
 
 #include <charconv>
@@ -16,23 +17,29 @@ inline std::string variable(const std::string& name, std::optional<std::string> 
   return *fallback;
 }
 
-inline unsigned number_variable(const std::string& name, unsigned fallback) {
-  const std::string text = variable(name, std::to_string(fallback));
+// Reads the value of the option or variable `name` as a whole number that is at least `min`.
+inline unsigned parse_number(const std::string& name, const std::string& text, unsigned min = 0) {
   unsigned number = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error != std::errc{} || *end != '\0')
-    throw std::invalid_argument(name + " is \"" + text + "\", but must be a whole number");
-  return number;
+  if (error == std::errc{} && *end == '\0' && number >= min) return number;
+  throw std::invalid_argument(name + " takes a whole number from " + std::to_string(min) +
+                              ", not \"" + text + '"');
 }
 
-// Defaults for LIFERING_BIND, LIFERING_SERVICE and LIFERING_CONTROL. The cache takes port 8946.
-inline lifering::options instance_addresses() {
+inline unsigned number_variable(const std::string& name, unsigned fallback) {
+  return parse_number(name, variable(name, std::to_string(fallback)));
+}
+
+// The defaults for LIFERING_BIND, LIFERING_SERVICE and LIFERING_CONTROL, on the IP address in
+// INSTANCE_IP. The cache takes port 8946.
+inline lifering::options default_addresses() {
   const std::string ip = variable("INSTANCE_IP");
   const std::string host = ip.find(':') == ip.npos ? ip : '[' + ip + ']';
   return {.bind = host + ":7946", .service = host + ":8080", .control = host + ":7947"};
 }
 
-// 1 if keys were lost or not handed over in time, and 2 if the member was refused or replaced.
+// The exit code for the way in which the member has ended: 1 if keys were lost or not handed over
+// in time, and 2 if the member was refused or replaced.
 inline int exit_code(const lifering::result<>& end) {
   if (end) return 0;
   std::cerr << end.message << '\n';

@@ -1,12 +1,12 @@
-// An HTTP client on Boost.Beast that posts bytes over kept connections. It decides nothing and
-// repeats nothing, so replace it with the client that you already use.
+// An HTTP client on Boost.Beast that posts bytes over keep-alive connections. It has no retries or
+// other logic, so replace it with the client that you already use.
 #pragma once
 
 #include <lifering/cluster/endpoint.hpp>
 #include <list>
 
 #include "http_server.hpp"
-// Boost comes second; http_server.hpp says why.
+// Boost 1.74 needs <utility>, which the header above includes, so Boost's headers come after it.
 #include <boost/asio.hpp>
 #include <boost/beast/core.hpp>
 #include <boost/beast/http.hpp>
@@ -34,11 +34,11 @@ class poster {
 
   awaitable<void> exchange(std::string address, http::request<http::string_body> out,
                            std::function<void(std::string_view)> done) {
-    const auto is_for_it = [&](const connection& each) { return each.first == address; };
+    const auto leads_to_address = [&](const connection& each) { return each.first == address; };
     boost::beast::tcp_stream stream(thread_);
     stream.expires_after(std::chrono::seconds(10));
     try {
-      if (const auto kept = std::ranges::find_if(idle_, is_for_it); kept != idle_.end()) {
+      if (const auto kept = std::ranges::find_if(idle_, leads_to_address); kept != idle_.end()) {
         stream.socket() = std::move(kept->second);
         idle_.erase(kept);
       } else {
@@ -56,13 +56,13 @@ class poster {
       if (idle_.size() > 1000) idle_.pop_back();
       done(in.body());
     } catch (const std::exception& error) {
-      idle_.remove_if(is_for_it);  // The server may have restarted.
+      idle_.remove_if(leads_to_address);  // The server may have restarted.
       done(error.what());
     }
   }
 
   asio::thread_pool thread_{1};
-  std::list<connection> idle_;  ///< The newest first. It belongs to that thread.
+  std::list<connection> idle_;  ///< The newest first. Only `thread_` uses this list.
 };
 
 }  // namespace web

@@ -1,8 +1,8 @@
 // One connection of http_server.hpp, with limits for every size and every wait. Only the server and
 // the proxy of tenant_router need this header.
 //
-// Header values are never decoded, and bodies are never unpacked. The length of each message is
-// written anew, so both neighbours agree with us on where it ends.
+// Header values are never decoded, and bodies are never decompressed. We write the length of each
+// message ourselves, so the client and the backend agree with us on where it ends.
 #pragma once
 
 #include <algorithm>
@@ -14,7 +14,7 @@
 #include <string_view>
 
 #include "http_server.hpp"
-// Boost comes second; http_server.hpp says why.
+// Boost 1.74 needs <utility>, which the header above includes, so Boost's headers come after it.
 #include <boost/asio/read_until.hpp>
 #include <boost/asio/redirect_error.hpp>
 #include <boost/asio/streambuf.hpp>
@@ -45,10 +45,10 @@ struct bad_message : std::runtime_error {
 /// Removes the fields that concern one connection only (RFC 9110, section 7.6.1).
 void remove_hop_by_hop(http::fields& fields);
 
-/// Appends a line for each field.
+/// Appends each header field to `to`, as a line of HTTP.
 void append_fields(const http::fields& fields, std::string& to);
 
-/// Reads messages from either side. The caller sets the deadlines on `stream`.
+/// Reads HTTP messages from a client or a backend. The caller sets the deadlines on `stream`.
 struct connection {
   explicit connection(tcp::socket socket) : stream(std::move(socket)) {}
 
@@ -95,19 +95,19 @@ struct client : connection {
   awaitable<void> read_request(http::request_header<>& header, std::size_t body_max,
                                std::function<void(std::string_view)> append);
 
-  /// The beginning of a response as text, with the version and the Connection field that suit this
-  /// client. The header must say how the body ends.
+  /// Formats the status line and the header of a response, with the version and the Connection
+  /// field that suit this client. The header must say how the body ends.
   std::string begin_response(response& answer);
 
   awaitable<void> send(std::string bytes);
   awaitable<void> reply(response answer);
 
-  /// From now on it is the client's turn, and it has this long.
+  /// Notes that we now wait for the client to send or read, and allows it `timeout` for that.
   void start_waiting(steady_clock::duration timeout);
   void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
 
-  /// Forgives some waiting for these bytes, but so little that a trickle doesn't hide a stall. The
-  /// deadline stays.
+  /// Moves `waiting_since` forward for bytes that the client has transferred, but so little that a
+  /// trickle still counts as a stall. The deadline of the stream doesn't change.
   void count_progress(std::size_t bytes);
 
   steady_clock::time_point waiting_since = steady_clock::now();
@@ -115,7 +115,7 @@ struct client : connection {
   bool is_head = false;
   bool keep_alive = false;
   bool is_idle = true;      ///< The header of its next request has not arrived.
-  bool must_close = false;  ///< The server is ending, so the next response is the last.
+  bool must_close = false;  ///< The server is shutting down, so the next response is the last.
 };
 
 }  // namespace web

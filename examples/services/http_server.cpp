@@ -14,7 +14,7 @@
 #include <thread>
 
 #include "http_connection.hpp"
-// Boost comes second; http_server.hpp says why.
+// Boost 1.74 needs <utility>, which the header above includes, so Boost's headers come after it.
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/detached.hpp>
 #include <boost/asio/io_context.hpp>
@@ -27,17 +27,19 @@ namespace {
 
 using namespace std::chrono_literals;
 
-constexpr auto transfer_timeout = 30s;  ///< For a request's body, or a piece of a response.
+/// How long a request's body, or a piece of a response, may take.
+constexpr auto transfer_timeout = 30s;
 
-// The steps of the end, which ~server() describes.
+// The steps of a shutdown, which ~server() in http_server.hpp describes.
 constexpr auto late_request_time = 1s;
 constexpr auto last_idle_time = 2s;
 constexpr auto stop_timeout = 20s;
 
-// Which clients count as stalled. They are disconnected only when others need their connections.
-constexpr std::size_t rate_min = 32 << 10;  ///< In bytes per second.
-constexpr auto credit_max = 500ms;          ///< The pause that a faster client can earn.
-constexpr auto stall_time = 50ms;           ///< How far a client may fall behind.
+// These decide which clients count as stalled. Such clients are disconnected only when new ones
+// need their place.
+constexpr std::size_t rate_min = 32 << 10;  ///< The lowest acceptable rate, in bytes per second.
+constexpr auto credit_max = 500ms;          ///< The longest pause that a faster client can earn.
+constexpr auto stall_time = 50ms;           ///< How far a client may fall behind that rate.
 
 awaitable<void> sleep_for(steady_clock::duration time) {
   asio::steady_timer timer(co_await asio::this_coro::executor, time);
@@ -46,7 +48,7 @@ awaitable<void> sleep_for(steady_clock::duration time) {
 
 /// Disconnects and removes the client that has stalled for longest. False if none has stalled.
 /// Without this, a few slow clients could use up a limit and lock all others out.
-bool displace_stalled(std::vector<client*>& clients) {
+bool disconnect_stalled(std::vector<client*>& clients) {
   const auto slowest = std::ranges::min_element(clients, {}, &client::waiting_since);
   if ((*slowest)->waiting_since >= steady_clock::now() - stall_time) return false;
   (*slowest)->stream.close();
@@ -54,25 +56,25 @@ bool displace_stalled(std::vector<client*>& clients) {
   return true;
 }
 
-/// Removes the first segment of a path, with the slash before it, and returns it without that.
+/// Removes the first segment of a path, with the slash before it. Returns it without the slash.
 std::string_view take_segment(std::string_view& path) {
   const std::string_view segment = path.substr(1, path.find('/', 1) - 1);
   path.remove_prefix(1 + segment.size());
   return segment;
 }
 
-/// Whether the request's path fits the pattern. Sets its `values`.
-bool matches(std::string_view pattern, request& asked) {
-  std::string_view path(asked.target().data(), asked.target().size());
+/// Whether the request's path fits the pattern. Also fills in the request's `values`.
+bool matches(std::string_view pattern, request& incoming) {
+  std::string_view path(incoming.target().data(), incoming.target().size());
   path = path.substr(0, path.find('?'));
-  asked.values.clear();
+  incoming.values.clear();
   while (pattern.starts_with('/') && path.starts_with('/')) {
     const std::string_view wanted = take_segment(pattern);
     const std::string_view given = take_segment(path);
     const bool is_number = given.size() <= 6 && given.find_first_not_of("0123456789") == given.npos;
     if (wanted == "{name}" || (wanted == "{number}" && is_number)) {
       if (!is_name(given)) return false;
-      asked.values.emplace_back(given);
+      incoming.values.emplace_back(given);
     } else if (wanted != given || wanted == "{number}") {
       return false;
     }
@@ -80,18 +82,18 @@ bool matches(std::string_view pattern, request& asked) {
   return pattern.empty() && path.empty();
 }
 
-awaitable<void> serve_by(const std::vector<route>& routes, client& peer) {
-  request asked;
-  co_await peer.read_request(asked, 64 << 10, [&](auto piece) { asked.body() += piece; });
+awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
+  request incoming;
+  co_await peer.read_request(incoming, 64 << 10, [&](auto piece) { incoming.body() += piece; });
   const auto found = std::ranges::find_if(routes, [&](const route& each) {
-    return each.method == asked.method() && matches(each.pattern, asked);
+    return each.method == incoming.method() && matches(each.pattern, incoming);
   });
   response answer;
   try {
     if (found == routes.end()) {
       answer = text_response("no route has this method and path", status::not_found);
     } else {
-      answer = co_await found->handle(asked);
+      answer = co_await found->handle(incoming);
     }
   } catch (const std::exception& error) {
     answer = text_response(error.what(), status::service_unavailable);
@@ -122,14 +124,15 @@ std::size_t clients_allowed(std::size_t wanted) {
 
 void remove_hop_by_hop(http::fields& fields) {
   using enum http::field;
-  constexpr std::array always{connection, keep_alive,        proxy_connection, te,
-                              trailer,    transfer_encoding, upgrade};
-  std::string named;
+  constexpr std::array hop_by_hop{connection, keep_alive,        proxy_connection, te,
+                                  trailer,    transfer_encoding, upgrade};
+  std::string connection_options;
   for (auto field = fields.begin(); field != fields.end();) {
-    if (field->name() == connection) named += ',' + std::string(field->value());
-    field = std::ranges::count(always, field->name()) != 0 ? fields.erase(field) : std::next(field);
+    if (field->name() == connection) connection_options += ',' + std::string(field->value());
+    field =
+        std::ranges::count(hop_by_hop, field->name()) != 0 ? fields.erase(field) : std::next(field);
   }
-  for (const auto name : http::token_list(named))
+  for (const auto name : http::token_list(connection_options))
     fields.erase(name);
 }
 
@@ -188,7 +191,7 @@ std::string client::begin_response(response& answer) {
 }
 
 awaitable<void> client::send(std::string bytes) {
-  // Most responses fit into the socket's buffer, and need neither a timer nor a turn of the loop.
+  // Most responses fit into the socket's buffer, and need neither a timer nor a loop iteration.
   boost::system::error_code error;
   bytes.erase(0, stream.socket().write_some(asio::buffer(bytes), error));
   if (bytes.empty()) co_return;
@@ -219,7 +222,7 @@ void client::count_progress(std::size_t bytes) {
 /// here needs a lock.
 class server::worker {
  public:
-  /// Accepts from the port of `listening`, as the other workers do.
+  /// Accepts connections on the socket `listening`, which all workers share.
   worker(tcp::acceptor& listening, handler handle, server_options options)
       : acceptor_(io_, listening.local_endpoint().protocol(),
                   ::fcntl(listening.native_handle(), F_DUPFD_CLOEXEC, 0)),
@@ -232,17 +235,17 @@ class server::worker {
   }
 
   ~worker() {
-    begin_to_end();
+    begin_shutdown();
     disconnect_after(last_idle_time, [](const client& peer) { return peer.is_idle; });
     disconnect_after(stop_timeout, [](const client&) { return true; });
     running_.wait();
   }
 
-  void begin_to_end() {
-    if (end_began_) return;
-    end_began_ = steady_clock::now();
+  void begin_shutdown() {
+    if (shutdown_began_) return;
+    shutdown_began_ = steady_clock::now();
     asio::post(io_, [this] {
-      is_ending_ = true;
+      is_shutting_down_ = true;
       acceptor_.cancel();
       for (client* peer : clients_)
         peer->must_close = true;
@@ -251,7 +254,7 @@ class server::worker {
 
  private:
   void disconnect_after(steady_clock::duration time, bool (*is_chosen)(const client&)) {
-    if (running_.wait_until(*end_began_ + time) == std::future_status::ready) return;
+    if (running_.wait_until(*shutdown_began_ + time) == std::future_status::ready) return;
     asio::post(io_, [this, is_chosen] {
       for (client* peer : clients_) {
         if (is_chosen(*peer)) peer->stream.close();
@@ -259,18 +262,18 @@ class server::worker {
     });
   }
 
-  /// Takes all connections that are waiting before it waits again. With one at a time, each would
-  /// have to wait for a request of every client that is here already. That also empties the queue
-  /// before the port is closed, which would reset the connections in it.
+  /// Accepts all queued connections before it waits again. With one at a time, each new client
+  /// would have to wait for a request of every existing one. This also empties the queue before the
+  /// port is closed, which would reset the connections in it.
   awaitable<void> accept() {
     for (boost::system::error_code error;;) {
       tcp::socket socket = acceptor_.accept(error);
       if (!error) {
         while (clients_.size() >= clients_max_) {
-          if (!displace_stalled(clients_)) co_await sleep_for(stall_time / 10);
+          if (!disconnect_stalled(clients_)) co_await sleep_for(stall_time / 10);
         }
         admit(std::make_shared<client>(std::move(socket)));
-      } else if (is_ending_) {
+      } else if (is_shutting_down_) {
         co_return acceptor_.close();
       } else if (error == asio::error::would_block) {
         co_await acceptor_.async_wait(tcp::acceptor::wait_read,
@@ -283,14 +286,14 @@ class server::worker {
 
   void admit(const std::shared_ptr<client>& peer) {
     peer->stream.socket().non_blocking(true);
-    peer->must_close = is_ending_;
+    peer->must_close = is_shutting_down_;
     clients_.push_back(peer.get());
     // An exception means that the connection is broken or has timed out. It just ends.
-    asio::co_spawn(io_, converse(*peer),
+    asio::co_spawn(io_, serve_connection(*peer),
                    [this, peer](const std::exception_ptr&) { std::erase(clients_, peer.get()); });
   }
 
-  awaitable<void> converse(client& peer) {
+  awaitable<void> serve_connection(client& peer) {
     do {
       peer.is_head = peer.keep_alive = false;
       peer.is_idle = true;
@@ -318,14 +321,16 @@ class server::worker {
   steady_clock::duration header_timeout_;
   std::size_t clients_max_;
   std::vector<client*> clients_;
-  bool is_ending_ = false;
-  std::optional<steady_clock::time_point> end_began_;  ///< Belongs to the server's own thread.
+  bool is_shutting_down_ = false;
+  /// Used only by the thread that destroys the server.
+  std::optional<steady_clock::time_point> shutdown_began_;
   std::future<void> running_;
 };
 
 server::server(const std::string& address, std::vector<route> routes, server_options options)
     : server(
-          address, [routes = std::move(routes)](client& peer) { return serve_by(routes, peer); },
+          address,
+          [routes = std::move(routes)](client& peer) { return serve_routes(routes, peer); },
           options) {}
 
 server::server(const std::string& address, handler handle, server_options options) try {
@@ -346,7 +351,7 @@ server::server(const std::string& address, handler handle, server_options option
 server::~server() {
   std::this_thread::sleep_for(late_request_time);
   for (const auto& each : workers_)
-    each->begin_to_end();
+    each->begin_shutdown();
 }
 
 }  // namespace web

@@ -1,5 +1,5 @@
 // An HTTP server on Boost.Beast, in which every request is a coroutine. A few threads serve
-// thousands of kept connections, and a server that ends fails no request. Nothing here has to do
+// thousands of keep-alive connections, and a shutdown fails no request. Nothing here has to do
 // with lifering, so replace it with the server that you already use.
 #pragma once
 
@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>  // Boost 1.74 uses std::exchange without including it.
 #include <vector>
-// Boost comes second for that reason.
+// Boost's headers therefore come after the standard ones.
 #include <boost/asio/awaitable.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/beast/http/message.hpp>
@@ -29,10 +29,11 @@ using response = http::response<http::string_body>;
 
 /// A whole request, without the fields that concern only its connection.
 struct request : http::request<http::string_body> {
-  std::vector<std::string> values;  ///< What the path has in the places of the route's pattern.
+  /// The parts of the path that match `{name}` and `{number}` in the route's pattern, in order.
+  std::vector<std::string> values;
 };
 
-/// The answer `text`, with a line feed.
+/// Makes a plain-text response, and appends a line feed to the text.
 response text_response(std::string text, status code = status::ok);
 
 /// Whether the text has 1 to 64 letters, digits, _ or -.
@@ -48,17 +49,20 @@ struct route {
 };
 
 struct server_options {
-  unsigned threads = 2;  ///< Each runs an io_context of its own, and keeps its connections.
-  /// See also clients_allowed(). Beyond this number, a new client takes the place of one that is
-  /// idle or has stalled, or else it waits.
+  /// Each thread runs an io_context of its own, for the connections that it has accepted.
+  unsigned threads = 2;
+  /// The most clients at once; clients_allowed() may lower it. Beyond this number, a new client
+  /// takes the place of one that is idle or has stalled, or else it waits.
   std::size_t clients_max = 16384;
-  /// For a request's header, with the idle time before it. A proxy in front must give an idle
-  /// connection up sooner, or it may send a request on one that we are just closing.
+  /// How long a client may take to send a request's header, including the idle time before it. A
+  /// proxy in front must close an idle connection sooner, or it may send a request on one that we
+  /// are just closing.
   std::chrono::seconds header_timeout{75};
 };
 
-/// `wanted`, or a third of the descriptors that the process may have. A client needs up to two, so
-/// some are always left for gossip. Raises the soft limit for descriptors to the hard one.
+/// Returns `wanted`, but at most a third of the descriptors that the process may have. A client
+/// needs up to two, so some are always left for gossip. Raises the soft limit for descriptors to
+/// the hard one.
 std::size_t clients_allowed(std::size_t wanted);
 
 struct client;  // Defined in http_connection.hpp.
@@ -69,17 +73,18 @@ class server {
   /// Reads one request from the client, and sends one response.
   using handler = std::function<awaitable<void>(client&)>;
 
-  /// The address is IP:PORT or [IPV6]:PORT. Throws std::runtime_error if it can't be had. The body
-  /// of a request may have 64 KiB.
+  /// The address is IP:PORT or [IPV6]:PORT. Throws std::runtime_error if it can't be bound. The
+  /// body of a request may have 64 KiB.
   server(const std::string& address, std::vector<route> routes, server_options options = {});
 
   /// For a proxy, which passes bodies of any size on piece by piece.
   server(const std::string& address, handler handle, server_options options);
 
-  /// Goes on for a second, to answer the requests that proxies and peers sent before they learned
-  /// of the leave. Then it closes the port, and every further response says "Connection: close". So
-  /// a busy connection ends after a response, when its client knows that it must not send more.
-  /// One that stays idle is closed after 2 s, and one whose request doesn't end after 20 s.
+  /// Keeps serving for a second, to answer the requests that proxies and peers sent before they
+  /// learned of the leave. Then it closes the port, and every further response says "Connection:
+  /// close". So a busy connection ends after a response, when its client knows that it must not
+  /// send more. An idle connection is closed after 2 s, and one whose request doesn't end after 20
+  /// s.
   ~server();
 
  private:

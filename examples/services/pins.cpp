@@ -1,3 +1,4 @@
+// Gives each role a ring of its own, and pins tenants to members. guide/balancer.md explains it.
 #include <csignal>
 #include <iostream>
 #include <lifering/cluster/routing.hpp>
@@ -7,7 +8,7 @@
 #include "http_server.hpp"
 
 int main() try {
-  lifering::options options = lifering::options_from_environment(instance_addresses());
+  lifering::options options = lifering::options_from_environment(default_addresses());
   options.services = {{variable("ROLE"), options.service}};  // Each role has a ring of its own.
   options.pins_file = options.name + ".pins";                // Keeps what `lifering pin` has set.
   if (const std::string tenant = variable("DEDICATED_TO", ""); !tenant.empty()) {
@@ -22,10 +23,11 @@ int main() try {
   const auto locate = [&](web::request& in) -> web::awaitable<web::response> {
     const std::string& tenant = in.values[0];
     const auto owner = cluster.owner(tenant);
-    const auto keeper = lifering::routing(cluster, "history").owner(tenant);
-    if (!owner || !keeper) throw std::runtime_error("an instance is missing");
+    const auto history_owner = lifering::routing(cluster, "history").owner(tenant);
+    if (!owner || !history_owner) throw std::runtime_error("a member is missing");
     co_return web::text_response(tenant + " belongs to " + owner->name +
-                                 ", and its history is at " + keeper->services.at("history"));
+                                 ", and its history is at " +
+                                 history_owner->services.at("history"));
   };
   const web::server http(cluster.self().service, {{web::verb::get, "/tenants/{name}", locate}});
 

@@ -1,3 +1,5 @@
+// Redirects each request to a member of its tenant, while a balancer moves hot tenants.
+// guide/balancer.md explains it.
 #include <csignal>
 #include <iostream>
 #include <lifering/balancer.hpp>
@@ -7,7 +9,7 @@
 #include "environment.hpp"
 #include "http_server.hpp"
 
-// The HTTP address of the instance that should get this request. Empty if there is none.
+// The HTTP address of the member that should get this request. Empty if there is none.
 std::string target_of(const lifering::cluster& cluster, const std::string& tenant) {
   thread_local std::minstd_rand random(std::random_device{}());
   const auto ring = cluster.ring();
@@ -18,7 +20,7 @@ std::string target_of(const lifering::cluster& cluster, const std::string& tenan
 }
 
 int main() try {
-  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   for (const int each : {SIGTERM, SIGINT})
     std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
@@ -31,7 +33,7 @@ int main() try {
     const std::string& tenant = in.values[0];
     const bool was_redirected = in.target().ends_with("?redirected=1");
     const std::string target = was_redirected ? here : target_of(cluster, tenant);
-    if (target.empty()) throw std::runtime_error("no instance takes tenants at the moment");
+    if (target.empty()) throw std::runtime_error("no member takes tenants at the moment");
     if (target != here) {
       web::response redirect(web::status::temporary_redirect, 11);
       redirect.set("Location", "http://" + target + "/tenants/" + tenant + "?redirected=1");

@@ -1,3 +1,4 @@
+// A shop with durable carts, a shared cache of prices and a balancer. guide/shop.md explains it.
 #include <libpq-fe.h>
 
 #include <chrono>
@@ -23,7 +24,8 @@
 using namespace std::chrono_literals;
 using web::awaitable, web::response, web::text_response, web::use_awaitable;
 
-// A tenant's cart. It needs no mutex and no SQL.
+// A tenant's cart. It needs no mutex and no SQL, because lifering::tenants serialises and stores
+// its changes.
 class cart final : public lifering::tenant {
  public:
   cart(std::string title, std::string_view stored) : title_(std::move(title)) {
@@ -56,7 +58,8 @@ class cart final : public lifering::tenant {
   std::map<std::string, long> quantities_;
 };
 
-// Runs a statement on the prices, and returns its first value. The cache makes such calls rare.
+// Runs an SQL statement on the table of prices, and returns the first value of the result. Each
+// call connects anew, which is acceptable because the cache makes calls rare.
 std::optional<std::string> query(const char* statement, std::vector<const char*> values) {
   static std::counting_semaphore<> connections(4);
   connections.acquire();
@@ -76,12 +79,12 @@ std::optional<std::string> query(const char* statement, std::vector<const char*>
 }
 
 int main() try {
-  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   for (const int each : {SIGTERM, SIGINT})
     std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  // Each cart is in the memory of one instance. The balancer moves busy tenants to cool instances.
+  // Each cart is in the memory of one member. The balancer moves hot tenants to less busy members.
   web::poster peers;
   lifering::balancer balancer(cluster);
   const auto make_cart = [](const std::string& tenant, std::string_view stored) {
@@ -97,7 +100,7 @@ int main() try {
     co_return response(web::status::ok, 11, std::move(reply));
   };
 
-  // All instances share one cache of prices.
+  // All members share one cache of prices.
   lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
   const auto query_price = [](const std::string& product) {
     return query("SELECT price FROM prices WHERE product = $1", {product.c_str()});

@@ -1,3 +1,4 @@
+// Serves user profiles from a cache that all members share. guide/cache.md explains it.
 #include <chrono>
 #include <csignal>
 #include <iostream>
@@ -6,18 +7,18 @@
 
 #include "environment.hpp"
 #include "http_server.hpp"
-// This comes after Boost.Asio, which it then uses.
+// Included after Boost.Asio, so that it uses Boost's Asio and not the standalone one.
 #include <lifering/asio.hpp>
 
 using namespace std::chrono_literals;
 
 int main() try {
-  static lifering::cluster cluster(lifering::options_from_environment(instance_addresses()));
+  static lifering::cluster cluster(lifering::options_from_environment(default_addresses()));
   for (const int each : {SIGTERM, SIGINT})
     std::signal(each, [](int) { cluster.begin_leave(); });
   cluster.start();
 
-  // Put your database's query here. It is called only for keys that no instance has.
+  // Put your database's query here. It is called only for keys that no member has.
   const auto query_user = [&](const std::string& id) -> lifering::loaded {
     if (id == "nobody") return {std::nullopt, 5min};  // "Not found" is cached too.
     return "the profile of " + id + ", loaded by " + cluster.name();

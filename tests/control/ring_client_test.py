@@ -14,7 +14,7 @@ sys.path.insert(0, sys.argv.pop(1))
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "proxies"))
 import table_server
 from proxies import TOKEN, eventually
-from ring_client import RingClient, Table, token_of
+from ring_client import RingClient, Table, hash_of
 
 HEADER = b"HTTP/1.0 200 OK\r\n\r\n"
 
@@ -60,7 +60,7 @@ class Client(unittest.TestCase):
         for server.table in table_server.series_of_tables([""]):
             eventually(lambda: client.table and client.table.tag == server.table.tag)
             for key in (b"%d" % number for number in range(3000)):
-                self.assertEqual(client.table.owner(key).name, server.table.owners[token_of(key) >> 22])
+                self.assertEqual(client.table.owner(key).name, server.table.owners[hash_of(key) >> 22])
         self.assertEqual(server.whole_tables, 1)
 
     def test_no_answer_ends_the_thread_or_puts_the_token_into_a_message(self):

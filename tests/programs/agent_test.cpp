@@ -1,4 +1,4 @@
-// Stories of separate processes on real sockets, as an operator sees them.
+// Agents as separate processes on real sockets, as an operator sees them.
 #include <signal.h>
 
 #include <map>
@@ -154,7 +154,7 @@ TEST_CASE("messages of each kind are events at their receivers", "[agent]") {
   }
 }
 
-TEST_CASE("an agent that isn't ready, drains or isn't well owns nothing and stays a member",
+TEST_CASE("an agent that isn't ready, drains or is unhealthy owns nothing and stays a member",
           "[agent]") {
   agent first("n0");
   agent second("n1", {first.address()}, {"--not-ready"});
@@ -253,23 +253,23 @@ TEST_CASE("an agent whose reader is stuck stays a member, and ends when told to"
   all[1]->wait_for_event("joined", "late");
   CHECK(all[0]->count_events("failed", "n2") == 0);
   stuck.own().signal(SIGTERM);
-  // Not reading: exit_code() would drain the pipe.
+  // We don't call exit_code(), which would drain the pipe and so unblock the agent.
   all[0]->wait_for_event("left", "n2");
 }
 
 namespace {
 
-struct trap {
+struct name_collision {
   agent::words placement;
-  std::string first, second;  ///< Names that it can't tell apart.
-  std::string explanation;    ///< What is said of them.
+  std::string first, second;  ///< Two names that the placement can't tell apart.
+  std::string explanation;    ///< The text of the warning about them.
 };
 
-std::vector<trap> all_traps() {
-  std::vector<trap> all{{{"--placement=classic", "--label={node}{i}"},
-                         "a",
-                         "a1",
-                         "\"a1\" and \"a\" have labels in common"}};
+std::vector<name_collision> name_collisions() {
+  std::vector<name_collision> all{{{"--placement=classic", "--label={node}{i}"},
+                                   "a",
+                                   "a1",
+                                   "\"a1\" and \"a\" have labels in common"}};
 #if defined(LIFERING_COMPAT)
   all.push_back({{"--placement=haproxy:key=addr"},
                  "10.0.0.1:1",
@@ -280,13 +280,13 @@ std::vector<trap> all_traps() {
 }
 
 /// How often the agent has logged the warning, once that is `wanted` times or the wait is over.
-std::size_t await_times(agent& of, const std::string& explanation, std::size_t wanted) {
+std::size_t await_warning_count(agent& of, const std::string& explanation, std::size_t wanted) {
   const auto end = process::clock::now() + agent_patience;
   for (;;) {
     of.ask("fingerprint");
-    const std::string& said = of.own().errors();
+    const std::string& log = of.own().errors();
     std::size_t times = 0;
-    for (auto at = said.find(explanation); at != said.npos; at = said.find(explanation, at + 1))
+    for (auto at = log.find(explanation); at != log.npos; at = log.find(explanation, at + 1))
       ++times;
     if (times >= wanted || process::clock::now() > end) return times;
   }
@@ -295,7 +295,7 @@ std::size_t await_times(agent& of, const std::string& explanation, std::size_t w
 }  // namespace
 
 TEST_CASE("members that the placement can't tell apart are warned of, once each time", "[agent]") {
-  for (const auto& [placement, first, second, explanation] : all_traps()) {
+  for (const auto& [placement, first, second, explanation] : name_collisions()) {
     CAPTURE(first);
     agent one(first, {}, placement);
     agent other("10.0.0.2:1", {one.address()}, placement);
@@ -303,7 +303,7 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     auto words = placement;
     words.push_back("--log=error");
     agent duplicate(second, {one.address()}, words);
-    CHECK(await_times(one, explanation, 1) == 1);
+    CHECK(await_warning_count(one, explanation, 1) == 1);
     CHECK(one.own().errors().find("Z warning ") != std::string::npos);
 
     // Later rings don't repeat the warning; a ring without the duplicate resets it.
@@ -312,10 +312,10 @@ TEST_CASE("members that the placement can't tell apart are warned of, once each 
     one.wait_for_event("updated", other.name(), since);
     CHECK(duplicate.ask("drain")["ok"].boolean());
     one.wait_for_event("updated", duplicate.name(), since);
-    CHECK(await_times(one, explanation, 1) == 1);
+    CHECK(await_warning_count(one, explanation, 1) == 1);
     CHECK(duplicate.ask("ready")["ok"].boolean());
-    CHECK(await_times(one, explanation, 2) == 2);
-    CHECK(await_times(duplicate, explanation, 0) == 0);  // Its log has no warnings.
+    CHECK(await_warning_count(one, explanation, 2) == 2);
+    CHECK(await_warning_count(duplicate, explanation, 0) == 0);  // Its log has no warnings.
   }
 }
 

@@ -1,4 +1,4 @@
-"""`lifering balancer` and `lifering status` on balanced instances: balancer_command_test.py TENANT_ROUTER LIFERING EXAMPLES"""
+"""`lifering balancer` and `lifering status` on balanced backends: balancer_command_test.py TENANT_ROUTER LIFERING EXAMPLES"""
 import contextlib
 import http.client
 import pathlib
@@ -22,13 +22,13 @@ def status():
 
 
 def start(number):
-    """Only the first instance has a control address."""
-    instance = stack.enter_context(subprocess.Popen(
+    """Only the first backend has a control address."""
+    backend = stack.enter_context(subprocess.Popen(
         [TENANT_ROUTER, "instance", f"n{number}", f"{HOST}:{7000 + number}", f"{HOST}:{8000 + number}", f"{HOST}:7000",
          "--interval", "500", "--least-load", "1", "--width", "1", *["--control", f"{HOST}:7100"] * (number == 0)],
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
-    stack.callback(instance.kill)
-    assert instance.stdout.readline() == b"ready\n"
+    stack.callback(backend.kill)
+    assert backend.stdout.readline() == b"ready\n"
 
 
 def serve_without(blocked):

@@ -48,7 +48,7 @@ struct controlled_agent {
 
   int status_of(const std::string& line) const { return std::stoi(ask(line).substr(9)); }
 
-  bool becomes_well() const {
+  bool becomes_healthy() const {
     return eventually([this] { return ask("GET /status").find(R"("well":true)") != socket.npos; });
   }
 
@@ -98,7 +98,7 @@ TEST_CASE("the control address shows the cluster, and steers any member", "[cont
   const std::string key = new_key();
   controlled_agent a("a", key);
   controlled_agent b("b", key, {a.member.address()});
-  REQUIRE(a.becomes_well());
+  REQUIRE(a.becomes_healthy());
   CHECK(b.status_of("GET /ready") == 200);
   CHECK_THAT(a.ask("GET /members"), ContainsSubstring(b.member.address()));
   CHECK_THAT(a.ask("GET /metrics"), ContainsSubstring("\nlifering_members_alive 2\n"));
@@ -121,7 +121,7 @@ TEST_CASE("no request leaves a descriptor behind, on its member or on a peer", "
   const std::string key = new_key();
   controlled_agent a("a", key);
   controlled_agent b("b", key, {a.member.address()});
-  REQUIRE(a.becomes_well());
+  REQUIRE(a.becomes_healthy());
   const auto descriptors = [&] {
     std::ptrdiff_t sum = 0;
     for (controlled_agent* each : {&a, &b}) {
@@ -158,25 +158,25 @@ TEST_CASE("a cluster with fewer members than bootstrap_expect is unhealthy", "[c
   controlled_agent a("a", key, {}, "--bootstrap-expect=3");
   controlled_agent b("b", key, {a.member.address()});
   controlled_agent c("c", key, {a.member.address()});
-  REQUIRE(a.becomes_well());
+  REQUIRE(a.becomes_healthy());
   c.member.ask("leave");
   a.member.wait_for_event("left", "c");
   CHECK_THAT(a.ask("GET /status"), ContainsSubstring("only 2 of the 3 members"));
   CHECK(a.status_of("POST /keys/rotate?without_left") == 200);
 }
 
-TEST_CASE("a failed member blocks a rotation, however long ago, until it is given up",
+TEST_CASE("a failed member blocks a rotation, however long ago, until it is force-left",
           "[control]") {
   const std::string key = new_key();
   const std::string short_memory = "--missing-time=0";
   controlled_agent a("a", key, {}, short_memory);
   controlled_agent b("b", key, {a.member.address()}, short_memory);
   controlled_agent c("c", key, {a.member.address()}, short_memory);
-  REQUIRE(c.becomes_well());
+  REQUIRE(c.becomes_healthy());
   if (GENERATE(false, true)) REQUIRE(c.status_of("POST /drain?wait") == 200);
   c.member.kill();
   a.member.wait_for_event("failed", "c");
-  REQUIRE(a.becomes_well());
+  REQUIRE(a.becomes_healthy());
   CHECK_THAT(a.ask("POST /keys/rotate?without_left"), ContainsSubstring("lifering forget c"));
   CHECK(b.key_in_file() == key);
   REQUIRE(a.status_of("POST /forget?name=c") == 200);
@@ -190,7 +190,7 @@ TEST_CASE("after a rotation, a core dump would hold neither key", "[control]") {
   const std::string old_key = new_key();
   controlled_agent a("a", old_key);
   controlled_agent b("b", old_key, {a.member.address()});
-  REQUIRE(a.becomes_well());
+  REQUIRE(a.becomes_healthy());
   REQUIRE(a.status_of("POST /keys/rotate") == 200);
   for (controlled_agent* each : {&a, &b}) {
     const std::string memory = dumpable_memory(each->member.own().pid());

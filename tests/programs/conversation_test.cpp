@@ -1,4 +1,5 @@
-// The command line and the conversation of one agent: what is answered, what is refused and how.
+// One agent's command line and its commands on stdin: what is answered, and what is refused with
+// which message.
 #include <signal.h>
 #include <sys/resource.h>
 
@@ -46,7 +47,7 @@ std::vector<json> answers_of(agent& one) {
 
 }  // namespace
 
-TEST_CASE("help and version are printed and end well", "[conversation]") {
+TEST_CASE("help and version are printed and exit with 0", "[conversation]") {
   const auto help = run({"--help"});
   CHECK(help.code == 0);
   CHECK(help.out.size() > 20);
@@ -188,7 +189,7 @@ TEST_CASE("a command that stands alone isn't obeyed with something after it", "[
   for (const auto* command : {"leave", "quit", "members", "fingerprint", "stats", "tombstones",
                               "agreement", "ready", "drain", "keys"}) {
     INFO(command);
-    CHECK(one.ask(command + std::string(" node-2"))["error"].text() ==
+    CHECK(one.ask(command + std::string(" shop-2"))["error"].text() ==
           command + std::string(" takes nothing after it"));
   }
   CHECK(one.ask("members")["members"][0]["phase"].text() == "serving");
@@ -200,7 +201,7 @@ TEST_CASE("the agent tells its connectivity", "[conversation]") {
   CHECK(one.stat("connectivity_alone") == 1);
 }
 
-TEST_CASE("quit ends at once and well", "[conversation]") {
+TEST_CASE("quit ends at once with exit code 0", "[conversation]") {
   agent one("a");
   one.own().write("quit\nmembers\n");
   CHECK(one.exit_code() == 0);
@@ -230,7 +231,7 @@ TEST_CASE("a key that can't be written is no success", "[conversation]") {
   }
 }
 
-TEST_CASE("on a full disk lines are lost, which is said once, and those after it are whole",
+TEST_CASE("on a full disk lines are lost, which is reported once, and those after it are whole",
           "[conversation]") {
   const scratch_folder folder;
   const std::string file = folder / "output";
@@ -282,7 +283,8 @@ TEST_CASE("a name with a space stands in quotes", "[conversation]") {
   CHECK(json::parse(*line)["text"].text() == "hello  you");
 }
 
-TEST_CASE("a seed that can't be found is said once, and the agent serves alone", "[conversation]") {
+TEST_CASE("a seed that can't be found is reported once, and the agent serves alone",
+          "[conversation]") {
   agent one("a", {"no-such-host.invalid:7946"});
   agent other("b", {one.address()});
   one.wait_for_event("joined", "b");

@@ -7,7 +7,7 @@ using namespace lifering_test;
 
 namespace {
 
-void obey(agent& who, const std::string& command) {
+void require_ok(agent& who, const std::string& command) {
   const auto answer = who.ask(command);
   INFO(who.name() << ": " << (answer.has("error") ? answer["error"].text() : ""));
   REQUIRE(answer.has("ok"));
@@ -15,15 +15,15 @@ void obey(agent& who, const std::string& command) {
 
 }  // namespace
 
-TEST_CASE("an agent whom nobody reaches where it says is refused in words, encrypted or not",
+TEST_CASE("an agent that can't be reached at its advertised address is told so, encrypted or not",
           "[agent][encryption][long]") {
-  // Rolled out node by node, the newcomer may be a step ahead.
+  // Encryption is rolled out member by member, so the newcomer's mode may be a step ahead.
   const auto modes = GENERATE(table<std::string, std::string>({{"plain", "plain"},
                                                                {"off", "off"},
                                                                {"off", "accept"},
                                                                {"accept", "off"},
                                                                {"require", "require"}}));
-  const auto& [mode, its_mode] = modes;
+  const auto& [mode, newcomer_mode] = modes;
   const std::string where = GENERATE("a closed port", "no way to", "another's address");
   const key_file file(new_key());
   const auto encrypted = [&](const std::string& how, agent::words more) {
@@ -33,20 +33,21 @@ TEST_CASE("an agent whom nobody reaches where it says is refused in words, encry
   };
   CAPTURE(std::get<0>(modes), std::get<1>(modes), where);
   const auto all = form_cluster(2, encrypted(mode, {}));
-  std::string address = "192.0.2.1:7946";  // for documentation; bound to loopback, none is sent
+  // A documentation address. The agent is bound to loopback, so nothing is sent there.
+  std::string address = "192.0.2.1:7946";
   if (where == "another's address") address = all[1]->address();
   if (where == "a closed port") {
     agent brief("brief");
     address = brief.address();
   }
-  agent lost("lost", {all[0]->address()}, encrypted(its_mode, {"--advertise", address}));
-  const auto said = [&] { return lost.own().errors(); };
-  eventually([&] { return said().find("we can't reach") != std::string::npos; });
-  CHECK_THAT(said(), Catch::Matchers::ContainsSubstring("we can't reach " + address + ": nobody "));
-  CHECK_THAT(said(),
+  agent lost("lost", {all[0]->address()}, encrypted(newcomer_mode, {"--advertise", address}));
+  const auto log = [&] { return lost.own().errors(); };
+  eventually([&] { return log().find("we can't reach") != std::string::npos; });
+  CHECK_THAT(log(), Catch::Matchers::ContainsSubstring("we can't reach " + address + ": nobody "));
+  CHECK_THAT(log(),
              Catch::Matchers::ContainsSubstring("advertise an address that members can reach"));
   CHECK(lost.member_count() == 1);
-  agent right("right", {all[1]->address()}, encrypted(its_mode, {}));
+  agent right("right", {all[1]->address()}, encrypted(newcomer_mode, {}));
   for (const auto& each : all) {
     right.wait_for_event("joined", each->name());
     each->wait_for_event("joined", "right");
@@ -61,7 +62,7 @@ TEST_CASE("no answer, log line or refusal ever shows a key", "[agent][encryption
   const std::string other = new_key();
   const key_file file(key);
   agent one("n0", {}, {"--key-file", file.path(), "--encryption", "require", "--log", "debug"});
-  obey(one, "key add " + other);
+  require_ok(one, "key add " + other);
   const std::vector<std::string> commands{"key add " + other,
                                           "key add " + key,
                                           "key add " + other.substr(0, 43),
@@ -112,13 +113,13 @@ TEST_CASE("a key file means encryption, and a key that is added later waits for 
   CHECK(without.ask("keys")["keys"].size() == 1);
   CHECK(without.ask("keys")["encryption"].text() == "off");
   for (const std::string mode : {"accept", "require", "off"}) {
-    obey(without, "encryption " + mode);
+    require_ok(without, "encryption " + mode);
     CHECK(without.ask("keys")["encryption"].text() == mode);
   }
-  obey(without, "key add " + new_key());
+  require_ok(without, "key add " + new_key());
   const json ids = without.ask("keys")["keys"];
-  obey(without, "key use " + ids[1].text());
-  obey(without, "key remove " + ids[0].text());
+  require_ok(without, "key use " + ids[1].text());
+  require_ok(without, "key remove " + ids[0].text());
   CHECK(without.ask("keys")["keys"].size() == 1);
   CHECK(without.ask("keys")["keys"][0].text() == ids[1].text());
 }

@@ -13,7 +13,8 @@ namespace {
 using words = std::vector<std::string>;
 constexpr std::chrono::seconds patience{60};
 
-/// Ports from which the system gives none away by itself, on an address that no other test uses.
+/// Returns a free address: a port below the ephemeral range, on an IP address that no other test
+/// uses.
 std::string next_address() {
   static int next = 20000;
   return own_host() + ':' + std::to_string(next++);

@@ -116,7 +116,8 @@ TEST_CASE("a wrong value is refused with the place where it was given", "[flags]
 }
 
 #if defined(LIFERING_CONTROL)
-TEST_CASE("a member with a control address takes the token that its clients send", "[flags]") {
+TEST_CASE("a member with a control address takes the bearer token that its clients send",
+          "[flags]") {
   CHECK_THAT(refusal({"LIFERING_CONTROL_TOKEN=short"}, {"--control", "127.0.0.1:1"}),
              Catch::Matchers::ContainsSubstring("the control token has 5 bytes"));
 }

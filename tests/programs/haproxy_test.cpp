@@ -16,8 +16,8 @@ TEST_CASE("HAProxy sends each key to the member that owns it, also after one was
     std::cout << "SKIPPED: haproxy is not installed (apt-get install haproxy)\n";
     return;
   }
-  proxy_story story{"haproxy", "haproxy:number=name", {}, SIGUSR2};
-  story.configure = [&haproxy](const std::string& folder, int port) {
+  proxy_setup setup{"haproxy", "haproxy:number=name", {}, SIGUSR2};
+  setup.configure = [&haproxy](const std::string& folder, int port) {
     std::ofstream(folder + "/haproxy.cfg")
         << "global\n  maxconn 200\ndefaults\n  mode http\n  timeout connect 10s\n"
            "  timeout client 10s\n  timeout server 10s\nfrontend front\n  bind 127.0.0.1:"
@@ -26,5 +26,5 @@ TEST_CASE("HAProxy sends each key to the member that owns it, also after one was
     return std::vector<std::string>{*haproxy,           "-W", "-f", folder + "/haproxy.cfg", "-f",
                                     folder + "/servers"};
   };
-  tell(story);
+  check_routing_through(setup);
 }

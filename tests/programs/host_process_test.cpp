@@ -1,5 +1,5 @@
-// What all parts of the library together do to the process that embeds them: which signals their
-// threads block, and what a child process inherits.
+// What all components of the library together do to the process that embeds them: which signals
+// their threads block, and what a child process inherits.
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -34,7 +34,7 @@ using std::chrono::milliseconds;
 constexpr std::chrono::seconds patience{60};
 
 /// The signals that were blocked in each kind of the application's code, in any of its calls.
-class mask_notes {
+class signal_mask_recorder {
  public:
   void note(const std::string& kind) {
     const std::lock_guard lock(mutex_);
@@ -56,8 +56,8 @@ class mask_notes {
   std::map<std::string, std::set<int>> blocked_;
 };
 
-struct noting_store final : lease_store {
-  explicit noting_store(mask_notes& to) : notes(to) {}
+struct recording_store final : lease_store {
+  explicit recording_store(signal_mask_recorder& to) : notes(to) {}
 
   result<std::vector<lease_record>> list(const std::string& group, milliseconds time) override {
     return inner.list(group, time);
@@ -77,14 +77,15 @@ struct noting_store final : lease_store {
     return inner.erase(group, key, version, time);
   }
 
-  mask_notes& notes;
+  signal_mask_recorder& notes;
   testing::memory_lease_store inner;
 };
 
-/// A member with every part, and a client that follows it. Each is made while another signal is
-/// blocked, so that a mask tells where it came from.
+/// A member with every component, and a client that follows it. Each is constructed while a
+/// different signal is blocked, so that a thread's signal mask shows from which constructor it was
+/// inherited.
 struct service {
-  service(const std::string& name, mask_notes& notes)
+  service(const std::string& name, signal_mask_recorder& notes)
       : control(fs::temp_directory_path() / ("lifering-" + std::to_string(::getpid()) + name)) {
     options given{.name = name, .cluster = "test", .bind = "127.0.0.1:0"};
     given.control = control;
@@ -94,7 +95,7 @@ struct service {
     made_while_blocking(SIGHUP, [&] {
       member->start();
       node.emplace(*member, cache_node_options{.bind = "127.0.0.1:0"});
-      weigher.emplace(*member);
+      load_balancer.emplace(*member);
     });
     const auto load = [&notes](const std::string& key) -> loaded {
       notes.note("loader");
@@ -107,17 +108,17 @@ struct service {
     });
   }
 
-  void hold_keys(mask_notes& notes) {
+  void hold_keys(signal_mask_recorder& notes) {
     const ownership_handlers handlers{
         .acquire = [&notes](const tenure&) { notes.note("handler"); }};
     made_while_blocking(
-        SIGURG, [&] { keys.emplace(*member, std::make_shared<noting_store>(notes), handlers); });
+        SIGURG, [&] { keys.emplace(*member, std::make_shared<recording_store>(notes), handlers); });
   }
 
   const std::string control;
   std::optional<cluster> member;
   std::optional<cache_node> node;
-  std::optional<balancer> weigher;
+  std::optional<balancer> load_balancer;
   std::optional<cache> rows;
   std::optional<ring_client> client;
   std::optional<ownership> keys;
@@ -157,7 +158,7 @@ std::size_t count_sockets() {
 }
 
 TEST_CASE("the application's code has the signal mask of the thread that made its object") {
-  mask_notes notes;
+  signal_mask_recorder notes;
   service one("a", notes);
   CHECK(notes.of("on_change") == std::set{SIGWINCH});
   one.hold_keys(notes);
@@ -186,10 +187,10 @@ TEST_CASE("the threads that call a transport have the signal mask of their objec
       [&] { return std::ranges::includes(threads_that_take(SIGTERM), callers); }, patience));
 }
 
-TEST_CASE("a child process has no socket of any part, and may destroy them all") {
+TEST_CASE("a child process has no socket of any component, and may destroy them all") {
   const auto before = descriptors();
   const std::size_t sockets_before = count_sockets();
-  mask_notes notes;
+  signal_mask_recorder notes;
   std::optional<service> first(std::in_place, "a", notes);
   std::optional<service> second(std::in_place, "b", notes);
   REQUIRE(second->member->join({first->member->self().address.to_string()}, patience));

@@ -1,4 +1,4 @@
-"""tenant_router byte by byte, with hostile clients and a careless instance.
+"""tenant_router byte by byte, with hostile clients and a careless backend.
 
     http_proxy_test.py TENANT_ROUTER LIFERING_AGENT [CLASS[.CASE]]
 """
@@ -30,7 +30,7 @@ def crlf(text):
     return text.replace("|", "\r\n").encode("latin-1")
 
 
-class Instance(socketserver.StreamRequestHandler):
+class Backend(socketserver.StreamRequestHandler):
     """Records each request and sends server.answer(request). Like many servers, it ignores the body of a GET."""
 
     def handle(self):
@@ -60,10 +60,10 @@ class Service(socketserver.ThreadingTCPServer):
 
 
 class Deployment(unittest.TestCase):
-    """A router in front of one Instance, which an agent announces. Their gossip is encrypted."""
+    """A router in front of one Backend, which an agent announces. Their gossip is encrypted."""
 
     def start(self, files=4096, service_port=18001):
-        self.service = self.enterContext(Service((HOST, 18001), Instance))
+        self.service = self.enterContext(Service((HOST, 18001), Backend))
         self.service.seen, self.service.ports, self.service.answer = [], [], lambda request: [OK]
         threading.Thread(target=self.service.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(self.service.shutdown)
@@ -108,7 +108,7 @@ class Forwarding(Deployment):
         self.assertEqual(self.service.seen, [crlf(f"PURGE /a%2Fb/../%0a?q=%20+ HTTP/1.1|Host: h|{kept}Via: 1.1 router||")])
         self.assertEqual(answer, crlf(f"HTTP/1.1 299 Odd|{kept}Content-Length: 2||ok"))
 
-    def test_an_ambiguous_request_reaches_no_instance(self):
+    def test_an_ambiguous_request_reaches_no_backend(self):
         self.start()
         hidden = "0||GET /hidden HTTP/1.1|X-Tenant: acme||"
         for fields in ("Content-Length: 3|Transfer-Encoding: chunked", "Transfer-Encoding: chunked|Content-Length: 3",
@@ -134,7 +134,7 @@ class Forwarding(Deployment):
             self.assertEqual(self.service.seen.pop(),
                              crlf("POST / HTTP/1.1|Host: h|X-Tenant: t|Content-Length: 5|Via: 1.1 router||hello"))
 
-    def test_a_careless_instance_gives_no_tenant_the_answer_of_another(self):
+    def test_a_careless_backend_gives_no_tenant_the_answer_of_another(self):
         self.start()
         hidden = "GET /hidden HTTP/1.1|X-Tenant: acme||"
         self.talk(f"GET / HTTP/1.1|X-Tenant: mallory|Content-Length: {len(crlf(hidden))}||{hidden}")

@@ -15,8 +15,8 @@ TEST_CASE("nginx sends each key to the member that owns it, also after one was k
     std::cout << "SKIPPED: nginx is not installed (apt-get install nginx-light)\n";
     return;
   }
-  proxy_story story{"nginx", "nginx", {}, SIGHUP};
-  story.configure = [&nginx](const std::string& folder, int port) {
+  proxy_setup setup{"nginx", "nginx", {}, SIGHUP};
+  setup.configure = [&nginx](const std::string& folder, int port) {
     std::ofstream config(folder + "/nginx.conf");
     config << "daemon off;\nworker_processes 1;\nerror_log stderr;\npid " << folder
            << "/nginx.pid;\nevents {}\nhttp {\n  access_log off;\n";
@@ -27,5 +27,5 @@ TEST_CASE("nginx sends each key to the member that owns it, also after one was k
     return std::vector<std::string>{
         *nginx, "-p", folder, "-e", "stderr", "-c", folder + "/nginx.conf"};
   };
-  tell(story);
+  check_routing_through(setup);
 }

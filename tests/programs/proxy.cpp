@@ -81,25 +81,25 @@ int free_port() {
   return port;
 }
 
-instance::instance(const std::string& placement, const std::vector<std::string>& seeds)
+backend::backend(const std::string& placement, const std::vector<std::string>& seeds)
     : listener_(listen_anywhere()), name_("127.0.0.1:" + std::to_string(port_of(listener_))) {
   thread_ = std::thread([this] { serve(); });
   agent_ = std::make_unique<agent>(name_, seeds, agent::words{"--placement", placement});
 }
 
-instance::~instance() {
+backend::~backend() {
   kill();
 }
 
-void instance::kill() {
-  if (over_.exchange(true)) return;
+void backend::kill() {
+  if (is_killed_.exchange(true)) return;
   if (agent_) agent_->kill();
   ::shutdown(listener_, SHUT_RDWR);  // Ends the thread's accept.
   thread_.join();
   ::close(listener_);
 }
 
-void instance::serve() const {
+void backend::serve() const {
   for (;;) {
     const int connection = ::accept4(listener_, nullptr, nullptr, SOCK_CLOEXEC);
     if (connection < 0) return;
@@ -133,7 +133,7 @@ std::vector<std::string> asked_keys() {
   return keys;
 }
 
-bool all_land(int port, instances& all) {
+bool all_reach_their_owner(int port, backends& all) {
   for (const auto& key : asked_keys()) {
     if (request(port, key) != all.front()->member().owner(key)) return false;
   }
@@ -145,21 +145,22 @@ proxy::~proxy() {
   process_.wait(std::chrono::seconds(20));
 }
 
-void tell(const proxy_story& story) {
+void check_routing_through(const proxy_setup& setup) {
   const key_file secret;
   ::setenv("LIFERING_KEY_FILE", secret.path().c_str(), 1);  // For the agents and the writer.
   const scratch_folder folder;
   const std::string servers = folder.path + "/servers";
   const std::string pid_file = folder.path + "/pid";
-  instances all;
+  backends all;
   for (int i = 0; i < 5; ++i) {
     const auto seeds = i == 0 ? agent::words{} : agent::words{all[0]->member().address()};
-    all.push_back(std::make_unique<instance>(story.placement, seeds));
+    all.push_back(std::make_unique<backend>(setup.placement, seeds));
   }
 
-  // The list is written, and would be reloaded by a proxy that isn't there yet.
-  process writer({PROXY_UPSTREAMS, story.kind, "writer", "127.0.0.1:0", "test", servers,
-                  "! test -e " + pid_file + " || kill -" + std::to_string(story.reload_signal) +
+  // The writer starts before the proxy, so its reload command does nothing until the pid file
+  // exists.
+  process writer({PROXY_UPSTREAMS, setup.kind, "writer", "127.0.0.1:0", "test", servers,
+                  "! test -e " + pid_file + " || kill -" + std::to_string(setup.reload_signal) +
                       " $(cat " + pid_file + ")",
                   all[0]->member().address()});
   const auto writes = [&writer](const std::string& line) {
@@ -172,33 +173,34 @@ void tell(const proxy_story& story) {
   REQUIRE(wrote_five);
 
   const int port = free_port();
-  proxy front(story.configure(folder.path, port));
+  proxy front(setup.configure(folder.path, port));
   std::ofstream(pid_file) << front.own().pid();
-  const bool all_landed = eventually([&] { return all_land(port, all); });
+  const bool all_reached = eventually([&] { return all_reach_their_owner(port, all); });
   INFO(front.own().errors());
-  REQUIRE(all_landed);
+  REQUIRE(all_reached);
   std::set<std::string> answered;
   for (const auto& key : asked_keys())
     answered.insert(request(port, key));
   CHECK(answered.size() == 5);
 
-  // Odd members are left out, and the change that follows is written in spite of them.
+  // Members whose name or weight the proxy can't take are left out, and later changes are still
+  // written.
   const std::vector<std::pair<std::string, std::string>> names_and_weights{
       {"127.0.0.1:1 down; include /etc/passwd", "1"},
       {"127.0.0.1", "1"},
       {"[::ffff:127.0.0.1]:1", "1"},
       {"127.0.0.1:2", "0.5"},
-      {"127.0.0.1:3", story.placement.starts_with("haproxy") ? "1000" : "1000000"}};
-  std::vector<std::unique_ptr<agent>> odd;
+      {"127.0.0.1:3", setup.placement.starts_with("haproxy") ? "1000" : "1000000"}};
+  std::vector<std::unique_ptr<agent>> unusable;
   for (const auto& [name, weight] : names_and_weights) {
-    odd.push_back(
+    unusable.push_back(
         std::make_unique<agent>(name, agent::words{all[0]->member().address()},
-                                agent::words{"--placement", story.placement, "--weight", "0"}));
-    odd.back()->ask("set-weight " + weight);
-    const std::string report = "the member at " + odd.back()->address() + " is left out";
+                                agent::words{"--placement", setup.placement, "--weight", "0"}));
+    unusable.back()->ask("set-weight " + weight);
+    const std::string report = "the member at " + unusable.back()->address() + " is left out";
     CHECK(eventually([&] { return writer.errors().find(report) != std::string::npos; }));
   }
-  // Nor is a link followed that somebody has planted beside the file.
+  // The writer must not follow a symbolic link that somebody has planted beside the file.
   std::filesystem::create_symlink(folder.path + "/victim", servers + ".next");
 
   const std::string gone = all.back()->name();
@@ -209,10 +211,10 @@ void tell(const proxy_story& story) {
   CHECK(writes("4 servers"));
   CHECK(content_of(servers).find(gone) == std::string::npos);
   CHECK(!std::filesystem::exists(folder.path + "/victim"));
-  odd.clear();
-  // The proxy takes a moment to have read it.
-  CHECK(eventually([&] { return all_land(port, all); }));
-  CHECK(all_land(port, all));
+  unusable.clear();
+  // The proxy takes a moment to reload the list.
+  CHECK(eventually([&] { return all_reach_their_owner(port, all); }));
+  CHECK(all_reach_their_owner(port, all));
 }
 
 }  // namespace lifering_test

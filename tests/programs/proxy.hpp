@@ -1,4 +1,4 @@
-// A real proxy in front of a cluster's instances: what nginx_test and haproxy_test share.
+// A real proxy in front of a cluster's backends: what nginx_test and haproxy_test share.
 #pragma once
 
 #include <atomic>
@@ -19,12 +19,12 @@ std::optional<std::string> find_program(const std::string& name);
 /// A port on loopback that is free now.
 int free_port();
 
-/// An instance of a service: an agent, and a server of HTTP at the agent's name, whose answer to
-/// everything is that name.
-class instance {
+/// A backend: an agent, and an HTTP server at the address that is the agent's name. The server
+/// answers every request with that name.
+class backend {
  public:
-  instance(const std::string& placement, const std::vector<std::string>& seeds);
-  ~instance();
+  backend(const std::string& placement, const std::vector<std::string>& seeds);
+  ~backend();
 
   const std::string& name() const { return name_; }
   agent& member() { return *agent_; }
@@ -37,23 +37,24 @@ class instance {
 
   int listener_ = -1;
   std::string name_;
-  std::atomic<bool> over_{false};
+  std::atomic<bool> is_killed_{false};
   std::thread thread_;
   std::unique_ptr<agent> agent_;
 };
 
-using instances = std::vector<std::unique_ptr<instance>>;
+using backends = std::vector<std::unique_ptr<backend>>;
 
-/// The name of the instance that answered a request for a key through the proxy at a port.
+/// The name of the backend that answered a request for a key through the proxy at a port.
 std::string request(int port, const std::string& key);
 
-/// The keys that are asked for.
+/// The 500 keys that the tests request.
 std::vector<std::string> asked_keys();
 
-/// Whether each of 500 requests lands where the members say that its key belongs.
-bool all_land(int port, instances& all);
+/// Whether each of 500 requests reaches the member that owns its key.
+bool all_reach_their_owner(int port, backends& all);
 
-/// A process that ends its children when it is told to end.
+/// A proxy's process. It gets SIGTERM and not SIGKILL in the end, so that it stops its worker
+/// processes.
 class proxy {
  public:
   explicit proxy(const std::vector<std::string>& words) : process_(words) {}
@@ -65,9 +66,9 @@ class proxy {
 };
 
 /// What differs from one proxy to the other.
-struct proxy_story {
-  std::string kind;       ///< As proxy_upstreams takes it.
-  std::string placement;  ///< As agents take it.
+struct proxy_setup {
+  std::string kind;       ///< The first argument of proxy_upstreams.
+  std::string placement;  ///< The value of the agents' --placement.
 
   /// Writes the proxy's configuration into a folder, and gives the command line that starts it,
   /// with the list of servers in FOLDER/servers.
@@ -75,8 +76,8 @@ struct proxy_story {
   int reload_signal;
 };
 
-/// Five instances behind a proxy: 500 requests land where the members say; one instance is killed,
-/// and 500 requests do so again. Checks as it goes.
-void tell(const proxy_story& story);
+/// Starts five backends behind a proxy, and checks that 500 requests reach their keys' owners, both
+/// before and after one backend is killed.
+void check_routing_through(const proxy_setup& setup);
 
 }  // namespace lifering_test

@@ -1,5 +1,5 @@
-// Processes that end and come again: fast, slowly, elsewhere, all at once, under each other's names
-// and at each other's addresses. In each story any event that isn't told here is a defect.
+// Members that restart: fast, slowly, elsewhere, all at once, under each other's names and at each
+// other's addresses. Any event that a case doesn't expect is a defect.
 #include <signal.h>
 
 #include <algorithm>
@@ -20,8 +20,8 @@ namespace {
 
 using words = agent::words;
 
-std::unique_ptr<agent> make(const std::string& name, const words& seeds, const std::string& bind,
-                            const words& more = {}) {
+std::unique_ptr<agent> start_agent(const std::string& name, const words& seeds,
+                                   const std::string& bind, const words& more = {}) {
   return std::make_unique<agent>(name, seeds, more, bind);
 }
 
@@ -32,37 +32,40 @@ words addresses_of(const agents& all) {
   return result;
 }
 
-/// No failure of the lan profile is found faster: a quarter of the shortest suspicion, when the
-/// host itself says that the process is gone.
+/// With the lan profile no failure is detected faster than this: a quarter of the shortest
+/// suspicion, when the host reports that the port is closed.
 constexpr std::chrono::milliseconds detection_min{250};
 
-/// Waits until the agent has seen the second instance of a member.
-void await_came_again(agent& by, const std::string& name) {
-  eventually(
-      [&] { return by.count_events("updated", name) + by.count_events("joined", name) >= 2; });
+/// Waits until the agent has seen the second epoch of a member.
+void await_restart_seen(agent& reporter, const std::string& name) {
+  eventually([&] {
+    return reporter.count_events("updated", name) + reporter.count_events("joined", name) >= 2;
+  });
 }
 
 /// Checks that the agent's events about a member are one of these sequences.
-void check_told(agent& by, const std::string& name, const std::vector<words>& stories) {
-  const auto told = by.changes_of(name);
-  INFO(by.name() << " about " << name);
-  CAPTURE(told);
-  CHECK(std::ranges::find(stories, told) != stories.end());
+void check_events_are_one_of(agent& reporter, const std::string& name,
+                             const std::vector<words>& sequences) {
+  const auto events = reporter.changes_of(name);
+  INFO(reporter.name() << " about " << name);
+  CAPTURE(events);
+  CHECK(std::ranges::find(sequences, events) != sequences.end());
 }
 
 const words one_update{"joined", "updated"};
 const words one_return{"joined", "failed", "joined"};
 
-/// A member that was killed and came again is one update, or, if that took longer than to find its
-/// failure, one failure and one more arrival.
-void check_came_again(agent& by, const std::string& name, process::clock::duration took) {
-  if (took < detection_min) return check_told(by, name, {one_update});
-  check_told(by, name, {one_update, one_return});
+/// Checks the events about a member that was killed and restarted: one update, or, if the restart
+/// took long enough to be detected, one failure and a second join.
+void check_restart_events(agent& reporter, const std::string& name, process::clock::duration took) {
+  if (took < detection_min) return check_events_are_one_of(reporter, name, {one_update});
+  check_events_are_one_of(reporter, name, {one_update, one_return});
 }
 
-/// As check_came_again(), for an observer that restarted too and may have missed the old instance.
-void check_came(agent& by, const std::string& name) {
-  check_told(by, name, {{"joined"}, one_update, one_return});
+/// Like check_restart_events(), for a reporter that restarted too and may have missed the old
+/// epoch.
+void check_events_after_both_restarted(agent& reporter, const std::string& name) {
+  check_events_are_one_of(reporter, name, {{"joined"}, one_update, one_return});
 }
 
 }  // namespace
@@ -77,18 +80,18 @@ TEST_CASE("a restart that is faster than its detection is one update, wherever i
     const double first_epoch = all[0]->epochs().at("n2");
     const auto begin = process::clock::now();
     all[2]->kill();
-    all[2] = make("n2", {all[0]->address()}, bind, {"--profile", "lan"});
+    all[2] = start_agent("n2", {all[0]->address()}, bind, {"--profile", "lan"});
     const auto ready = process::clock::now();
     for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}}) {
-      await_came_again(*all[each], "n2");
+      await_restart_seen(*all[each], "n2");
     }
     const auto known = process::clock::now();
     await_agreement(all, 4);
     CHECK(all[0]->fingerprint() == fingerprint);
     CHECK(all[0]->epochs().at("n2") > first_epoch);
-    let_pass(std::chrono::seconds(4));  // The old instance's failure would be found in this time.
+    let_pass(std::chrono::seconds(4));  // The old epoch's failure would be found in this time.
     for (const std::size_t each : {std::size_t{0}, std::size_t{1}, std::size_t{3}})
-      check_came_again(*all[each], "n2", known - begin);
+      check_restart_events(*all[each], "n2", known - begin);
     check_nothing_else(all, {"n2"});
     return known - ready;
   };
@@ -113,7 +116,7 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
     } else {
       all[i]->kill();
     }
-    all[i] = make(name, seeds, address, lan);
+    all[i] = start_agent(name, seeds, address, lan);
     await_agreement(all, all.size());
     took.push_back(process::clock::now() - begin);
   }
@@ -124,13 +127,13 @@ TEST_CASE("a rolling restart of all is an update each, or a leave and an arrival
       if (i == other) continue;
       const auto name = all[i]->name();
       INFO(all[other]->name() << " about " << name);
-      // An observer that restarted later has seen only the second instance.
+      // A member that restarted later has seen only the second epoch.
       if (i < other) {
         CHECK(all[other]->changes_of(name) == words{"joined"});
       } else if (leaves) {
         CHECK(all[other]->changes_of(name) == words{"joined", "updated", "left", "joined"});
       } else {
-        check_came_again(*all[other], name, took[i]);
+        check_restart_events(*all[other], name, took[i]);
       }
     }
     CHECK(all[i]->changes_of(all[i]->name()) == words{});
@@ -150,7 +153,7 @@ TEST_CASE("all killed and started again in any order come together", "[restart]"
     std::vector<std::size_t> order{0, 1, 2, 3, 4, 5};
     std::shuffle(order.begin(), order.end(), random);
     for (const std::size_t i : order)
-      all[i] = make("n" + std::to_string(i), addresses, addresses[i]);
+      all[i] = start_agent("n" + std::to_string(i), addresses, addresses[i]);
     await_agreement(all, 6);
     CHECK(all[0]->fingerprint() == fingerprint);
     check_nothing_else(all);
@@ -163,18 +166,18 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
           "[restart][long]") {
   // Two processors can't carry thirty under ThreadSanitizer: they fail each other.
   constexpr std::size_t count = is_sanitized ? 16 : 50;
-  constexpr std::size_t witnesses_count = count - 8;
+  constexpr std::size_t unaffected_count = count - 8;
   const words lan{"--profile", "lan"};
   auto all = form_cluster(count, lan);
   words concerned;
-  for (std::size_t i = witnesses_count; i < count; ++i)
+  for (std::size_t i = unaffected_count; i < count; ++i)
     concerned.push_back(all[i]->name());
   const auto dead = std::span(concerned).first(3);
   const auto gone = std::span(concerned).subspan(3, 2);
   const auto restarted = std::span(concerned).last(3);
   agents ended;
   for (std::size_t i = 0; i < 5; ++i)
-    ended.push_back(std::move(all[witnesses_count + i]));
+    ended.push_back(std::move(all[unaffected_count + i]));
   std::erase(all, nullptr);
   for (std::size_t i = 0; i < 5; ++i) {
     if (i < dead.size()) {
@@ -187,43 +190,43 @@ TEST_CASE("of fifty, three die, two leave and three restart at once; the others 
   for (auto& each : std::span(all).last(3)) {
     const auto address = each->address();
     each->kill();
-    each = make(each->name(), {all[0]->address()}, address, lan);
+    each = start_agent(each->name(), {all[0]->address()}, address, lan);
   }
-  const auto witnesses = std::span(all).first(witnesses_count);
-  for (const auto& each : witnesses) {
+  const auto unaffected = std::span(all).first(unaffected_count);
+  for (const auto& each : unaffected) {
     for (const auto& name : restarted)
-      await_came_again(*each, name);
+      await_restart_seen(*each, name);
   }
   const auto took = process::clock::now() - begin;
   await_agreement(all, count - 5);
   let_pass(std::chrono::seconds(2));
-  for (const auto& each : witnesses) {
+  for (const auto& each : unaffected) {
     for (const auto& name : dead)
-      check_told(*each, name, {{"joined", "failed"}});
+      check_events_are_one_of(*each, name, {{"joined", "failed"}});
     for (const auto& name : gone)
-      check_told(*each, name, {{"joined", "updated", "left"}});
+      check_events_are_one_of(*each, name, {{"joined", "updated", "left"}});
     for (const auto& name : restarted)
-      check_came_again(*each, name, took);
+      check_restart_events(*each, name, took);
   }
   for (const auto& each : std::span(all).last(3)) {
     for (const auto& name : dead)
-      check_told(*each, name, {{}, {"joined", "failed"}});
+      check_events_are_one_of(*each, name, {{}, {"joined", "failed"}});
     for (const auto& name : gone)
-      check_told(*each, name, {{}, {"joined", "left"}, {"joined", "updated", "left"}});
+      check_events_are_one_of(*each, name, {{}, {"joined", "left"}, {"joined", "updated", "left"}});
     for (const auto& name : restarted) {
-      if (name != each->name()) check_came(*each, name);
+      if (name != each->name()) check_events_after_both_restarted(*each, name);
     }
   }
   check_nothing_else(all, concerned);
 }
 
-TEST_CASE("of two agents with one name the first stays, and the second exits with 1",
+TEST_CASE("of two agents with one name the first stays, and the second exits with 76",
           "[restart][long]") {
   const key_file keys(new_key());
   const words more = GENERATE(false, true) ? keys.required() : words{};
   auto all = form_cluster(3, more);
   for (int restart = 0; restart < 3; ++restart) {
-    const auto second = make("n2", {all[0]->address()}, any_port(), more);
+    const auto second = start_agent("n2", {all[0]->address()}, any_port(), more);
     CHECK(second->exit_code() == 76);
     CHECK(second->own().errors().find("already has the name \"n2\"") != std::string::npos);
   }
@@ -232,14 +235,14 @@ TEST_CASE("of two agents with one name the first stays, and the second exits wit
 }
 
 TEST_CASE(
-    "two that come back elsewhere and meet each other first don't stop for their former instances",
+    "two that come back elsewhere and meet each other first don't stop for their former epochs",
     "[restart][long]") {
-  // The former instances are on silent hosts, and peers consider them alive for a while.
+  // The former epochs are on silent hosts, and peers consider them alive for a while.
   const words lan{"--profile", "lan"};
   auto all = form_cluster(5, lan);
-  for (const std::size_t again : {std::size_t{0}, std::size_t{1}}) {  // A later generation.
+  for (const std::size_t again : {std::size_t{0}, std::size_t{1}}) {  // Raises their epochs.
     all[again]->kill();
-    all[again] = make(all[again]->name(), {all[4]->address()}, any_port(), lan);
+    all[again] = start_agent(all[again]->name(), {all[4]->address()}, any_port(), lan);
   }
   await_agreement(all, 5);
   agents silent;
@@ -247,15 +250,15 @@ TEST_CASE(
     all[gone]->own().signal(SIGSTOP);
     silent.push_back(std::move(all[gone]));
     const words seeds = gone == 0 ? words{} : words{all[0]->address()};
-    all[gone] = make("n" + std::to_string(gone), seeds, any_port(), lan);
+    all[gone] = start_agent("n" + std::to_string(gone), seeds, any_port(), lan);
   }
-  all.push_back(make("link", {all[0]->address(), all[4]->address()}, any_port(), lan));
+  all.push_back(start_agent("link", {all[0]->address(), all[4]->address()}, any_port(), lan));
   await_agreement(all, 6);
   let_pass(std::chrono::seconds(2));
   for (const std::size_t back : {std::size_t{0}, std::size_t{1}})
     CHECK(all[back]->count_events("superseded", all[back]->name()) == 0);
   check_nothing_else(all, {"n0", "n1", "link"});
-  // Should they wake, they are the ones to stop.
+  // When the frozen processes wake, they must stop, and not their replacements.
   for (auto& each : silent) {
     each->own().signal(SIGCONT);
     each->wait_for_event("superseded", each->name());
@@ -279,12 +282,12 @@ TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
   }
   for (const std::size_t i : {std::size_t{1}, std::size_t{2}}) {
     const auto name = "n" + std::to_string(i);
-    a[i] = make(name, of_a_before, of_b_before[i], lan);
-    b[i] = make(name, of_b_before, of_a_before[i], of_b);
+    a[i] = start_agent(name, of_a_before, of_b_before[i], lan);
+    b[i] = start_agent(name, of_b_before, of_a_before[i], of_b);
   }
   for (const auto* of : {&a, &b}) {
     for (const auto* name : {"n1", "n2"})
-      await_came_again(*of->front(), name);
+      await_restart_seen(*of->front(), name);
   }
   const auto took = process::clock::now() - begin;
   let_pass(std::chrono::seconds(2));
@@ -299,9 +302,9 @@ TEST_CASE("two clusters that swap addresses stay two", "[restart][long]") {
       }
     }
     for (const auto* name : {"n1", "n2"})
-      check_came_again(*of->front(), name, took);
-    check_came(*(*of)[1], "n2");
-    check_came(*(*of)[2], "n1");
+      check_restart_events(*of->front(), name, took);
+    check_events_after_both_restarted(*(*of)[1], "n2");
+    check_events_after_both_restarted(*(*of)[2], "n1");
     check_nothing_else(*of, {"n1", "n2"});
   }
 }
@@ -314,8 +317,8 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
   const auto begin = process::clock::now();
   all[1]->kill();
   all[2]->kill();
-  all[1] = make("n1", {places[0]}, places[2], lan);
-  all[2] = make("n2", {places[0]}, places[1], lan);
+  all[1] = start_agent("n1", {places[0]}, places[2], lan);
+  all[2] = start_agent("n2", {places[0]}, places[1], lan);
   const auto is_right = [&] {
     for (const auto& each : all) {
       const json members = each->ask("members")["members"];
@@ -332,10 +335,10 @@ TEST_CASE("two members that swap addresses are found where they are now", "[rest
   CHECK(all[0]->fingerprint() == fingerprint);
   for (const auto* name : {"n1", "n2"}) {
     for (const std::size_t each : {std::size_t{0}, std::size_t{3}})
-      check_came_again(*all[each], name, took);
+      check_restart_events(*all[each], name, took);
   }
-  check_came(*all[1], "n2");
-  check_came(*all[2], "n1");
+  check_events_after_both_restarted(*all[1], "n2");
+  check_events_after_both_restarted(*all[2], "n1");
   check_nothing_else(all, {"n1", "n2"});
 }
 
@@ -343,7 +346,7 @@ TEST_CASE("agents with peers files find each other again without their seed", "[
   const scratch_folder folder;
   agent seed("seed");
   const auto start = [&](const std::string& name, const std::string& bind) {
-    return make(name, {seed.address()}, bind, {"--peers-file", folder / name});
+    return start_agent(name, {seed.address()}, bind, {"--peers-file", folder / name});
   };
   agents all;
   all.push_back(start("a", any_port()));

@@ -42,7 +42,7 @@ class Shop(unittest.TestCase):
         return self.answer(connection)
 
     def tenant_of(self, name):
-        """A tenant that this instance holds, once all three have their shares."""
+        """A tenant that this member holds, once all three have their shares."""
         self.shops.wait_until_balanced()
         connection, tenants = self.connect(), (f"tenant-{number}" for number in range(1000))
         return next(tenant for tenant in tenants if self.ask(connection, "GET", "/cart", tenant)[1].startswith(name))
@@ -94,7 +94,7 @@ class Shop(unittest.TestCase):
         self.shops.wait_until_balanced()
         self.assertIn("\n20 anvil\n2 rocket\n", self.ask(client, "GET", "/cart", frozen)[1])
 
-    def test_an_instance_that_ends_says_so_in_its_last_response_and_closes_idle_connections(self):
+    def test_a_member_that_ends_says_so_in_its_last_response_and_closes_idle_connections(self):
         tenant, busy, idle = self.tenant_of("shop-2"), self.connect(), self.connect()
         busy.auto_open = False
         self.shops.running["shop-1"].terminate()

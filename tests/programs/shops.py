@@ -1,4 +1,4 @@
-"""Three instances of the guide's shop with a PostgreSQL server of their own, for shop_test.py and bench/bench_shop.py."""
+"""Three members of the guide's shop with a PostgreSQL server of their own, for shop_test.py and bench/bench_shop.py."""
 import os
 import pathlib
 import re
@@ -49,7 +49,7 @@ class Shops(Processes):
         self.database.query((EXAMPLES / "services/schema.sql").read_text())
 
     def launch(self, *names):
-        """Returns when these instances are ready."""
+        """Returns when these members are ready."""
         for name in names:
             self.running[name] = self.start([self.program], stderr=self.enter_context(open(self.folder / name, "a")), env={
                 "LIFERING_NAME": name, "LIFERING_CLUSTER": "shop", "INSTANCE_IP": HOSTS[name],
@@ -70,7 +70,7 @@ class Shops(Processes):
 
     def add_anvils_through_a_rolling_restart(self, connections, tenants, script="", edits=()):
         """wrk calls HAProxy, which has the guide's configuration. Fails unless every request has succeeded, and the database
-        has each addition once when all instances have stopped. Returns wrk's report."""
+        has each addition once when all members have stopped. Returns wrk's report."""
         class Proxy(Haproxy):
             connections_max = connections + 100
 

@@ -1,4 +1,5 @@
-// examples/services/tenant_router as processes, asked by HTTP while its instances restart, die and freeze.
+// examples/services/tenant_router as processes, asked by HTTP while its backends restart, die and
+// freeze.
 #include <httplib.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -20,12 +21,12 @@ using lifering_test::process;
 using words = std::vector<std::string>;
 constexpr std::chrono::seconds generous{60};
 
-/// A router and the instances "1", "2" and so on, on a loopback address of their own.
+/// A router and the backends "1", "2" and so on, on a loopback address of their own.
 class deployment {
  public:
-  deployment(int instances, words router_options) {
+  deployment(int backends, words router_options) {
     launch("router", "0", std::move(router_options));
-    for (int i = 1; i <= instances; ++i) {
+    for (int i = 1; i <= backends; ++i) {
       start(std::to_string(i));
     }
   }
@@ -55,7 +56,7 @@ class deployment {
     return answer ? *answer : httplib::Response{};
   }
 
-  /// The name of the instance that answered, or the status of a failure.
+  /// The name of the backend that answered, or the status of a failure.
   std::string ask(const std::string& method, const std::string& tenant,
                   const std::string& session = "") const {
     const auto answer = send(method, tenant, session);
@@ -63,7 +64,7 @@ class deployment {
                                 : std::to_string(answer.status);
   }
 
-  /// Returns once all threads of the instance have stopped.
+  /// Returns once all threads of the backend have stopped.
   void freeze(const std::string& name) {
     (*this)[name].signal(SIGSTOP);
     REQUIRE(::waitpid((*this)[name].pid(), nullptr, WUNTRACED) > 0);
@@ -124,20 +125,20 @@ TEST_CASE("a rolling restart behind tenant_router loses no request and moves no 
   }
 }
 
-TEST_CASE("a session ends on the instance where it began, which drains until then", "[examples]") {
+TEST_CASE("a session ends on the backend where it began, which drains until then", "[examples]") {
   deployment service(2, {"--timeout", "60000"});
-  const std::string home = service.ask("GET", "acme");
+  const std::string owner = service.ask("GET", "acme");
   CHECK(service.send("HEAD", "acme").get_header_value("Content-Length") == "7");
   const std::string session = service.send("GET", "acme", "new").get_header_value("X-Session");
-  service[home].signal(SIGTERM);
-  service.await(home, "drained");
-  CHECK(service.ask("GET", "acme") == (home == "1" ? "2" : "1"));
-  CHECK(service.ask("GET", "acme", session) == home);
-  CHECK(service.ask("DELETE", "acme", session) == home);
-  REQUIRE(service[home].wait(generous) == 0);
+  service[owner].signal(SIGTERM);
+  service.await(owner, "drained");
+  CHECK(service.ask("GET", "acme") == (owner == "1" ? "2" : "1"));
+  CHECK(service.ask("GET", "acme", session) == owner);
+  CHECK(service.ask("DELETE", "acme", session) == owner);
+  REQUIRE(service[owner].wait(generous) == 0);
 
-  service.start(home);
-  CHECK(service.ask("GET", "acme", "new") == home);
+  service.start(owner);
+  CHECK(service.ask("GET", "acme", "new") == owner);
   CHECK(service.ask("GET", "acme", session) == "410");
 }
 
@@ -158,32 +159,32 @@ TEST_CASE("a tenant can neither use nor crowd out the sessions of another", "[ex
   CHECK(service.ask("GET", std::string(257, 'x'), "new") == "400");
 }
 
-TEST_CASE("tenant_router moves on from an instance that is killed or frozen", "[examples]") {
+TEST_CASE("tenant_router moves on from a backend that is killed or frozen", "[examples]") {
   deployment service(2, {"--timeout", "3000"});
-  const std::string home = service.ask("GET", "acme");
-  const std::string other = home == "1" ? "2" : "1";
-  service.freeze(home);
+  const std::string owner = service.ask("GET", "acme");
+  const std::string other = owner == "1" ? "2" : "1";
+  service.freeze(owner);
   CHECK(service.ask("GET", "acme") == other);
-  service[home].signal(SIGCONT);
-  CHECK(eventually([&] { return service.ask("GET", "acme") == home; }));
+  service[owner].signal(SIGCONT);
+  CHECK(eventually([&] { return service.ask("GET", "acme") == owner; }));
 
-  service[home].signal(SIGKILL);
-  service[home].wait(generous);
+  service[owner].signal(SIGKILL);
+  service[owner].wait(generous);
   CHECK(service.ask("POST", "acme") == other);
 }
 
-TEST_CASE("requests spill over from an instance that has more than its share", "[examples]") {
+TEST_CASE("requests spill over from a backend that has more than its share", "[examples]") {
   deployment service(2, {"--timeout", "60000", "--busy", "2"});
-  const std::string home = service.ask("GET", "acme");
-  const std::string other = home == "1" ? "2" : "1";
-  service.freeze(home);  // Its requests stay in flight.
+  const std::string owner = service.ask("GET", "acme");
+  const std::string other = owner == "1" ? "2" : "1";
+  service.freeze(owner);  // Its requests stay in flight.
   std::atomic<int> spilled = 0;
   std::vector<std::jthread> requests;
   for (int i = 0; i < 12; ++i) {
     requests.emplace_back([&] { spilled += service.ask("GET", "acme") == other ? 1 : 0; });
   }
   CHECK(eventually([&] { return spilled >= 4; }));  // 1.25 times half of 12 is 8, rounded up.
-  service[home].signal(SIGCONT);
+  service[owner].signal(SIGCONT);
 }
 
 TEST_CASE("tenant_router explains what it can't do", "[examples]") {

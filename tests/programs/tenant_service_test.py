@@ -61,9 +61,9 @@ class Database(Postgres):
 
 
 class DelayingProxy:
-    """Stands between one instance and PostgreSQL, and holds back the first statement that contains `marker`.
+    """Stands between one member and PostgreSQL, and holds back the first statement that contains `marker`.
 
-    To the database that looks as if the instance had stalled after its last check of the lease."""
+    To the database that looks as if the member had stalled after its last check of the lease."""
 
     def __init__(self, database, cleanup):
         self.marker = None
@@ -105,7 +105,7 @@ class DelayingProxy:
         return answer
 
 
-class Instance:
+class Member:
     def __init__(self, name, database_address, arguments, key_file):
         self.name, self.lines = name, queue.Queue()
         self.process = subprocess.Popen([PROGRAM, name, "127.0.0.1:0", "127.0.0.1:0", database_address, *arguments],
@@ -138,31 +138,30 @@ class Instance:
 
 
 class Load:
-    """Adds items through all instances in turn, and never repeats a call. As a load balancer would, it stops calling an
-    instance before that is stopped."""
+    """Adds items through all members in turn, and never repeats a call. As a load balancer would, it stops calling a member before that is stopped."""
 
-    def __init__(self, instances):
+    def __init__(self, members):
         self.added = {tenant: set() for tenant in TENANTS}
         self.holders, self.numbers, self.callers = set(), itertools.count(), {}
-        for instance in instances:
-            self.begin(instance)
+        for member in members:
+            self.begin(member)
 
-    def begin(self, instance):
+    def begin(self, member):
         must_end = threading.Event()
-        self.callers[instance] = must_end, [in_background(self.call, instance, must_end) for _ in range(3)]
+        self.callers[member] = must_end, [in_background(self.call, member, must_end) for _ in range(3)]
 
-    def end(self, instance):
+    def end(self, member):
         """Raises the error of a failed call."""
-        must_end, callers = self.callers.pop(instance)
+        must_end, callers = self.callers.pop(member)
         must_end.set()
         for caller in callers:
             caller.result(PATIENCE)
 
-    def call(self, instance, must_end):
+    def call(self, member, must_end):
         while not must_end.wait(0.01):
             number = next(self.numbers)
             tenant, item = TENANTS[number % len(TENANTS)], f"item-{number}"
-            self.holders.add(instance.add(tenant, item, durable=False))
+            self.holders.add(member.add(tenant, item, durable=False))
             self.added[tenant].add(item)
 
     def wait_for_calls(self, count):
@@ -193,51 +192,51 @@ class TenantService(unittest.TestCase):
             return connection.makefile().read()
 
     def start(self, name, *arguments, database=None):
-        instance = Instance(name, (database or self.database).address, [*arguments, "--lease", "8000"], self.key_file.name)
-        self.cleanup.callback(instance.process.wait)
-        self.cleanup.callback(instance.process.kill)
-        instance.connect()
-        return instance
+        member = Member(name, (database or self.database).address, [*arguments, "--lease", "8000"], self.key_file.name)
+        self.cleanup.callback(member.process.wait)
+        self.cleanup.callback(member.process.kill)
+        member.connect()
+        return member
 
     def start_three(self, *options_of_a, database_of_c=None):
         a = self.start("a", *options_of_a)
         b = self.start("b", a.gossip)
         c = self.start("c", a.gossip, database=database_of_c)
-        for instance in a, b, c:
-            instance.wait_until_ready()
+        for member in a, b, c:
+            member.wait_until_ready()
         return [a, b, c]
 
-    def stop(self, instance):
-        instance.process.terminate()
-        self.assertEqual(instance.process.wait(PATIENCE), 0)
+    def stop(self, member):
+        member.process.terminate()
+        self.assertEqual(member.process.wait(PATIENCE), 0)
 
-    def test_instance_whose_name_is_taken_ends(self):
+    def test_member_whose_name_is_taken_ends(self):
         first = self.start("a")
         first.wait_until_ready()
         self.start("a", first.gossip).process.wait(PATIENCE)
         self.assertIsNone(first.process.poll())
 
     def test_rolling_restart_fails_no_call_and_loses_no_update(self):
-        instances = self.start_three()
-        load = Load(instances)
+        members = self.start_three()
+        load = Load(members)
         for _ in range(3):
             load.wait_for_calls(2 * len(TENANTS))
-            old = instances.pop(0)
+            old = members.pop(0)
             load.end(old)
             self.stop(old)
             load.wait_for_calls(len(TENANTS))
-            instances.append(self.start(old.name, instances[0].gossip))
-            instances[-1].wait_until_ready()
-            load.begin(instances[-1])
+            members.append(self.start(old.name, members[0].gossip))
+            members[-1].wait_until_ready()
+            load.begin(members[-1])
         load.wait_for_calls(len(TENANTS))
-        for instance in instances:
-            load.end(instance)
+        for member in members:
+            load.end(member)
 
         self.assertEqual(load.holders, {"a", "b", "c"})
         for tenant in TENANTS:
-            self.assertEqual(set(instances[0].list(tenant).items), load.added[tenant])
-        for instance in instances:
-            self.stop(instance)
+            self.assertEqual(set(members[0].list(tenant).items), load.added[tenant])
+        for member in members:
+            self.stop(member)
         self.assertEqual(set(self.database.query("SELECT items FROM tenants").split()), set().union(*load.added.values()))
 
     def test_health_follows_readiness_and_a_leave_ends_the_process(self):
@@ -279,16 +278,16 @@ class TenantService(unittest.TestCase):
 
     def test_items_in_memory_survive_an_outage_of_the_database(self):
         get = lambda path: self.ask_control(f"GET {path}")
-        instances = self.start_three("--control", self.control)
-        holders = {tenant: instances[0].add(tenant, "anvil", durable=False) for tenant in TENANTS}
+        members = self.start_three("--control", self.control)
+        holders = {tenant: members[0].add(tenant, "anvil", durable=False) for tenant in TENANTS}
         for tenant in TENANTS[:10]:
             wait_until(lambda: f'"owner":"{holders[tenant]}"' in get(f"/owner?key={tenant}"), "/owner names the holder")
         self.database.stop()
         wait_until(lambda: '"stage":"paused"' in get("/held"), "the lease has run out")
         self.assertIn('"ready":true', get("/ready"))
         self.database.start()
-        for instance in instances:
-            self.stop(instance)
+        for member in members:
+            self.stop(member)
         self.assertEqual(self.database.query("SELECT count(*) FROM tenants WHERE items = E'anvil\\n'"), str(len(TENANTS)))
 
     def test_durable_items_survive_a_kill(self):

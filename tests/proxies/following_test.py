@@ -31,7 +31,7 @@ def even_table(services, minority=False):
 
 
 def ports_by(table, keys):
-    return [port_of(table.services[table.owners[ring_client.token_of(key.encode()) >> 22]]) for key in keys]
+    return [port_of(table.services[table.owners[ring_client.hash_of(key.encode()) >> 22]]) for key in keys]
 
 
 class Following(unittest.TestCase):
@@ -139,7 +139,7 @@ class Following(unittest.TestCase):
         self.assertEqual(server.whole_tables, 1)
 
     def test_shared_and_keyless_requests_are_spread_but_spare_a_dedicated_member(self):
-        segment = ring_client.token_of(b"hot") >> 22
+        segment = ring_client.hash_of(b"hot") >> 22
         owners = ["a", "b"] * 512
         owners[segment] = "c"
         server = TableServer(Table(dict(zip("abcd", SERVICES)), owners, {segment: ["c", "a"]}))

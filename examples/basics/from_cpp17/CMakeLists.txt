@@ -1,4 +1,4 @@
-# The reader's file: a C++17 project that uses an installed lifering.
+# Copy this file for a C++17 project that uses an installed lifering.
 cmake_minimum_required(VERSION 3.22)
 project(from_cpp17 LANGUAGES CXX)
 set(CMAKE_CXX_STANDARD 17)

@@ -1,4 +1,4 @@
-// What the service needs of lifering, in C++17.
+// The part of lifering that the application needs, behind a C++17 interface.
 #pragma once
 
 #include <memory>
@@ -16,7 +16,7 @@ class membership {
   membership(std::string name, std::string bind, std::vector<std::string> seeds);
   ~membership();
 
-  /// The name of the instance that owns the key, if any instance takes keys.
+  /// The name of the member that owns the key, or nothing if no member takes keys.
   std::optional<std::string> owner(std::string_view key) const;
 
  private:

@@ -7,14 +7,14 @@
 #include <string>
 #include <thread>
 
-// Answers a request if this instance owns the user, and otherwise sends the client to the owner.
+// Answers a request if this member owns the user, and otherwise sends the client to the owner.
 void greet(const lifering::cluster& cluster, const httplib::Request& in, httplib::Response& out) {
   const std::string user = in.matches[1];
   const std::string self = cluster.name();
   const auto owner = cluster.owner(user);
 
   if (!owner) {
-    out.status = 503;  // No instance owns keys at the moment. The client may try again.
+    out.status = 503;  // No member owns keys at the moment. The client may try again.
   } else if (owner->name == self || in.has_param("redirected")) {
     out.set_content("Hello " + user + ", this is " + self + "\n", "text/plain");
   } else {
@@ -22,27 +22,27 @@ void greet(const lifering::cluster& cluster, const httplib::Request& in, httplib
   }
 }
 
-// Opens the HTTP port, with three of cpp-httplib's defaults changed so that it stands load.
+// Opens the HTTP port, with three of cpp-httplib's defaults changed so that it copes with load.
 void open_port(httplib::Server& server, int port) {
-  server.set_keep_alive_max_count(1);  // An idle connection would occupy one of its few threads.
+  server.set_keep_alive_max_count(1);  // An idle connection would occupy one of few threads.
   int listener = -1;
   server.set_socket_options([&listener, on = 1](int socket) {
     listener = socket;
-    setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);  // It would share the port.
+    setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);  // Instead of SO_REUSEPORT.
   });
   if (!server.bind_to_port("127.0.0.1", port))
     throw std::runtime_error("can't listen for HTTP on port " + std::to_string(port));
-  listen(listener, SOMAXCONN);  // It would let only five connections wait.
+  listen(listener, SOMAXCONN);  // By default only five connections may wait.
 }
 
 int main(int argc, char** argv) try {
-  if (argc != 2) throw std::invalid_argument("give the number of this instance, from 1 to 9");
+  if (argc != 2) throw std::invalid_argument("give the number of this member, from 1 to 9");
   const std::string number = argv[1];
 
   lifering::options options;
   options.name = "greeter-" + number;                    // Unique, and the same after a restart.
-  options.cluster = "tutorial";                          // The same for all instances.
-  options.bind = "127.0.0.1:710" + number;               // Where the instances gossip.
+  options.cluster = "tutorial";                          // The same for all members.
+  options.bind = "127.0.0.1:710" + number;               // Where the members gossip.
   options.seeds = {"127.0.0.1:7101", "127.0.0.1:7102"};  // Whom to contact first.
   options.service = "127.0.0.1:800" + number;            // Where others send us requests.
   options.control = "127.0.0.1:900" + number;            // The status page.
@@ -60,9 +60,9 @@ int main(int argc, char** argv) try {
   cluster.start();
   std::thread serving([&] { server.listen_after_bind(); });
 
-  // After a signal, keep serving until the others know that our keys are theirs now.
+  // After a signal, keep serving until the other members know that they own our keys now.
   if (const auto ended = cluster.wait_for_end(); !ended) std::cerr << ended.message << '\n';
-  std::this_thread::sleep_for(std::chrono::seconds(1));  // For clients that were just sent here.
+  std::this_thread::sleep_for(std::chrono::seconds(1));  // For clients just redirected here.
   server.stop();
   serving.join();
 } catch (const std::exception& error) {

@@ -1,9 +1,9 @@
-// The HTTP half of tenant_router.cpp: a way to forward the requests of ../http_server.hpp. It is
-// written on Boost.Beast and knows nothing of lifering. Everything runs on one thread, which never
-// waits for a peer.
+// The HTTP half of tenant_router.cpp: it forwards the requests of ../http_server.hpp to backends.
+// It is written on Boost.Beast and knows nothing of lifering. Everything runs on one thread, which
+// never blocks on the network.
 //
 // A request is read whole before it is forwarded: it can then be repeated, and a slow client
-// occupies no server behind us. A large body is kept in a temporary file meanwhile. A response is
+// occupies no backend. A large body is kept in a temporary file meanwhile. A response is
 // passed on piece by piece, and may have any size.
 #pragma once
 
@@ -23,7 +23,7 @@
 #include <vector>
 
 #include "http_connection.hpp"
-// Boost comes second; http_server.hpp says why.
+// Boost 1.74 needs <utility>, which the header above includes, so Boost's headers come after it.
 #include <boost/asio/write.hpp>
 #include <boost/beast/core/make_printable.hpp>
 #include <boost/beast/http/chunk_encode.hpp>
@@ -33,15 +33,15 @@ namespace web {
 using namespace std::chrono_literals;
 
 inline constexpr std::size_t request_body_max = 1 << 20;
-inline constexpr std::ptrdiff_t hops_max = 8;  ///< Proxies that a request may pass.
+inline constexpr std::ptrdiff_t hops_max = 8;  ///< The most proxies that a request may pass.
 
 /// Each client may occupy a buffer and a region of the spool, so a proxy takes fewer of them.
 inline constexpr server_options proxy_options{
     .threads = 1, .clients_max = 1024, .header_timeout = 5s};
 
 /// One temporary file for all large bodies, with a region of `request_body_max` bytes for each. In
-/// memory they would need a common limit, and uploads that stall would keep all others waiting for
-/// it.
+/// memory the bodies would need a common limit, and uploads that stall would keep all others
+/// waiting for that memory.
 struct spool {
   struct closer {
     void operator()(std::FILE* opened) const { std::fclose(opened); }
@@ -52,7 +52,7 @@ struct spool {
 
   const std::unique_ptr<std::FILE, closer> file{std::tmpfile()};
   std::vector<off_t> free_regions;
-  off_t end = 0;  ///< Of the regions that have ever been used.
+  off_t end = 0;  ///< The end of the regions that have ever been used.
 };
 
 /// The body of a request. Up to `buffer_size` bytes stay in memory, and the rest goes to the spool.
@@ -71,7 +71,7 @@ class stored_body {
 
   void append(std::string_view piece) {
     if (size_ + piece.size() <= buffer_size) {
-      beginning_ += piece;
+      in_memory_ += piece;
     } else if (::pwrite(spool_.descriptor(), piece.data(), piece.size(),
                         region() + static_cast<off_t>(size_)) != std::ssize(piece)) {
       throw bad_message(http::status::service_unavailable, "there is no room for the body");
@@ -82,9 +82,9 @@ class stored_body {
   /// Appends the piece that begins at `offset` to `to`, and returns its size. The first piece
   /// begins at 0, and each other where the last has ended.
   std::size_t copy_piece(std::size_t offset, std::string& to) const {
-    if (offset < beginning_.size() || size_ == 0) {
-      to += beginning_;
-      return beginning_.size();
+    if (offset < in_memory_.size() || size_ == 0) {
+      to += in_memory_;
+      return in_memory_.size();
     }
     std::string piece(std::min(size_ - offset, 4 * buffer_size), '\0');
     if (::pread(spool_.descriptor(), piece.data(), piece.size(),
@@ -107,7 +107,7 @@ class stored_body {
   }
 
   spool& spool_;
-  std::string beginning_;
+  std::string in_memory_;
   std::optional<off_t> region_;
   std::size_t size_ = 0;
 };
@@ -123,16 +123,17 @@ struct stored_request : http::request_header<> {
   stored_body content;
 };
 
-/// Idle connections to the servers behind us. A connection is used again only under the same key.
-/// As a service, each io_context has one, which ends with it.
+/// Idle connections to the backends. A connection is reused only under the same key. This is an
+/// Asio service, so each io_context has one pool, which is destroyed with it.
 class connection_pool : public asio::execution_context::service {
  public:
   static inline asio::execution_context::id id;
   explicit connection_pool(asio::execution_context& context) : service(context) {}
 
-  /// An idle connection, or else a socket that isn't open.
+  /// Returns an idle connection with this key, or else a socket that isn't open.
   tcp::socket take(const std::string& key, const asio::any_io_executor& executor) {
-    // Servers keep idle connections for longer, so no request meets one that is just being closed.
+    // We drop idle connections after 1 s. Backends keep them longer, so no request meets one that
+    // is just being closed.
     const auto oldest = steady_clock::now() - 1s;
     idle_.remove_if([oldest](const entry& each) { return each.since < oldest; });
     const auto found = std::ranges::find(idle_, key, &entry::key);
@@ -141,9 +142,9 @@ class connection_pool : public asio::execution_context::service {
     idle_.erase(found);
     // If there is anything to read, the server has closed it or has sent what nobody asked for.
     char byte = 0;
-    const bool is_quiet =
+    const bool is_usable =
         ::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
-    return is_quiet ? std::move(socket) : tcp::socket(executor);
+    return is_usable ? std::move(socket) : tcp::socket(executor);
   }
 
   void give_back(const std::string& key, tcp::socket socket) {
@@ -165,16 +166,16 @@ class connection_pool : public asio::execution_context::service {
 };
 
 /// Adds our entry to Via. False if the request has passed so many proxies that it must be looping.
-inline bool count_hop(stored_request& asked) {
+inline bool count_hop(stored_request& incoming) {
   std::ptrdiff_t hops = 0;
-  for (const auto& field : asked) {
+  for (const auto& field : incoming) {
     if (field.name() == http::field::via) hops += 1 + std::ranges::count(field.value(), ',');
   }
-  asked.insert(http::field::via, asked.version() == 11 ? "1.1 router" : "1.0 router");
+  incoming.insert(http::field::via, incoming.version() == 11 ? "1.1 router" : "1.0 router");
   return hops < hops_max;
 }
 
-/// One request to a server behind us, and its response. Each step may take up to `timeout`.
+/// One request to a backend, and its response. Each step may take up to `timeout`.
 class exchange : connection {
  public:
   exchange(client& peer, std::string key, steady_clock::duration timeout)
@@ -183,7 +184,7 @@ class exchange : connection {
         timeout_(timeout) {}
 
   /// Sends the request and reads the beginning of the response. False if that fails.
-  awaitable<bool> ask(tcp::endpoint address, const stored_request& asked) {
+  awaitable<bool> send_request(tcp::endpoint address, const stored_request& incoming) {
     try {
       if (!stream.socket().is_open()) {
         stream.expires_after(timeout_);
@@ -191,8 +192,8 @@ class exchange : connection {
         stream.socket().set_option(tcp::no_delay(true));
       }
       was_sent_ = true;
-      co_await write_request(address, asked);
-      co_await read_beginning(asked.method() == http::verb::head);
+      co_await write_request(address, incoming);
+      co_await read_response_start(incoming.method() == http::verb::head);
       co_return true;
     } catch (const std::runtime_error&) {
       co_return false;
@@ -206,7 +207,8 @@ class exchange : connection {
   awaitable<void> relay_to(client& peer) {
     const auto length = parser_->content_length();
     const bool is_chunked = !length && has_body_ && peer.version == 11;
-    if (!length && has_body_ && !is_chunked) peer.keep_alive = false;  // Closing marks the end.
+    // Closing the connection marks the end of the body.
+    if (!length && has_body_ && !is_chunked) peer.keep_alive = false;
     remove_hop_by_hop(header_);
     if (length) header_.content_length(length);
     if (is_chunked) header_.chunked(true);
@@ -238,30 +240,30 @@ class exchange : connection {
     return asio::use_service<connection_pool>(peer.stream.get_executor().context());
   }
 
-  awaitable<void> write_request(tcp::endpoint address, const stored_request& asked) {
+  awaitable<void> write_request(tcp::endpoint address, const stored_request& incoming) {
     // Some servers don't read the body of a GET or the like, and take it for the next request.
-    const http::verb method = asked.method();
-    is_reusable_ = asked.content.size() == 0 || method == http::verb::post ||
+    const http::verb method = incoming.method();
+    is_reusable_ = incoming.content.size() == 0 || method == http::verb::post ||
                    method == http::verb::put || method == http::verb::patch;
-    std::string bytes =
-        std::string(asked.method_string()) + ' ' + std::string(asked.target()) + " HTTP/1.1\r\n";
-    append_fields(asked, bytes);
-    if (asked.count(http::field::host) == 0)
+    std::string bytes = std::string(incoming.method_string()) + ' ' +
+                        std::string(incoming.target()) + " HTTP/1.1\r\n";
+    append_fields(incoming, bytes);
+    if (incoming.count(http::field::host) == 0)
       bytes += (std::ostringstream() << "Host: " << address << "\r\n").str();
     bytes += is_reusable_ ? "\r\n" : "Connection: close\r\n\r\n";
 
     // A server may answer and close before it has read everything, so we read after an error too.
     boost::system::error_code error;
     stream.expires_after(timeout_);
-    for (std::size_t sent = 0; !error && (sent < asked.content.size() || !bytes.empty());) {
-      sent += asked.content.copy_piece(sent, bytes);
+    for (std::size_t sent = 0; !error && (sent < incoming.content.size() || !bytes.empty());) {
+      sent += incoming.content.copy_piece(sent, bytes);
       co_await asio::async_write(stream, asio::buffer(bytes),
                                  asio::redirect_error(use_awaitable, error));
       bytes.clear();
     }
   }
 
-  awaitable<void> read_beginning(bool is_head) {
+  awaitable<void> read_response_start(bool is_head) {
     stream.expires_after(timeout_);
     do {  // Interim responses, such as 103 Early Hints, are dropped.
       parser_.emplace();
@@ -269,7 +271,8 @@ class exchange : connection {
       parser_->skip(is_head);
       co_await read_header(*parser_);
     } while (parser_->get().result_int() / 100 == 1);
-    header_.base() = parser_->get().base();  // Without the fields that a trailer will add.
+    // A copy, because the parser later adds the fields of a trailer.
+    header_.base() = parser_->get().base();
     has_body_ = !parser_->is_done();
     if (has_body_) co_await read_piece(*parser_);
   }

@@ -1,30 +1,30 @@
-// An HTTP router that sends all requests of a tenant to the same instance of a service, and a small
-// service to put behind it. Any number of routers agree on a tenant's instance.
+// An HTTP router that sends all requests of a tenant to the same backend, and a small backend to
+// put behind it. Routers and backends are members of one cluster, so any number of routers agree on
+// a tenant's backend. The command `instance` starts a backend, which names itself in X-Instance.
 //
 //     tenant_router instance a 127.0.0.1:7001 127.0.0.1:8001 &
 //     tenant_router instance b 127.0.0.1:7002 127.0.0.1:8002 127.0.0.1:7001 &
 //     tenant_router router r 127.0.0.1:7000 127.0.0.1:8000 127.0.0.1:7001 &
 //     curl -i -H 'X-Tenant: acme' http://127.0.0.1:8000/
 //
-// Balance: instances count their requests by tenant. A balancer moves hot tenants to cool
-// instances, and shares a tenant that is too large for one among several.
-// Spikes: an instance that is busy and has 1.25 times its share of this router's requests in flight
-// gets no more; they spill over to the next instance in the tenant's preference list.
-// Pins: a pinned tenant never spills over, and gets 502 if its instance is too slow.
-// Failures: if an instance doesn't answer, the cluster is asked to probe it and the request goes to
+// Balance: backends count their requests by tenant. A balancer moves hot tenants to less busy
+// backends, and shares a tenant that is too large for one among several.
+// Spikes: a backend that is busy and has 1.25 times its share of this router's requests in flight
+// gets no more; they spill over to the next backend in the tenant's preference list.
+// Pins: a pinned tenant never spills over, and gets 502 if its backend is too slow.
+// Failures: if a backend doesn't answer, the cluster is asked to probe it and the request goes to
 // the next. A POST or PATCH that may have arrived is not repeated; it gets 502.
 // Sessions: `X-Session: new` opens one, and the answer has its id in that header. Requests with the
-// id go to the same instance even after the tenant has moved, until a DELETE or ten idle seconds.
-// Only the tenant that opened a session can use it, and a tenant may have 256 on an instance.
-// Restarts: on SIGTERM an instance gives its tenants away, waits until all routers know that and
+// id go to the same backend even after the tenant has moved, until a DELETE or ten idle seconds.
+// Only the tenant that opened a session can use it, and a tenant may have 256 on a backend.
+// Restarts: on SIGTERM a backend gives its tenants away, waits until all routers know that and
 // its sessions have ended, and only then stops listening. No request fails.
 //
-// X-Tenant is believed as it comes, so whatever authenticates your clients must set it.
+// X-Tenant is trusted as it comes, so whatever authenticates your clients must set it.
 // This file has the routing. The forwarding is in http_proxy.hpp, and the server is that of the
 // other services, ../http_server.hpp.
 #include <algorithm>
 #include <boost/asio/signal_set.hpp>
-#include <charconv>
 #include <condition_variable>
 #include <iostream>
 #include <lifering/balancer.hpp>
@@ -42,20 +42,18 @@ namespace {
 
 using namespace std::chrono_literals;
 using std::chrono::steady_clock;
-using web::awaitable;
-using web::status;
-using web::text_response;
-using web::verb;
+using web::awaitable, web::status, web::text_response, web::verb;
 
 constexpr const char* usage =
     R"(usage: tenant_router instance|router NAME GOSSIP_IP:PORT HTTP_IP:PORT [SEED...] [OPTION...]
-  --busy N        router: requests in flight from which an instance counts as busy (default 64)
-  --timeout MS    router: how long to wait for an instance before trying the next (default 1000)
-  --width N       instance: how many instances may share one tenant (default 8)
-  --least-load N  instance: requests a second below which it gives no tenant away (default 50)
-  --interval MS   instance: the time between two rounds of the balancer (default 5000)
-  --weight W      instance: its capacity relative to the others, such as 0.5 or 2 (default 1)
-  --zone NAME     instance: the instances that share a tenant are taken from different zones
+`instance` starts a backend, and `router` a router.
+  --busy N        router: requests in flight from which a backend counts as busy (default 64)
+  --timeout MS    router: how long to wait for a backend before trying the next (default 1000)
+  --width N       backend: how many backends may share one tenant (default 8)
+  --least-load N  backend: requests a second below which it gives no tenant away (default 50)
+  --interval MS   backend: the time between two rounds of the balancer (default 5000)
+  --weight W      backend: its capacity relative to the others, such as 0.5 or 2 (default 1)
+  --zone NAME     backend: the backends that share a tenant are taken from different zones
   --control ADDR  serve the status page, /metrics and the lifering command at IP:PORT or a path
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
@@ -87,10 +85,10 @@ web::server serve_http(const lifering::endpoint& address, auto& service) {
           web::proxy_options};
 }
 
-/// The service: answers with its name and the tenant's, and keeps sessions in memory.
-class instance {
+/// Answers each request with its own name and the tenant's, and keeps sessions in memory.
+class backend {
  public:
-  instance(lifering::cluster& cluster, const settings& given)
+  backend(lifering::cluster& cluster, const settings& given)
       : cluster_(cluster),
         balancer_(cluster, {.max_width = given.width,
                             .least_load = static_cast<double>(given.least_load),
@@ -133,7 +131,7 @@ class instance {
       if (sessions_of(tenant) == sessions_per_tenant_max || last_used_.size() == sessions_max) {
         return text_response("too many sessions", status::service_unavailable);
       }
-      id = random_id() + '@' + self.name;  // Routers read the name.
+      id = random_id() + '@' + self.name;  // Routers find the session's backend by this name.
     } else if (last_used_.erase({tenant, id}) == 0) {
       return text_response("the session has ended", status::gone);
     }
@@ -149,7 +147,7 @@ class instance {
     return std::distance(first, std::find_if(first, last_used_.end(), is_of_another));
   }
 
-  /// 128 bits that nobody can guess.
+  /// Returns 128 random bits in hexadecimal, which nobody can guess.
   std::string random_id() {
     std::string id;
     while (id.size() < 32)
@@ -157,7 +155,7 @@ class instance {
     return id;
   }
 
-  /// This visits all sessions, so it acts at most once a second.
+  /// Removes idle sessions. That visits all sessions, so it is done at most once a second.
   void expire_sessions() {
     const auto now = steady_clock::now();
     if (now < next_expiry_) return;
@@ -170,13 +168,13 @@ class instance {
   lifering::balancer balancer_;
   std::mutex mutex_;
   std::condition_variable no_sessions_;
-  /// By tenant and session id.
+  /// When each session was last used, by tenant and session id.
   std::map<std::pair<std::string, std::string>, steady_clock::time_point> last_used_;
   steady_clock::time_point next_expiry_;
   std::random_device random_;
 };
 
-/// Chooses an instance for each request. It needs no lock, since one thread serves all clients.
+/// Chooses a backend for each request. It needs no lock, since one thread serves all clients.
 class router {
  public:
   router(lifering::cluster& cluster, const settings& given)
@@ -193,7 +191,7 @@ class router {
     const auto refuse = [&client](status code, const char* text) {
       return client.reply(text_response(text, code));
     };
-    // With two values in a header, we and the instance might each believe another one.
+    // With two values in a header, we and the backend might each use a different one.
     if (request["X-Tenant"].empty() || request.count("X-Tenant") > 1 ||
         request.count("X-Session") > 1 || request.count("Host") > 1) {
       return refuse(status::bad_request, "give one X-Tenant, and at most one X-Session and Host");
@@ -203,31 +201,35 @@ class router {
 
     const std::string session(request["X-Session"]);
     const bool has_session = !session.empty() && session != "new";
-    auto targets = has_session ? home_of(session) : candidates(std::string(request["X-Tenant"]));
+    auto targets =
+        has_session ? session_backend(session) : candidates(std::string(request["X-Tenant"]));
     if (targets.empty() && has_session) return refuse(status::gone, "the session has ended");
-    if (targets.empty()) return refuse(status::service_unavailable, "no instance is serving");
+    if (targets.empty()) return refuse(status::service_unavailable, "no backend is serving");
     return forward(client, request, std::move(targets));
   }
 
-  /// The instance that a session's id names. While it drains it owns no tenant, but is a member.
-  std::vector<lifering::member> home_of(const std::string& session) const {
+  /// The backend that a session's id names. A draining backend owns no tenant, but is still found
+  /// here.
+  std::vector<lifering::member> session_backend(const std::string& session) const {
     const auto members = cluster_.members();
-    const auto* home = members.find(session.substr(session.find('@') + 1));
-    if (home == nullptr || home->service.empty()) return {};
-    return {*home};
+    const auto* member = members.find(session.substr(session.find('@') + 1));
+    if (member == nullptr || member->service.empty()) return {};
+    return {*member};
   }
 
-  /// The instances to try, in order: the chosen one, then the tenant's first three.
+  /// The backends to try, in order: the one chosen by load, and then the first three of the
+  /// tenant's preference list.
   std::vector<lifering::member> candidates(const std::string& tenant) {
     auto targets = cluster_.owners(tenant, 3);
     const auto ring = cluster_.ring();
-    // With few requests in flight, chance alone would exceed a share and move tenants about.
+    // A backend that isn't busy counts as having no load. With few requests in flight, chance alone
+    // would otherwise exceed its share and send tenants elsewhere.
     const auto load = [this](const lifering::ring_node& node) -> std::uint64_t {
       const std::size_t count = in_flight_.count(node.name);
       return count < busy_ ? 0 : count;
     };
     const lifering::ring_node* picked = ring.pick(tenant, load, in_flight_.size(), 1250);
-    // Unless the request spills over, it goes to any one of the instances that share the tenant.
+    // Unless the request spills over, it goes to any one of the backends that share the tenant.
     if (picked == ring.owner(tenant)) picked = ring.route(tenant, random_());
     if (picked == ring.owner(tenant)) return targets;
     const auto members = cluster_.members();
@@ -253,41 +255,42 @@ class router {
     for (const lifering::member& target : targets) {
       const auto address = lifering::endpoint::parse(target.service);
       if (!address) continue;
-      // Tenants share no connection. So even an instance that loses track of where a request ends
+      // Tenants share no connection. So even a backend that loses track of where a request ends
       // can't give one tenant's answer to another.
       web::exchange exchange(client, target.service + ' ' + std::string(request["X-Tenant"]),
                              timeout_);
       const auto deadline = steady_clock::now() + timeout_;
-      const auto counted = in_flight_.insert(target.name);
-      const bool answered = co_await exchange.ask(to_asio(*address), request);
-      in_flight_.erase(counted);
+      const auto in_flight_entry = in_flight_.insert(target.name);
+      const bool answered = co_await exchange.send_request(to_asio(*address), request);
+      in_flight_.erase(in_flight_entry);
       if (answered) co_return co_await exchange.relay_to(client);
-      static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // It may be gone.
+      static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // Asks for a probe.
       if (exchange.was_sent() && !is_repeatable) break;
-      // A tenant that overloads the instance to which it is pinned must not reach the others.
+      // A tenant that overloads the backend to which it is pinned must not reach the others.
       if (steady_clock::now() >= deadline && is_pinned(std::string(request["X-Tenant"]))) break;
     }
-    co_await client.reply(text_response("the instance doesn't answer", status::bad_gateway));
+    co_await client.reply(text_response("the backend doesn't answer", status::bad_gateway));
   }
 
   lifering::cluster& cluster_;
   unsigned busy_;
   std::chrono::milliseconds timeout_;
   web::spool spool_;
-  std::multiset<std::string> in_flight_;  ///< The instance's name, for each request in flight.
+  std::multiset<std::string> in_flight_;  ///< The backend's name, for each request in flight.
   std::mt19937 random_;
 };
 
-/// An error of agreed() is no reason to stop: the others catch up by gossip.
+/// Prints the error of agreed(), which is no reason to stop: the other members catch up by gossip.
 void warn_if_failed(const lifering::result<>& outcome) {
   if (!outcome) std::cerr << outcome.message << '\n';
 }
 
-boost::asio::io_context main_loop;  // The main thread only waits in it.
+// The main thread only waits here for a signal or the member's end.
+boost::asio::io_context main_loop;
 
-/// Serves until a signal comes or the member ends. An instance can't call begin_leave() on the
+/// Serves until a signal comes or the member ends. A backend can't call begin_leave() on the
 /// signal, because the routers must know it for as long as it has sessions.
-void serve_until_told(lifering::cluster& cluster) {
+void serve_until_signal(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
   cluster.serve_when_joined();
   warn_if_failed(cluster.agreed(agreement_timeout));
@@ -295,12 +298,12 @@ void serve_until_told(lifering::cluster& cluster) {
   main_loop.run();
 }
 
-int run_instance(settings given) {
+int run_backend(settings given) {
   given.member.service = given.http.to_string();
   lifering::cluster cluster(given.member);
-  instance service(cluster.start(), given);
+  backend service(cluster.start(), given);
   const web::server server = serve_http(given.http, service);
-  serve_until_told(cluster);
+  serve_until_signal(cluster);
   cluster.drain();
   warn_if_failed(cluster.agreed(agreement_timeout));
   std::cout << "drained" << std::endl;
@@ -310,13 +313,13 @@ int run_instance(settings given) {
 }
 
 int run_router(settings given) {
-  given.member.weight = *lifering::weight::from_thousandths(0);  // Sees the ring, owns nothing.
+  given.member.weight = *lifering::weight::from_thousandths(0);  // An observer owns no keys.
   lifering::cluster cluster(given.member);
   cluster.start().serve_when_joined();  // Without a ring, we could only refuse requests.
   {
     router routes(cluster, given);
     const web::server server = serve_http(given.http, routes);
-    serve_until_told(cluster);
+    serve_until_signal(cluster);
   }
   cluster.begin_leave();
   return exit_code(cluster.wait_for_end());
@@ -330,11 +333,7 @@ void read_option(const std::string& name, const std::string& text, settings& to)
                                                  {"--least-load", &to.least_load},
                                                  {"--interval", &to.interval_ms}};
   if (numbers.contains(name)) {
-    unsigned& number = *numbers.at(name);
-    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-    if (error != std::errc{} || *end != '\0' || number == 0) {
-      throw std::runtime_error(name + " takes a whole number from 1, not \"" + text + '"');
-    }
+    *numbers.at(name) = parse_number(name, text, 1);
   } else if (name == "--weight") {
     const auto weight = lifering::weight::parse(text);
     if (!weight)
@@ -370,7 +369,7 @@ settings read_settings(const std::vector<std::string>& words) {
 
 }  // namespace
 
-int main(int argc, char** argv) {
+int main(int argc, char** argv) try {
   const std::vector<std::string> words(argv + 1, argv + argc);
   if (words.size() < 4 || (words[0] != "instance" && words[0] != "router")) {
     std::cerr << usage;
@@ -378,10 +377,8 @@ int main(int argc, char** argv) {
   }
   boost::asio::signal_set signals(main_loop, SIGTERM, SIGINT);
   signals.async_wait([](auto, int) { main_loop.stop(); });
-  try {
-    return (words[0] == "instance" ? run_instance : run_router)(read_settings(words));
-  } catch (const std::exception& error) {
-    std::cerr << "tenant_router: " << error.what() << '\n';
-    return 2;
-  }
+  return (words[0] == "instance" ? run_backend : run_router)(read_settings(words));
+} catch (const std::exception& error) {
+  std::cerr << "tenant_router: " << error.what() << '\n';
+  return 2;
 }

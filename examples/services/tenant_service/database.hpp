@@ -46,23 +46,23 @@ class database {
   }
 
  private:
-  /// Without these timeouts, a locked row or a server that has vanished would hold a call up for
-  /// long.
+  /// Connects with timeouts. Without them, a locked row or a server that has vanished would block a
+  /// call for minutes.
   PGconn* connect() const {
     const char* const names[] = {"connect_timeout",     "tcp_user_timeout", "keepalives_idle",
                                  "keepalives_interval", "dbname",           nullptr};
     const char* const values[] = {"2", "4000", "2", "1", address_.c_str(), nullptr};
     PGconn* const connection = PQconnectdbParams(names, values, 1);
-    if (PQstatus(connection) == CONNECTION_OK)  // Otherwise we keep the reason of the failure.
+    if (PQstatus(connection) == CONNECTION_OK)  // A failed connection keeps its error message.
       PQclear(PQexec(connection, "SET statement_timeout = '5s'"));
     return connection;
   }
 
-  struct slot {
+  struct pooled_connection {
     std::mutex mutex;
     std::unique_ptr<PGconn, decltype(&PQfinish)> connection{nullptr, PQfinish};
   };
 
   std::string address_;
-  std::array<slot, 8> pool_;
+  std::array<pooled_connection, 8> pool_;
 };

@@ -16,7 +16,7 @@
 #include <optional>
 #include <string>
 
-/// The process's channel to that address. All threads share it.
+/// Returns the gRPC channel to that address. All threads share one channel for each address.
 inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
   static std::mutex mutex;
   static std::map<std::string, std::shared_ptr<grpc::Channel>> pool;
@@ -24,7 +24,7 @@ inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
   if (pool.size() > 1000) pool.clear();  // Forgets the addresses of former members.
   auto& channel = pool[address];
   if (channel) return channel;
-  // By default gRPC may take two minutes to notice that an instance is back.
+  // By default gRPC may take two minutes to notice that a member is back.
   grpc::ChannelArguments arguments;
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 200);
   channel = grpc::CreateCustomChannel(address, grpc::InsecureChannelCredentials(), arguments);
@@ -37,10 +37,10 @@ using status_callback = std::function<void(grpc::Status)>;
 /// once, at any time and on any thread, and touch nothing of the call afterwards.
 struct keyed_call {
   std::string key;
-  /// Only such a call is repeated when it may have been executed. To be idempotent is not enough:
-  /// an attempt that we have given up can still run later, and undo a newer call.
+  /// Only a read-only call is repeated when it may have been executed. To be idempotent is not
+  /// enough: an attempt that we have given up can still run later, and undo a newer call.
   bool is_read_only;
-  /// Executes the call on this instance, which holds the key.
+  /// Executes the call on this member, which holds the key.
   std::function<void(const lifering::tenure&, status_callback)> handle;
   /// Makes the same call on a channel to the key's holder.
   std::function<void(std::shared_ptr<grpc::Channel>, grpc::ClientContext*, status_callback)>
@@ -86,17 +86,19 @@ class dispatcher final : public grpc::ServerUnaryReactor {
 
   void forward(const std::string& address) {
     const auto channel = channel_to(address);
-    // What isn't sent can't be in doubt, so a write can wait for the successor of a dead holder.
+    // Don't send on a broken channel. A call that was never sent is known not to have run, so even
+    // a write can be repeated on the successor of a dead holder.
     if (channel->GetState(true) != GRPC_CHANNEL_READY)
       return conclude({grpc::UNAVAILABLE, "there is no connection to the holder at " + address});
-    onward_ = grpc::ClientContext::FromCallbackServerContext(context_);
+    forward_context_ = grpc::ClientContext::FromCallbackServerContext(context_);
     for (std::size_t hop = 0; hop <= hops_; ++hop)
-      onward_->AddMetadata("x-hop", "1");
-    // A frozen holder never answers. If we may try its successor, we give up on it sooner.
+      forward_context_->AddMetadata("x-hop", "1");
+    // A frozen holder never answers. A read-only call may be repeated on its successor, so it gets
+    // a short deadline.
     const auto soon = std::min(deadline_, clock::now() + milliseconds(2000));
-    onward_->set_deadline(call_.is_read_only ? soon : deadline_);
-    call_.forward(channel, onward_.get(), [this](grpc::Status status) {
-      const auto& trailers = onward_->GetServerTrailingMetadata();
+    forward_context_->set_deadline(call_.is_read_only ? soon : deadline_);
+    call_.forward(channel, forward_context_.get(), [this](grpc::Status status) {
+      const auto& trailers = forward_context_->GetServerTrailingMetadata();
       may_be_executed_ |= !trailers.contains("x-not-executed");
       if (!trailers.contains("x-answered"))  // The status is that of gRPC, or of a proxy.
         status = {grpc::UNAVAILABLE, "the holder has not answered: " + status.error_message()};
@@ -108,9 +110,9 @@ class dispatcher final : public grpc::ServerUnaryReactor {
     const bool is_temporary = status.error_code() == grpc::UNAVAILABLE;
     const bool may_repeat = is_temporary && (call_.is_read_only || !may_be_executed_);
     const auto next = clock::now() + milliseconds(50);
-    // Only the instance that the client has called repeats, so that attempts don't multiply.
+    // Only the member that the client has called repeats, so that attempts don't multiply.
     if (may_repeat && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
-      return pause_.emplace().Set(next, [this](bool) { attempt(); });
+      return retry_alarm_.emplace().Set(next, [this](bool) { attempt(); });
     if (!may_be_executed_) context_.AddTrailingMetadata("x-not-executed", "1");
     context_.AddTrailingMetadata("x-answered", "1");
     Finish(status);
@@ -126,6 +128,6 @@ class dispatcher final : public grpc::ServerUnaryReactor {
       std::min(context_.deadline(), clock::now() + milliseconds(15000));
   bool may_be_executed_ = false;
   lifering::guard guard_;
-  std::unique_ptr<grpc::ClientContext> onward_;
-  std::optional<grpc::Alarm> pause_;
+  std::unique_ptr<grpc::ClientContext> forward_context_;
+  std::optional<grpc::Alarm> retry_alarm_;
 };

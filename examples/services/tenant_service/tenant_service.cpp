@@ -1,14 +1,13 @@
-// A gRPC service that keeps each tenant's state in memory, on one instance at a time, and stores it
-// in PostgreSQL. Any instance accepts any call, and no thread of gRPC waits for lifering, a peer or
+// A gRPC service that keeps each tenant's state in memory, on one member at a time, and stores it
+// in PostgreSQL. Any member accepts any call, and no thread of gRPC waits for lifering, a peer or
 // the database. examples/guide/ownership.md says how to run it.
 //
-// lifering says which instance holds a tenant, by leases in the same database. The fencing token in
-// the tenant's row covers the case that no lease can: an instance that stalls just before a write,
+// lifering says which member holds a tenant, by leases in the same database. The fencing token in
+// the tenant's row covers the case that no lease can: a member that stalls just before a write,
 // and goes on after it has been replaced.
 #include <grpcpp/grpcpp.h>
 #include <grpcpp/health_check_service_interface.h>
 
-#include <charconv>
 #include <chrono>
 #include <condition_variable>
 #include <csignal>
@@ -41,15 +40,15 @@ using namespace std::chrono_literals;
 constexpr const char* usage =
     R"(usage: tenant_service NAME GOSSIP_IP:PORT GRPC_IP:PORT DATABASE [SEED...] [OPTION...]
   DATABASE        a connection string of libpq, such as "host=db dbname=shop"
-  --cluster ID    the id that all instances share (default tenant_service)
-  --advertise IP  where the others reach this instance, if it listens on [::] or 0.0.0.0
+  --cluster ID    the id that all members share (default tenant_service)
+  --advertise IP  where the others reach this member, if it listens on [::] or 0.0.0.0
   --control ADDR  serve /ready, /metrics and the lifering command at IP:PORT or a path
-  --lease MS      how long an instance may be silent before it loses its tenants (default 4000)
+  --lease MS      how long a member may be silent before it loses its tenants (default 4000)
 It reads the variables of lifering-agent too, such as LIFERING_CONTROL_TOKEN, LIFERING_READ_TOKEN
 and LIFERING_KEY_FILE. That key encrypts lifering's traffic, but not gRPC.
 )";
 
-/// What an instance has in memory for a tenant that it holds.
+/// What a member has in memory for a tenant that it holds.
 struct tenant {
   std::mutex writing;  ///< Held during a write to the database, to keep the writes in order.
   std::mutex mutex;    ///< For the items. Never held for long, since gRPC's threads take it.
@@ -62,7 +61,7 @@ tenant& tenant_of(const lifering::tenure& held) {
 }
 
 /// Writes our fencing token to the tenant's row, which shuts out all earlier holders, and loads its
-/// items. That write is conditional too, so an instance that stalls here can't shut out a
+/// items. That write is conditional too, so a member that stalls here can't shut out a
 /// successor.
 void load(database& db, const lifering::tenure& held) {
   const auto items = db.query(
@@ -79,7 +78,7 @@ void load(database& db, const lifering::tenure& held) {
 }
 
 /// Writes the tenant's items, unless the row is newer. So it also repairs a row that a failover of
-/// the database has lost. Returns false if another instance has acquired the tenant since we did.
+/// the database has lost. Returns false if another member has acquired the tenant since we did.
 /// Throws if the database is down.
 bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
@@ -98,13 +97,15 @@ bool store(database& db, const lifering::tenure& held) {
   return stored.has_value();
 }
 
-/// A `release` that throws is repeated; one that is refused has nothing left to store.
+/// A `release` that throws is repeated. If store() returns false instead, a later holder has the
+/// tenant, and there is nothing left to do.
 lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
   return {.acquire = [db](const lifering::tenure& held) { load(*db, held); },
           .release = [db](const lifering::tenure& held) { store(*db, held); }};
 }
 
-/// libpq blocks, so the writes that calls wait for take turns on a few threads of their own.
+/// libpq blocks, so the database writes that calls wait for run on these few threads, and not on
+/// gRPC's.
 class writer_threads {
  public:
   writer_threads() {
@@ -152,7 +153,8 @@ std::int64_t list(tenant& state, tenants::ListReply& reply, std::int64_t known_v
   return state.version;
 }
 
-/// A stream holds a guard, for which a move of its tenant waits. So it must watch the stop token.
+/// Serves one call of Watch. It holds a guard, which delays any move of its tenant, so it must end
+/// when the guard's stop token says so.
 class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
  public:
   watcher(lifering::ownership& keys, grpc::CallbackServerContext& call, const std::string& key)
@@ -166,28 +168,28 @@ class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
       if (entered.value.holder)
         return Finish({grpc::FAILED_PRECONDITION, entered.value.holder->service});
       guard_ = std::move(entered.value.guard);
-      send_or_pause();
+      send_if_changed();
     });
   }
 
  private:
-  void send_or_pause() {
+  void send_if_changed() {
     if (call_.IsCancelled() || guard_->stop_token().stop_requested() || !guard_->valid())
       return Finish({grpc::UNAVAILABLE, "the tenant is moving; watch it again"});
     const std::int64_t version = list(tenant_of(*guard_), reply_, sent_version_);
     if (std::exchange(sent_version_, version) != version) return StartWrite(&reply_);
-    pause_.emplace().Set(std::chrono::system_clock::now() + 100ms,
-                         [this](bool) { send_or_pause(); });
+    poll_alarm_.emplace().Set(std::chrono::system_clock::now() + 100ms,
+                              [this](bool) { send_if_changed(); });
   }
 
-  void OnWriteDone(bool ok) override { ok ? send_or_pause() : Finish(grpc::Status::CANCELLED); }
+  void OnWriteDone(bool ok) override { ok ? send_if_changed() : Finish(grpc::Status::CANCELLED); }
   void OnDone() override { delete this; }
 
   grpc::CallbackServerContext& call_;
   lifering::guard guard_;
   std::int64_t sent_version_ = -1;
   tenants::ListReply reply_;
-  std::optional<grpc::Alarm> pause_;
+  std::optional<grpc::Alarm> poll_alarm_;
 };
 
 class service final : public tenants::Tenants::CallbackService {
@@ -205,8 +207,8 @@ class service final : public tenants::Tenants::CallbackService {
         return done({grpc::RESOURCE_EXHAUSTED, "a tenant may have 10000 items"});
       acknowledge(held, request->durable(), done);
     };
-    const auto forward = [=](auto channel, auto* onward, status_callback done) {
-      Stub(channel).async()->Add(onward, request, reply, std::move(done));
+    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
+      Stub(channel).async()->Add(forward_context, request, reply, std::move(done));
     };
     return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
   }
@@ -220,8 +222,8 @@ class service final : public tenants::Tenants::CallbackService {
       list(tenant_of(held), *reply);
       done(grpc::Status::OK);
     };
-    const auto forward = [=](auto channel, auto* onward, status_callback done) {
-      Stub(channel).async()->List(onward, request, reply, std::move(done));
+    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
+      Stub(channel).async()->List(forward_context, request, reply, std::move(done));
     };
     return new dispatcher(keys_, *call, {request->tenant(), read_only, handle, forward});
   }
@@ -234,8 +236,8 @@ class service final : public tenants::Tenants::CallbackService {
       reply->set_item(take(tenant_of(held)));
       acknowledge(held, request->durable(), done);
     };
-    const auto forward = [=](auto channel, auto* onward, status_callback done) {
-      Stub(channel).async()->Take(onward, request, reply, std::move(done));
+    const auto forward = [=](auto channel, auto* forward_context, status_callback done) {
+      Stub(channel).async()->Take(forward_context, request, reply, std::move(done));
     };
     return new dispatcher(keys_, *call, {request->tenant(), !read_only, handle, forward});
   }
@@ -256,7 +258,7 @@ class service final : public tenants::Tenants::CallbackService {
     return reactor;
   }
 
-  /// False if the tenant has too many items.
+  /// Adds an item. Returns false if the tenant has too many items.
   static bool add(tenant& state, const std::string& item) {
     const std::lock_guard lock(state.mutex);
     if (state.items.size() == items_max && !state.items.contains(item)) return false;
@@ -276,7 +278,7 @@ class service final : public tenants::Tenants::CallbackService {
     writers_.post([=, this] { done(store_now(held)); });
   }
 
-  /// Blocks until the database has answered.
+  /// Writes the tenant's items, and blocks until the database has answered.
   grpc::Status store_now(const lifering::tenure& held) {
     try {
       if (store(db_, held)) return grpc::Status::OK;
@@ -303,7 +305,8 @@ struct settings {
 
 /// Serves until SIGTERM or SIGINT, or until the member has ended. Returns the exit code.
 int run(settings given) {
-  // The handlers share it, because one that is stuck may outlive the ownership object.
+  // The handlers share the database object, because a handler that is stuck may outlive the
+  // ownership object.
   const auto db = std::make_shared<database>(given.database_address);
   static lifering::cluster cluster(given.member);
   for (const int each : {SIGTERM, SIGINT})
@@ -334,7 +337,7 @@ int run(settings given) {
     server->GetHealthCheckService()->SetServingStatus(event.readiness.ready);
   });
   cluster.serve_when_joined();
-  // A rolling restart should wait for "ready" before it stops the next instance.
+  // A rolling restart should wait for "ready" before it stops the next member.
   keys.wait_balanced(1h, [](const lifering::result<>& balanced) {
     if (balanced && cluster.self().phase == lifering::member_phase::serving)
       std::cout << "ready" << std::endl;
@@ -345,14 +348,6 @@ int run(settings given) {
   health.remove();
   server->Shutdown(std::chrono::system_clock::now() + 2s);
   return exit_code(outcome);
-}
-
-std::chrono::milliseconds read_lease(const std::string& text) {
-  unsigned number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error != std::errc{} || *end != '\0')
-    throw std::runtime_error("--lease takes a whole number, not \"" + text + '"');
-  return std::chrono::milliseconds(number);
 }
 
 settings read_settings(const std::vector<std::string>& words) {
@@ -378,7 +373,7 @@ settings read_settings(const std::vector<std::string>& words) {
     } else if (word == "--control") {
       result.member.control = text;
     } else if (word == "--lease") {
-      result.ownership.lease = read_lease(text);
+      result.ownership.lease = std::chrono::milliseconds(parse_number(word, text));
     } else {
       throw std::runtime_error(word +
                                " is unknown; use --cluster, --advertise, --control or --lease");
@@ -389,16 +384,14 @@ settings read_settings(const std::vector<std::string>& words) {
 
 }  // namespace
 
-int main(int argc, char** argv) {
+int main(int argc, char** argv) try {
   const std::vector<std::string> words(argv + 1, argv + argc);
   if (words.size() < 4) {
     std::cerr << usage;
     return 2;
   }
-  try {
-    return run(read_settings(words));
-  } catch (const std::exception& error) {
-    std::cerr << "tenant_service: " << error.what() << '\n';
-    return 2;
-  }
+  return run(read_settings(words));
+} catch (const std::exception& error) {
+  std::cerr << "tenant_service: " << error.what() << '\n';
+  return 2;
 }
