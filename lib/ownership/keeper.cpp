@@ -46,6 +46,20 @@ time_point next_check(time_point waiting_since, time_point now) {
   return now + std::clamp<duration>((now - waiting_since) / 8, 1ms, 50ms);
 }
 
+/// The earliest of the times that lie after `now`, or `never` if there is none.
+time_point earliest_after(time_point now, std::initializer_list<time_point> times) {
+  time_point earliest = base::never;
+  for (const time_point each : times) {
+    if (each > now) earliest = std::min(earliest, each);
+  }
+  return earliest;
+}
+
+/// The earliest time in a container of pairs that is ordered by time, or `never` if it is empty.
+time_point first_time_in(const auto& by_time) {
+  return by_time.empty() ? base::never : by_time.begin()->first;
+}
+
 }  // namespace
 
 keeper::keeper(const settings& given, leases& shards, base::rng random)
@@ -155,37 +169,32 @@ time_point keeper::advance(time_point now) {
   if (std::exchange(followed_revision_, leases_.revision()) != leases_.revision())
     follow_shards(now);
   if (now >= gives_up_at()) give_up(now);
-  while (!timers_.empty() && timers_.begin()->first <= now)
+  while (first_time_in(timers_) <= now)
     step(*timers_.begin()->second, now);
-  for (const lane_id id : {stop_lane, restart_lane, release_lane, acquire_lane}) {
+  for (const lane_id id : all_lanes) {
     for (lane& its = lanes_[id]; now >= hangs_at(id); ++its.hung)
       its.places.extract(its.places.begin()).mapped()->tenure->place.reset();
   }
-  begin_moves(now);
+  const shard_set going = leases_.to_give(now) | worn_out_;
+  begin_moves(going, now);
 
   time_point next = base::never;
-  const auto wake_at = [&](time_point when) {
-    if (when > now) next = std::min(next, when);
-  };
-  const shard_set going = leases_.to_give(now) | worn_out_;
+  // The iterator moves on first, because advance_move() may erase the shard from the set.
   for (auto each = moving_.begin(); each != moving_.end();)
-    wake_at(advance_move(*each++, going, now));  // That may erase the shard from the set.
-  for (const lane_id id : {stop_lane, restart_lane, release_lane, acquire_lane}) {
+    next = earliest_after(now, {next, advance_move(*each++, going, now)});
+  for (const lane_id id : all_lanes) {
     fill_places(id, now);
-    wake_at(hangs_at(id));
+    next = earliest_after(now, {next, hangs_at(id)});
   }
   // This comes last, so that even a request that doesn't wait starts `acquire`.
-  while (!request_deadlines_.empty() && request_deadlines_.begin()->first <= now) {
+  while (first_time_in(request_deadlines_) <= now) {
     const request_id id = request_deadlines_.begin()->second;
     refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
   }
 
-  if (has_lease_) wake_at(term_end());
-  if (!timers_.empty()) wake_at(timers_.begin()->first);
-  if (!request_deadlines_.empty()) wake_at(request_deadlines_.begin()->first);
-  wake_at(leases_.gives_all_at());
-  wake_at(gives_up_at());
-  return next;
+  return earliest_after(now,
+                        {next, has_lease_ ? term_end() : base::never, first_time_in(timers_),
+                         first_time_in(request_deadlines_), leases_.gives_all_at(), gives_up_at()});
 }
 
 // --- The lease and the shards ---
@@ -255,7 +264,6 @@ void keeper::follow_shards(time_point now) {
 
 void keeper::set_phase(shard_id id, shard_phase phase, time_point now) {
   shard& home = shards_[id];
-  home.phase = phase;
   home.since = now;
   home.blocker = nullptr;
   if (phase == shard_phase::away || phase == shard_phase::open) {
@@ -264,13 +272,9 @@ void keeper::set_phase(shard_id id, shard_phase phase, time_point now) {
   } else {
     moving_.insert(id);
   }
-  set_shut(home, phase == shard_phase::away || phase == shard_phase::closing);
-}
-
-void keeper::set_shut(shard& home, bool is_shut) {
   const base::unique_lock lock(home.mutex);
-  home.is_shut = is_shut;
-  home.is_draining = home.phase == shard_phase::draining;
+  home.phase = phase;
+  home.is_shut = phase == shard_phase::away || phase == shard_phase::closing;
 }
 
 // --- Moves ---
@@ -297,7 +301,7 @@ void keeper::give_up(time_point now) {
 }
 
 // Only as many shards move at a time as keep the calls of `release` busy. The others stay open.
-void keeper::begin_moves(time_point now) {
+void keeper::begin_moves(const shard_set& going, time_point now) {
   std::size_t draining = 0;  // Keys.
   const auto count = [&](const shard& home) {
     // A shard whose guards take long must not keep the others waiting.
@@ -319,7 +323,7 @@ void keeper::begin_moves(time_point now) {
     count(shards_[id]);
   if (is_full()) return;
 
-  (leases_.to_give(now) | worn_out_).for_each([&](shard_id id) {
+  going.for_each([&](shard_id id) {
     const shard& home = shards_[id];
     const bool may_begin = has_deadline() ? home.is_served() : home.phase == shard_phase::open;
     if (!may_begin || (home.holdings > 0 && (is_full() || !has_lease_))) return;
@@ -424,7 +428,9 @@ void keeper::turn_gate(shard& home, time_point now) {
           ? base::never
           : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
   ++home.gate_turns;
-  set_shut(home, !home.is_shut || now >= half_time);
+  base::unique_lock lock(home.mutex);
+  home.is_shut = !home.is_shut || now >= half_time;
+  lock.unlock();
   visit_keys(home, now);
 }
 
@@ -585,23 +591,19 @@ void keeper::drop_holding(shard_id id) {
 }
 
 time_point keeper::next_step_of(const key_state& key, time_point now) const {
-  time_point next = base::never;
-  const auto at = [&](time_point when) {
-    if (when > now) next = std::min(next, when);
-  };
-  at(key.start_backoff.until);
+  const backoff& retry = key.start_backoff;
   if (!key.tenure) {
-    // The pause grows only if the next attempt still finds it.
-    if (key.start_backoff.failures > 0) at(key.start_backoff.until + 2 * start_pause_max);
-    return next;
+    // A key whose start has failed is remembered for a while, so that its next pause is longer.
+    const time_point forget_at =
+        retry.failures > 0 ? retry.until + 2 * start_pause_max : base::never;
+    return earliest_after(now, {retry.until, forget_at});
   }
   const tenure_state& tenure = *key.tenure;
-  at(handler_deadline(tenure));
-  at(tenure.release_backoff.until);
-  if (tenure.stage == stage::draining) at(next_check(tenure.since, now));
-  if (settings_.idle_timeout != duration{} && key.open && !key.is_kept)
-    at(now + settings_.idle_timeout / 6);
-  return next;
+  const bool may_become_idle = settings_.idle_timeout != duration{} && key.open && !key.is_kept;
+  return earliest_after(
+      now, {retry.until, handler_deadline(tenure), tenure.release_backoff.until,
+            tenure.stage == stage::draining ? next_check(tenure.since, now) : base::never,
+            may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
 }
 
 // --- Its handlers ---
@@ -779,11 +781,10 @@ void keeper::begin_turn(key_state& key, lane_id id, time_point now) {
 }
 
 void keeper::end_turn(tenure_state& tenure, stage next, time_point now) {
-  lane& its = lanes_[tenure.lane];
   if (tenure.place) {
-    its.places.erase(*std::exchange(tenure.place, std::nullopt));
+    lanes_[tenure.lane].places.erase(*std::exchange(tenure.place, std::nullopt));
   } else {
-    --its.hung;
+    --lanes_[tenure.lane].hung;
   }
   tenure.stage = next;
   tenure.since = now;
@@ -809,11 +810,11 @@ void keeper::answer_requests(key_state& key, time_point now) {
   }
   if (way.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
-    answer_all(key, {errc::stopped, has_left_text});
+    answer_all(key, {{errc::stopped, has_left_text}, {}});
   } else if (home.is_served() && is_stuck(key)) {
-    answer_all(key, {errc::timed_out, describe_stuck(key, now)});
+    answer_all(key, {{errc::timed_out, describe_stuck(key, now)}, {}});
   } else if (home.is_served() && !key.start_error && now < key.start_backoff.until) {
-    answer_all(key, key.start_error);
+    answer_all(key, {key.start_error, {}});
   }
 }
 
@@ -824,9 +825,9 @@ void keeper::answer(request_id id, result<enter_result> given) {
   out_.answers.emplace_back(id, std::move(given));
 }
 
-void keeper::answer_all(key_state& key, const result<>& reason) {
+void keeper::answer_all(key_state& key, const result<enter_result>& given) {
   while (!key.requests.empty())
-    answer(*key.requests.begin(), {reason, {}});
+    answer(*key.requests.begin(), given);
 }
 
 void keeper::admit_all(key_state& key) {
@@ -835,11 +836,10 @@ void keeper::admit_all(key_state& key) {
     const base::unique_lock lock(shards_[key.shard].mutex);
     key.was_used = true;
   }
-  const bool is_late = shards_[key.shard].is_draining;
+  const bool is_late = shards_[key.shard].phase == shard_phase::draining;
   key.tenure->held->are_guards_valid = true;
   key.tenure->held->add_guards(key.requests.size(), is_late);
-  while (!key.requests.empty())
-    answer(*key.requests.begin(), {{}, {.held = key.tenure->held, .is_late = is_late}});
+  answer_all(key, {{}, {.held = key.tenure->held, .is_late = is_late}});
 }
 
 result<> keeper::reason_of_timeout(const key_state& key, time_point now) const {

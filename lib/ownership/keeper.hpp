@@ -143,8 +143,8 @@ class keeper {
     restart_lane,  ///< Calls `start` for a paused key.
     release_lane,  ///< Waits for the guards, and calls `stop` and `release`.
     acquire_lane,  ///< Calls `acquire` and `start`.
-    lane_count
   };
+  static constexpr std::array all_lanes{stop_lane, restart_lane, release_lane, acquire_lane};
   /// A key for which a request waits goes before the others, of which there may be thousands. One
   /// whose `release` has failed goes last.
   enum priority : std::uint8_t { awaited, ordinary, repeated, priority_count };
@@ -187,7 +187,7 @@ class keeper {
     const std::string* name = nullptr;
     shard_id shard = 0;
     bool is_kept = false;
-    std::array<std::array<bool, priority_count>, lane_count> is_queued{};
+    std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
     std::set<request_id> requests;
     std::optional<keys_by_time::iterator> timer;
 
@@ -215,9 +215,8 @@ class keeper {
     std::vector<key_state*> recent;
     std::shared_ptr<const member> holder;  ///< Set if requests can be forwarded at once.
     bool is_shut = true;                   ///< No new guards are admitted.
-    bool is_draining = false;
-
     shard_phase phase = shard_phase::away;
+
     unsigned gate_turns = 0;
     std::uint32_t tenures = 0;  ///< Begun in this epoch.
     std::uint64_t epoch = 0;
@@ -240,7 +239,6 @@ class keeper {
   void follow_lease(time_point now);
   void follow_shards(time_point now);
   void set_phase(shard_id id, shard_phase phase, time_point now);
-  void set_shut(shard& home, bool is_shut);
   template <class Change = std::identity>
   void visit_keys(shard& home, time_point now, Change change = {});
 
@@ -249,7 +247,7 @@ class keeper {
   /// Whether our shards have to go even if their keys can't be released.
   bool has_deadline() const { return gives_up_at() != base::never; }
   void give_up(time_point now);
-  void begin_moves(time_point now);
+  void begin_moves(const shard_set& going, time_point now);
   void begin_move(shard_id id, time_point now);
   time_point advance_move(shard_id id, const shard_set& going, time_point now);
   duration patience_with_guards(time_point since) const;
@@ -293,7 +291,7 @@ class keeper {
   // Requests.
   void answer_requests(key_state& key, time_point now);
   void answer(request_id id, result<enter_result> given);
-  void answer_all(key_state& key, const result<>& reason);
+  void answer_all(key_state& key, const result<enter_result>& given);
   void admit_all(key_state& key);
   result<> reason_of_timeout(const key_state& key, time_point now) const;
 
@@ -313,7 +311,7 @@ class keeper {
   shard_set worn_out_;         ///< Those that have used up their epoch.
 
   keys_by_time timers_;
-  std::array<lane, lane_count> lanes_;
+  std::array<lane, all_lanes.size()> lanes_;
   release_pace pace_;
   std::size_t running_calls_ = 0;
   std::set<std::string, std::less<>> stuck_;
@@ -337,8 +335,9 @@ enter_result keeper::try_enter(std::string_view key, Clock now) {
   key_state& state = *recent;
   if (!state.open || !state.open->is_valid(now())) return {};
   state.was_used = true;
-  state.open->add_guards(1, home.is_draining);
-  return {.held = state.open, .is_late = home.is_draining};
+  const bool is_late = home.phase == shard_phase::draining;
+  state.open->add_guards(1, is_late);
+  return {.held = state.open, .is_late = is_late};
 }
 
 }  // namespace lifering::ownership_detail

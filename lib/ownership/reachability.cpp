@@ -42,7 +42,7 @@ bool reachability::set_view(gossip_view view) {
   view_ = std::move(view);
   established_.clear();
   for (const peer& each : view_.peers) {
-    if (each.serves() && each.announced.is_established) established_.push_back(&each);
+    if (each.serves() && each.announced.is_established) established_.push_back(each.contact);
   }
   return !is_same;
 }
@@ -66,25 +66,23 @@ void reachability::review(const session_table& sessions, const std::optional<hea
 std::string reachability::find_conflict(const session_table& sessions,
                                         const std::optional<head_record>& head) const {
   if (!head) return {};
-  const announcement* senior = &announced_;
-  const std::string* senior_name = &member_;
+  auto oldest = seniority(announced_, member_);
+  std::uint64_t store_of_oldest = announced_.store_id;
   for (const peer& each : view_.peers) {
     // A member that can't reach the store doesn't know yet that it was wiped, as we do.
     const bool is_out_of_date =
         each.announced.store_id == former_store_id_ && each.announced.has_lapsed;
-    if (each.announced.store_id != 0 && !is_out_of_date &&
-        seniority(each.announced, each.contact->name) < seniority(*senior, *senior_name)) {
-      senior = &each.announced;
-      senior_name = &each.contact->name;
-    }
+    const auto rank = seniority(each.announced, each.contact->name);
+    if (each.announced.store_id == 0 || is_out_of_date || rank >= oldest) continue;
+    oldest = rank;
+    store_of_oldest = each.announced.store_id;
   }
-  if (senior->store_id != announced_.store_id) {
-    if (senior->store_id == former_store_id_) {
-      return "the lease store has been wiped or replaced, and the older member " +
-             base::quoted(*senior_name) + " still goes by the former one";
-    }
-    return "the older member " + base::quoted(*senior_name) +
-           " keeps its leases in another store; give all members the same store";
+  if (store_of_oldest != announced_.store_id) {
+    const std::string who = "the older member " + base::quoted(std::get<std::string_view>(oldest));
+    if (store_of_oldest != former_store_id_)
+      return who + " keeps its leases in another store; give all members the same store";
+    return "the lease store has been wiped or replaced, and " + who +
+           " still goes by the former one";
   }
   if (head->shard_bits != sessions.shard_bits() && sessions.has_session_with(head->shard_bits)) {
     return "shard_bits is " + std::to_string(sessions.shard_bits()) +
@@ -191,7 +189,7 @@ const peer* reachability::peer_of(const session& other) const {
   return is_it ? &*found : nullptr;
 }
 
-const peer* reachability::any_peer(std::size_t choice) const {
+std::shared_ptr<const member> reachability::any_peer(std::size_t choice) const {
   return established_.empty() ? nullptr : established_[choice % established_.size()];
 }
 

@@ -80,7 +80,7 @@ class reachability {
   /// The peer that is the process of this session, or null.
   const peer* peer_of(const session& other) const;
   /// Some peer that has a lease in the group's store, or null. `choice` spreads the answers.
-  const peer* any_peer(std::size_t choice) const;
+  std::shared_ptr<const member> any_peer(std::size_t choice) const;
 
  private:
   std::string find_conflict(const session_table& sessions,
@@ -91,8 +91,9 @@ class reachability {
   const std::string member_;
   const duration cut_off_after_;
   announcement announced_;
-  gossip_view view_;                      ///< Its peers are sorted by their processes.
-  std::vector<const peer*> established_;  ///< Those peers that any_peer() chooses from.
+  gossip_view view_;  ///< Its peers are sorted by their processes.
+  std::vector<std::shared_ptr<const member>>
+      established_;  ///< Those peers that any_peer() chooses from.
 
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;

@@ -56,12 +56,13 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
   return has_changed || known.is_overdue;
 }
 
-session_table::changes session_table::replace(const std::vector<lease_record>& sessions,
+session_table::changes session_table::replace(const std::vector<lease_record>& records,
                                               const std::string& own_key, time_point sent,
                                               time_point now) {
   changes found;
   std::set<std::string_view> present;
-  for (const lease_record& each : sessions) {
+  for (const lease_record& each : records) {
+    if (!each.key.starts_with(session_key_prefix)) continue;
     observe(each, sent, now);
     present.insert(each.key);
     if (ended_.erase(each.key) != 0) found.has_gone_back = sessions_[each.key].has_returned = true;

@@ -49,7 +49,7 @@ class session_table {
   explicit session_table(unsigned shard_bits);
 
   /// Replaces the sessions by those of a list, which was sent at `sent` and answered at `now`.
-  changes replace(const std::vector<lease_record>& sessions, const std::string& own_key,
+  changes replace(const std::vector<lease_record>& records, const std::string& own_key,
                   time_point sent, time_point now);
 
   /// Notes one record. Returns whether it is overdue, or its offer has changed.

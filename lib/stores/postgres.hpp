@@ -20,10 +20,7 @@ namespace lifering::stores {
 /// Throws std::system_error unless libpq can read the text. `store` is such as "the lease store".
 inline void check_connection_string(const std::string& text, const std::string& store) {
   // libpq's own message may quote the password.
-  PQconninfoOption* const parsed = PQconninfoParse(text.c_str(), nullptr);
-  const bool is_readable = parsed != nullptr;
-  PQconninfoFree(parsed);
-  if (is_readable) return;
+  if (postgres_options(PQconninfoParse(text.c_str(), nullptr), PQconninfoFree)) return;
   throw_if(problem{errc::invalid_option,
                    "libpq can't read the connection string of " + store +
                        "; write it as \"host=db dbname=shop\" or as \"postgresql://db/shop\""});
@@ -165,18 +162,40 @@ class postgres_connection {
   bool is_new_ = true;
 };
 
-/// A connection_pool for the servers of one connection string.
+/// A connection_pool for the servers of one connection string, for statements on one table.
 class postgres_pool {
  public:
-  explicit postgres_pool(std::string connection) : connector_(std::move(connection)) {}
+  /// Throws std::system_error if `connection` or `table` is malformed. `store` is a phrase for that
+  /// error, such as "the lease store".
+  postgres_pool(const std::string& connection, const std::string& table, const std::string& store)
+      : table_(table), connector_(connection) {
+    check_connection_string(connection, store);
+    check_table_name(table, store);
+  }
 
-  /// Returns `work(connection)`, which must not be void.
-  template <class Work>
-  auto use(deadline_type deadline, Work work) {
-    return connections_.use(std::move(work), connector_, deadline);
+  /// Returns `execute(connection)`. If the table doesn't exist, it calls `create_table(connection)`
+  /// and tries again. Throws a store_error if the statement fails.
+  postgres_answer run(deadline_type deadline, const auto& execute, const auto& create_table) {
+    const auto work = [&](postgres_connection& server) {
+      postgres_answer got = execute(server);
+      if (got.state == undefined_table) {
+        // If several members create the table at once, all but one may fail although it now exists.
+        const std::string error = create_table(server).error;
+        got = execute(server);
+        if (got.state == undefined_table && !error.empty())
+          got.error = "can't create the table " + table_ + ": " + error;
+      }
+      // After a failover the old server may refuse all writes, so any error ends the connection.
+      if (!got.error.empty()) server.fail(errc::unreachable, got.error);
+      return got;
+    };
+    return connections_.use(work, connector_, deadline);
   }
 
  private:
+  static constexpr std::string_view undefined_table = "42P01";  ///< An SQLSTATE.
+
+  const std::string table_;
   postgres_connector connector_;
   connection_pool<postgres_connection> connections_;
 };

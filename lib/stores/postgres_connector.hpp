@@ -20,6 +20,7 @@
 namespace lifering::stores {
 
 using postgres_link = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+using postgres_options = std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)>;
 using postgres_result = std::unique_ptr<PGresult, decltype(&PQclear)>;
 
 inline std::string server_of(const postgres_link& link) {
@@ -118,8 +119,7 @@ class postgres_connector {
   std::deque<server> servers() const {
     // libpq shows what the string, the environment and a service file add up to only for a
     // connection. With an invalid option, that fails before it has touched the network.
-    const std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)> options(
-        PQconninfo(start({}, "invalid").get()), PQconninfoFree);
+    const postgres_options options(PQconninfo(start({}, "invalid").get()), PQconninfoFree);
     std::deque<server> found(1);
     const auto read = [&](const PQconninfoOption& option, std::string server::*field) {
       std::string_view rest = option.val != nullptr ? option.val : "";

@@ -63,6 +63,8 @@ class connection_pool {
   template <class Work, class... Arguments>
   auto use(Work work, Arguments&&... arguments) {
     std::unique_ptr<Connection> mine = take();
+    while (mine && !mine->is_open())
+      mine = take();
     if (!mine) mine = std::make_unique<Connection>(std::forward<Arguments>(arguments)...);
     try {
       auto outcome = work(*mine);
@@ -78,14 +80,11 @@ class connection_pool {
 
  private:
   std::unique_ptr<Connection> take() {
-    for (;;) {
-      base::unique_lock lock(mutex_);
-      if (idle_.empty()) return nullptr;
-      std::unique_ptr<Connection> last = std::move(idle_.back());
-      idle_.pop_back();
-      lock.unlock();
-      if (last->is_open()) return last;
-    }
+    const base::unique_lock lock(mutex_);
+    if (idle_.empty()) return nullptr;
+    std::unique_ptr<Connection> last = std::move(idle_.back());
+    idle_.pop_back();
+    return last;
   }
 
   base::mutex mutex_;

@@ -5,6 +5,7 @@
 #include <stdexcept>
 #include <utility>
 
+#include "base/run_catching.hpp"
 #include "base/text.hpp"
 
 namespace lifering::tenants_detail {
@@ -63,9 +64,9 @@ holder::need holder::loaded(result<state_record> found, const circumstances& now
   if (known_.is_lost_in(found.value)) notices_.push_back({notice::kind::rollback, "", rollbacks_});
   known_.version = found.value.version;
   stored_ = std::move(found.value.bytes);
-  if (const auto error = thrown_by([&] { restore(); })) {
+  if (const result<> restored = base::run_catching([&] { restore(); }); !restored) {
     known_.version = 0;
-    return forget(notice::kind::undecodable, *error);
+    return forget(notice::kind::undecodable, restored.message);
   }
   known_.sequence = record_.sequence;
   copy_ = rng_.next() | 1;
@@ -97,13 +98,13 @@ holder::need holder::run_batch(const circumstances& now) {
   // Encoding after each change would be slow, so we do that only to find and undo one that fails.
   pass quick{now, batch_.size() == 1};
   pass careful{now, true};
-  const auto error = thrown_by([&] {
+  const result<> ran = base::run_catching([&] {
     run(quick);
     if (!quick.has_failed) return;
     restore();
     run(careful);
   });
-  if (error) return forget(notice::kind::undecodable, *error);
+  if (!ran) return forget(notice::kind::undecodable, ran.message);
   if (!(quick.has_failed ? careful : quick).has_receipts) return conclude(now);
   record_.sequence = known_.sequence + 1;
   unsaved_ = encode(record_);
@@ -180,14 +181,14 @@ reply holder::full() const {
 
 reply holder::read(std::string_view body) const {
   reply made{outcome::answered};
-  const auto error = thrown_by([&] { made.text = object_->read(body); });
-  return error ? reply{outcome::rejected, *error} : made;
+  const result<> ran = base::run_catching([&] { made.text = object_->read(body); });
+  return ran ? made : reply{outcome::rejected, ran.message};
 }
 
 reply holder::change(const request& asked, pass& current) {
   reply made{outcome::answered};
-  if (const auto error = thrown_by([&] { made.text = object_->change(asked.body); }))
-    made = {outcome::rejected, error->substr(0, options_.request_max)};
+  const result<> ran = base::run_catching([&] { made.text = object_->change(asked.body); });
+  if (!ran) made = {outcome::rejected, ran.message.substr(0, options_.request_max)};
   if (made.text.size() > options_.request_max)
     made = too_large("the answer", made.text.size(), "request_max", options_.request_max);
   current.has_changes = !current.is_careful;
@@ -222,8 +223,8 @@ reply holder::erase(pass& current) {
 /// Returns the failure, if any.
 std::optional<reply> holder::encode_state(pass& current) {
   std::string state;
-  if (const auto error = thrown_by([&] { state = object_->encode(); }))
-    return reply{outcome::rejected, error->substr(0, options_.request_max)};
+  const result<> ran = base::run_catching([&] { state = object_->encode(); });
+  if (!ran) return reply{outcome::rejected, ran.message.substr(0, options_.request_max)};
   // A member with a greater limit may have stored it, and it must be able to shrink.
   if (state.size() > std::max(options_.state_max, record_.state.size()))
     return too_large("the state", state.size(), "state_max", options_.state_max);

@@ -4,7 +4,6 @@
 #pragma once
 
 #include <cstdint>
-#include <exception>
 #include <lifering/tenants.hpp>
 #include <memory>
 #include <optional>
@@ -15,16 +14,6 @@
 #include "tenants/format.hpp"
 
 namespace lifering::tenants_detail {
-
-/// Runs the application's code, and returns the message of its exception, if any.
-std::optional<std::string> thrown_by(const auto& work) try {
-  work();
-  return std::nullopt;
-} catch (const std::exception& error) {
-  return error.what();
-} catch (...) {
-  return "an exception was thrown";
-}
 
 /// A record that the state store has acknowledged or shown.
 struct mark {

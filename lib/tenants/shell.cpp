@@ -2,8 +2,8 @@
 
 #include <algorithm>
 #include <lifering/cluster/monitor.hpp>
-#include <utility>
 
+#include "base/run_catching.hpp"
 #include "base/text.hpp"
 #include "base/threads/callback_thread.hpp"
 
@@ -139,7 +139,7 @@ void shell::send(const caller::attempt& made) {
     self->hear(number, address, *std::move(got));
   };
   const auto call = [&] { options_.send(made.address, envelope_.seal(made.asked), on_reply); };
-  if (const auto error = thrown_by(call)) on_reply(*error);
+  if (const result<> sent = base::run_catching(call); !sent) on_reply(sent.message);
 }
 
 void shell::run_timers() {
@@ -225,7 +225,7 @@ void shell::admit(waiting entered) {
   }
   its->queued_bytes += weight_of(entered.asked);
   its->queue.push_back(std::move(entered));
-  if (its->queue.size() == its->awaited) its->has_gathered.notify_one();
+  if (its->queue.size() == its->expected) its->has_gathered.notify_one();
   if (std::exchange(its->has_turn, true)) return;
   lock.unlock();
   pass_turn(its);
@@ -246,11 +246,9 @@ void shell::begin_batch(const seat_ptr& its) {
   base::unique_lock lock(its->mutex);
   // Clients that have just got their answers often ask again at once. Without this short wait they
   // would miss the save, and split into two crowds that take turns.
-  its->awaited = its->expected;
   its->has_gathered.wait_for(
       lock, its->gather_until - boot_time(),
-      [&]() LIFERING_REQUIRES(its->mutex) { return its->queue.size() >= its->awaited; });
-  its->awaited = 0;
+      [&]() LIFERING_REQUIRES(its->mutex) { return its->queue.size() >= its->expected; });
   for (; !its->queue.empty() && requests.size() < batch_max; its->queue.pop_front()) {
     its->queued_bytes -= weight_of(its->queue.front().asked);
     requests.push_back(std::move(its->batch.emplace_back(std::move(its->queue.front())).asked));
@@ -305,7 +303,7 @@ circumstances shell::circumstances_of(const guard& held) const {
 }
 
 void shell::count(const std::string& key) const {
-  if (options_.on_request) thrown_by([&] { options_.on_request(key); });
+  if (options_.on_request) static_cast<void>(base::run_catching([&] { options_.on_request(key); }));
 }
 
 // --- What the operator sees ---

@@ -66,8 +66,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     holder machine;
     std::vector<waiting> batch;
     bool is_suspect = false;    ///< See store_queue::job.
-    std::size_t expected = 0;   ///< How many requests the next batch waits for,
-    time_point gather_until{};  ///< and until when.
+    time_point gather_until{};  ///< Until when the next batch waits for `expected` requests.
 
     base::mutex mutex;
     std::condition_variable has_gathered;
@@ -76,7 +75,8 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     /// too, a tenant that is a second behind would get ever more work, and never catch up.
     std::set<std::pair<std::uint64_t, std::uint64_t>> admitted LIFERING_GUARDED_BY(mutex);
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
-    std::size_t awaited LIFERING_GUARDED_BY(mutex) = 0;  ///< `expected`, while the turn waits.
+    /// How many requests the next batch waits for.
+    std::size_t expected LIFERING_GUARDED_BY(mutex) = 0;
     bool has_turn LIFERING_GUARDED_BY(mutex) = false;
   };
   using seat_ptr = std::shared_ptr<seat>;

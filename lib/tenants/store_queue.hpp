@@ -1,7 +1,6 @@
 // The threads that call the state store. Saves that wait at the same time share one call.
 #pragma once
 
-#include <algorithm>
 #include <array>
 #include <condition_variable>
 #include <deque>
@@ -12,10 +11,10 @@
 #include <utility>
 #include <vector>
 
+#include "base/run_catching.hpp"
 #include "base/system/clock_and_seed.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread.hpp"
-#include "tenants/holder.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -110,29 +109,27 @@ class store_queue {
   }
 
   void perform(std::vector<job> jobs) {
-    const auto value_of = [](auto got) {
-      if (!got && got.message.empty()) got.message = got.error.message();
-      return std::move(got).or_throw();
-    };
     std::vector<state_record> records(jobs.size());
     std::vector<state_write> writes;
     for (const job& each : jobs)
       writes.push_back(each.write);
     const auto call = [&] {
       if (writes[0].new_version == 0) {
-        records[0] = value_of(store_->load(options_.name, writes[0].key, options_.store_timeout));
+        records[0] = base::value_or_throw(
+            store_->load(options_.name, writes[0].key, options_.store_timeout));
         return;
       }
-      const auto made = value_of(store_->save(options_.name, writes, options_.store_timeout));
+      const auto made =
+          base::value_or_throw(store_->save(options_.name, writes, options_.store_timeout));
       for (std::size_t i = 0; i < jobs.size(); ++i)
         records[i].version = made.at(i) ? writes[i].new_version : 0;
     };
     // While the store hangs, the jobs behind it must end too.
     const bool is_late = base::boot_time() > jobs.back().queued + options_.store_timeout;
-    const std::optional<std::string> error =
-        is_late ? "the calls before this one have taken longer than store_timeout"
-                : thrown_by(call);
-    const result<> ended = error ? result<>{errc::unreachable, *error} : result<>{};
+    const result<> ended =
+        is_late ? result<>{errc::unreachable,
+                           "the calls before this one have taken longer than store_timeout"}
+                : base::run_catching(call);
     for (std::size_t i = 0; i < jobs.size(); ++i)
       jobs[i].done({ended, std::move(records[i])});
   }

@@ -1,11 +1,10 @@
 #include <array>
 #include <atomic>
 #include <lifering/tenants/testing.hpp>
-#include <stdexcept>
 #include <thread>
 
+#include "base/run_catching.hpp"
 #include "base/system/clock_and_seed.hpp"
-#include "tenants/holder.hpp"
 
 namespace lifering::testing {
 
@@ -79,7 +78,7 @@ bool has_one_winner(const checked_client& a, const checked_client& b, const std:
   std::atomic<std::size_t> wins = 0, errors = 0;
   const auto race = [&](const checked_client& client) {
     for (int round = 0; round < rounds; ++round) {
-      errors += !!tenants_detail::thrown_by([&] {
+      errors += !base::run_catching([&] {
         const state_record seen = client.load(key);
         const auto version = static_cast<std::int64_t>(base::random_seed() >> 1 | 1);
         wins += client.save({key, seen.version, version, seen.bytes + '+'});
@@ -100,12 +99,12 @@ std::vector<std::string> check_state_store(
     const std::function<std::shared_ptr<state_store>()>& connect) {
   std::vector<std::string> faults;
   const auto check = [&](const std::string& rule, const auto& holds) {
-    const auto error = tenants_detail::thrown_by([&] {
+    const result<> ran = base::run_catching([&] {
       const std::string group = "check-" + std::to_string(base::random_seed());
       if (!holds(checked_client{connect(), group}, checked_client{connect(), group}))
         faults.push_back(rule);
     });
-    if (error) faults.push_back(rule + ", but a call has failed: " + *error);
+    if (!ran) faults.push_back(rule + ", but a call has failed: " + ran.message);
   };
   using client = const checked_client&;
 

@@ -22,20 +22,20 @@ namespace lifering::ownership_detail {
 namespace {
 
 namespace fs = std::filesystem;
-using stores::as_result, stores::random_version, stores::store_error;
+using namespace stores;
+using std::chrono::milliseconds;
 
 class file_store final : public lease_store {
  public:
   explicit file_store(fs::path root) : root_(std::move(root)) {}
 
-  result<std::vector<lease_record>> list(const std::string& group,
-                                         std::chrono::milliseconds timeout) override {
-    return as_result([&] { return read(root_ / group, clock::now() + timeout).records; });
+  result<std::vector<lease_record>> list(const std::string& group, milliseconds timeout) override {
+    return as_result([&] { return read(root_ / group, deadline_after(timeout)).records; });
   }
 
   result<std::vector<lease_record>> get(const std::string& group,
                                         const std::vector<std::string>& keys,
-                                        std::chrono::milliseconds timeout) override {
+                                        milliseconds timeout) override {
     auto found = list(group, timeout);
     std::erase_if(found.value, [&](const lease_record& each) {
       return std::ranges::count(keys, each.key) == 0;
@@ -44,7 +44,7 @@ class file_store final : public lease_store {
   }
 
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
-                                           std::chrono::milliseconds timeout) override {
+                                           milliseconds timeout) override {
     return as_result([&] {
       const lease_record next{record.key, random_version(), record.value};
       const bool is_done = replace(root_ / group, record.key, record.version, &next, timeout);
@@ -53,14 +53,13 @@ class file_store final : public lease_store {
   }
 
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
-                     std::chrono::milliseconds timeout) override {
+                     milliseconds timeout) override {
     return as_result([&] { return replace(root_ / group, key, version, nullptr, timeout); });
   }
 
  private:
-  using clock = std::chrono::steady_clock;
-  static constexpr std::string_view current_prefix = "current.";
-  static constexpr std::string_view records_prefix = "records.";
+  static constexpr const char* current_prefix = "current.";
+  static constexpr const char* records_prefix = "records.";
 
   struct snapshot {
     std::string name;  ///< `NUMBER.RANDOM`
@@ -90,30 +89,26 @@ class file_store final : public lease_store {
     return names;
   }
 
-  static fs::path file(const fs::path& folder, std::string_view prefix, const std::string& name) {
-    return folder / (std::string(prefix) + name);
-  }
-
   /// Renaming a folder fails if the target has files, so only one member can create a group.
   void create(const fs::path& folder) const {
     const fs::path draft = root_ / (".new." + random_version());
     std::error_code error;
     if (fs::create_directories(draft, error); error) fail(root_, error);
-    base::create_file(file(draft, current_prefix, "0." + random_version()), "");
+    base::create_file(draft / (current_prefix + ("0." + random_version())), "");
     if (fs::rename(draft, folder, error); error) fs::remove_all(draft, error);
   }
 
-  snapshot read(const fs::path& folder, clock::time_point deadline) const {
+  snapshot read(const fs::path& folder, deadline_type deadline) const {
     do {
       const std::vector<std::string> current = names_in(folder, current_prefix);
       if (current.empty()) create(folder);
       if (current.size() != 1) {
-        std::this_thread::sleep_for(std::chrono::milliseconds(1));
+        std::this_thread::sleep_for(milliseconds(1));
         continue;
       }
       snapshot found{current.front()};
       std::string text;
-      const auto error = base::read_file(file(folder, records_prefix, found.name), text);
+      const auto error = base::read_file(folder / (records_prefix + found.name), text);
       if (error && error != std::errc::no_such_file_or_directory) fail(folder, error);
       std::istringstream in(text);
       for (lease_record each;
@@ -121,9 +116,9 @@ class file_store final : public lease_store {
         found.records.push_back(each);
       // A file that is missing has just been replaced, unless the group is new.
       if (std::error_code ignored;
-          !error || fs::exists(file(folder, current_prefix, found.name), ignored))
+          !error || fs::exists(folder / (current_prefix + found.name), ignored))
         return found;
-    } while (clock::now() < deadline);
+    } while (milliseconds_until(deadline) > 0);
     throw store_error{errc::timed_out, folder.string() +
                                            " has no single file \"current.*\"; stop "
                                            "all members, and delete that folder"};
@@ -131,8 +126,8 @@ class file_store final : public lease_store {
 
   /// Replaces the record by `next`, or erases it if that is null, provided that it has `version`.
   bool replace(const fs::path& folder, const std::string& key, const std::string& version,
-               const lease_record* next, std::chrono::milliseconds timeout) const {
-    const auto deadline = clock::now() + timeout;
+               const lease_record* next, milliseconds timeout) const {
+    const auto deadline = deadline_after(timeout);
     do {
       snapshot state = read(folder, deadline);
       const auto found = std::ranges::find(state.records, key, &lease_record::key);
@@ -140,7 +135,7 @@ class file_store final : public lease_store {
       if (found != state.records.end()) state.records.erase(found);
       if (next != nullptr) state.records.push_back(*next);
       if (commit(folder, state)) return true;
-    } while (clock::now() < deadline);
+    } while (milliseconds_until(deadline) > 0);
     throw store_error{errc::timed_out, "other members have kept changing " + folder.string()};
   }
 
@@ -151,21 +146,20 @@ class file_store final : public lease_store {
     std::string text;
     for (const lease_record& each : changed.records)
       text += each.key + ' ' + each.version + ' ' + each.value + '\n';
-    std::error_code error = base::create_file(file(folder, records_prefix, name), text);
+    std::error_code error = base::create_file(folder / (records_prefix + name), text);
     std::error_code ignored;
     if (!error) {
-      fs::rename(file(folder, current_prefix, changed.name), file(folder, current_prefix, name),
-                 error);
+      fs::rename(folder / (current_prefix + changed.name), folder / (current_prefix + name), error);
     }
     if (error) {
-      fs::remove(file(folder, records_prefix, name), ignored);
+      fs::remove(folder / (records_prefix + name), ignored);
       if (error != std::errc::no_such_file_or_directory) fail(folder, error);
       return false;
     }
     // This also removes the drafts of writers that have crashed, which can never become current.
     for (const std::string& other : names_in(folder, records_prefix)) {
       if (other != name && number_of(other) <= number)
-        fs::remove(file(folder, records_prefix, other), ignored);
+        fs::remove(folder / (records_prefix + other), ignored);
     }
     return true;
   }

@@ -3,7 +3,6 @@
 
 #include <lifering/tenants/postgres.hpp>
 #include <memory>
-#include <utility>
 
 #include "base/bytes.hpp"
 #include "base/system/clock_and_seed.hpp"
@@ -41,8 +40,8 @@ std::string as_array(std::span<const state_write> writes, Field state_write::*fi
 
 class postgres_states final : public state_store {
  public:
-  postgres_states(std::string connection, std::string table)
-      : table_(std::move(table)), pool_(std::move(connection)) {}
+  postgres_states(const std::string& connection, const std::string& table)
+      : table_(table), pool_(connection, table, "the state store") {}
 
   result<state_record> load(const std::string& group, std::string_view key,
                             milliseconds timeout) override {
@@ -79,9 +78,8 @@ class postgres_states final : public state_store {
   stores::postgres_answer run(const std::string& statement,
                               const std::vector<std::string_view>& parameters,
                               milliseconds timeout) {
-    constexpr std::string_view undefined_table = "42P01";
     const stores::deadline_type deadline = stores::deadline_after(timeout);
-    return pool_.use(deadline, [&](stores::postgres_connection& link) {
+    const auto execute = [&](stores::postgres_connection& link) {
       // The server gives up when we do. A plan that was made for an empty table must not scan it.
       if (link.is_new() && link.is_direct(deadline)) {
         link.query("SET statement_timeout = " + std::to_string(timeout.count()) +
@@ -89,18 +87,9 @@ class postgres_states final : public state_store {
                        "; SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off",
                    deadline);
       }
-      stores::postgres_answer got = link.execute(statement, parameters, deadline);
-      if (got.state == undefined_table) {
-        // Of several members that do this at once all but one may fail, and yet find the table.
-        const std::string error = link.query(create_, deadline).error;
-        got = link.execute(statement, parameters, deadline);
-        if (got.state == undefined_table)
-          got.error = "can't create the table " + table_ + ": " + error;
-      }
-      // After a failover the old server may refuse all writes, so any error ends the connection.
-      if (!got.error.empty()) link.fail(errc::unreachable, got.error);
-      return got;
-    });
+      return link.execute(statement, parameters, deadline);
+    };
+    return pool_.run(deadline, execute, [&](auto& link) { return link.query(create_, deadline); });
   }
 
   const std::string table_;
@@ -135,7 +124,5 @@ class postgres_states final : public state_store {
 
 std::shared_ptr<lifering::state_store> lifering::postgres_state_store(const std::string& connection,
                                                                       const std::string& table) {
-  stores::check_connection_string(connection, "the state store");
-  stores::check_table_name(table, "the state store");
   return std::make_shared<tenants_detail::postgres_states>(connection, table);
 }
