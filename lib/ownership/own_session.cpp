@@ -8,7 +8,7 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// A lease has room for this many of the slowest recent requests. Three must fit.
+/// A lease is as long as this many of the slowest recent requests. It must fit at least three.
 constexpr int requests_per_lease = 6;
 /// A slow store lengthens a lease at most by this factor, and not beyond this time.
 constexpr int lengthening_max = 5;
@@ -23,25 +23,25 @@ own_session::own_session(std::string member, std::uint64_t process, milliseconds
   acknowledged_.process = process;
   acknowledged_.lease = lease;
   acknowledged_.shard_bits = shard_bits;
-  acknowledged_.claims = shard_set(shard_bits);
+  acknowledged_.requested_shards = shard_set(shard_bits);
 }
 
-lease_record own_session::write(offer offered, shard_set claims, std::uint64_t reach,
+lease_record own_session::write(offer offered, shard_set requested, std::uint64_t reached_count,
                                 time_point now, wall_time wall, base::rng& random) {
-  if (!exists()) {  // Each attempt has a new key, so that a late one can revive nothing.
-    key_ = session_key(wall, random.next());
+  if (!exists()) {  // Each attempt has a new name, so that a delayed write can't revive a session.
+    key_ = session_name(wall, random.next());
     began_at_ = now;
   }
-  const std::uint64_t beat = sent_.beat + 1;
+  const std::uint64_t write_count = sent_.write_count + 1;
   sent_ = acknowledged_;
-  sent_.beat = beat;
+  sent_.write_count = write_count;
   sent_.lease = wanted_lease();
   LIFERING_CHECK(now + sent_.lease >= lease_end_);
   sent_.age = std::chrono::duration_cast<milliseconds>(age(now));
-  sent_.reach = reach;
+  sent_.reached_count = reached_count;
   sent_.offered = std::move(offered);
-  sent_.claims = std::move(claims);
-  is_sure_ = false;
+  sent_.requested_shards = std::move(requested);
+  is_last_write_acknowledged_ = false;
   return {key_, version_, encode(sent_)};
 }
 
@@ -49,15 +49,15 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
                               bool lists_fail) {
   acknowledged_ = sent_;
   version_ = version;
-  is_sure_ = true;
+  is_last_write_acknowledged_ = true;
   was_refused_ = may_be_revoked_ = false;
   written_at_ = now;
   slowest_answer_ -= slowest_answer_ / 8;
   if (!lists_fail) slowest_failure_ = {};
-  // Our next write may name less than this one, so we stop relying on the rest now.
+  // Our next write may state a shorter lease than this one did, so we rely only on the shorter.
   used_lease_ = std::min(acknowledged_.lease, wanted_lease());
   lease_end_ = sent + used_lease_;
-  // Even a slow store is read between two renewals.
+  // Leave a gap between two renewals, so that there is time to read even from a slow store.
   renew_at_ = std::max(sent + duration(used_lease_) / 3, now + duration(least_lease_) / 24);
 }
 
@@ -70,7 +70,8 @@ void own_session::note_request(duration took, bool was_answered) {
   // The read after a failed write may have waited for the end of an outage. If the store is slow,
   // the write that follows shows it.
   duration& slowest = was_answered && !is_version_unknown_ ? slowest_answer_ : slowest_failure_;
-  slowest = std::max(slowest, std::min<duration>(took, timeout()));  // We may have been paused.
+  // A longer time means that this process was paused.
+  slowest = std::max(slowest, std::min<duration>(took, timeout()));
 }
 
 bool own_session::note_failure(time_point now) {
@@ -79,19 +80,19 @@ bool own_session::note_failure(time_point now) {
 
 void own_session::adopt(const std::string& version) {
   version_ = version;
-  is_sure_ = false;
+  is_last_write_acknowledged_ = false;
 }
 
 void own_session::end() {
   version_.clear();
   acknowledged_.offered = {};
-  acknowledged_.claims.clear();
-  is_sure_ = was_refused_ = is_version_unknown_ = false;
+  acknowledged_.requested_shards.clear();
+  is_last_write_acknowledged_ = was_refused_ = is_version_unknown_ = false;
   lease_end_ = {};
 }
 
-// A store that has become slow would outrun the lease in use. And a record that names far more than
-// we use would make the others wait in vain if we crashed.
+// We renew at once if the store has become too slow for the lease in use. We also do if our record
+// states a far longer lease than we use, which would delay the takeover after a crash.
 time_point own_session::renew_at() const {
   const bool has_lease_changed =
       wanted_lease() > used_lease_ * 4 / 3 || acknowledged_.lease > 2 * wanted_lease();
@@ -105,7 +106,7 @@ milliseconds own_session::wanted_lease() const {
                   std::min({needed, lengthening_max * least_lease_, lengthened_lease_max}));
 }
 
-// It is twice as long as the slowest recent request, as long as the lease can grow.
+// The timeout is twice the slowest recent request, until the lease has reached its maximum.
 milliseconds own_session::timeout() const {
   return std::max({milliseconds(1000), least_lease_ / 2, 2 * wanted_lease() / requests_per_lease});
 }

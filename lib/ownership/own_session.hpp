@@ -1,11 +1,11 @@
 // Our own record in the store, the writes to it, and the lease that they give us. This is rule 1 of
 // leases.hpp.
 //
-// The lease follows the store: each write names a lease with room for the slowest recent requests.
-// The others revoke by the lease in the version that they erase, and any write may land late or
-// without an answer. Hence the invariant: no write names a lease that ends before the one in use.
-// It holds because wanted_lease() falls only when a write is acknowledged, and because from then on
-// we use no more than that.
+// The lease adapts to the store: each write states a lease with room for the slowest recent
+// requests. Other members revoke a session after the lease of the version that they erase, and any
+// write may take effect late or without a reply. Hence the invariant: no write states a lease that
+// ends before the one in use. This is true because wanted_lease() falls only when a write is
+// acknowledged, and because from then on we use no more than wanted_lease().
 #pragma once
 
 #include <cstdint>
@@ -19,26 +19,26 @@ namespace lifering::ownership_detail {
 
 class own_session {
  public:
-  /// `lease` is the least that a write names.
+  /// `lease` is the shortest lease that a write states.
   own_session(std::string member, std::uint64_t process, milliseconds lease, unsigned shard_bits);
 
-  /// Makes the next write, which is sent now. If there is no session, the write begins one.
-  lease_record write(offer offered, shard_set claims, std::uint64_t reach, time_point now,
-                     wall_time wall, base::rng& random);
-  /// That write, which was sent at `sent`, has succeeded. Unless `lists_fail`, so that they may
-  /// need more time, the requests that have failed no longer lengthen the lease.
+  /// Returns the next write, which must be sent now. If there is no session, the write begins one.
+  lease_record write(offer offered, shard_set requested, std::uint64_t reached_count,
+                     time_point now, wall_time wall, base::rng& random);
+  /// Reports that the write sent at `sent` has succeeded. Past failures then stop lengthening the
+  /// lease, unless `lists_fail`, because listings may need the longer timeout.
   void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
-  /// That write was refused. Returns whether the one before it was refused too.
+  /// Reports that the write was refused. Returns whether the write before it was refused too.
   bool refuse();
-  /// Any request has ended after this time, with an answer or with an error.
+  /// Records how long a request of any kind took, and whether it ended without an error.
   void note_request(duration took, bool was_answered);
-  /// Any request has failed. Returns whether may_be_revoked() has just become true.
+  /// Reports a failed request of any kind. Returns whether may_be_revoked() has just become true.
   bool note_failure(time_point now);
-  /// Our record may have another version than we think, until we have read it.
+  /// While this is set, our record may have a version that we don't know, so it must be read.
   void set_version_unknown(bool is_unknown) { is_version_unknown_ = is_unknown; }
-  /// We have read our record, whose version may be one that no answer has told us.
+  /// Takes the version from a read of our record. It may come from a write that got no reply.
   void adopt(const std::string& version);
-  /// The record is gone.
+  /// Reports that our record no longer exists in the store.
   void end();
 
   bool exists() const { return !version_.empty(); }
@@ -48,22 +48,22 @@ class own_session {
   /// The last write that has succeeded, and the last that was sent.
   const session_record& acknowledged() const { return acknowledged_; }
   const session_record& sent() const { return sent_; }
-  /// Whether our last write was acknowledged, so that no earlier one can still land.
-  bool is_sure() const { return is_sure_; }
-  /// Whether the store has failed us until well after our lease.
+  /// Whether our last write was acknowledged, so that no earlier write can still take effect.
+  bool is_last_write_acknowledged() const { return is_last_write_acknowledged_; }
+  /// Whether our requests have kept failing until well after the end of our lease.
   bool may_be_revoked() const { return may_be_revoked_; }
 
   duration age(time_point now) const { return now - began_at_; }
   /// When our last write was acknowledged.
   time_point written_at() const { return written_at_; }
   time_point renew_at() const;
-  /// The lease that our next write names.
+  /// The lease that our next write states.
   milliseconds wanted_lease() const;
   /// How much of the last acknowledged write's lease we rely on.
   milliseconds used_lease() const { return used_lease_; }
   /// For how long a request may take at present.
   milliseconds timeout() const;
-  /// It lies in the past if there is no session.
+  /// When our lease ends. That is in the past if there is no session.
   time_point lease_end() const { return lease_end_; }
 
  private:
@@ -72,7 +72,7 @@ class own_session {
   std::string version_;
   session_record acknowledged_;
   session_record sent_;
-  bool is_sure_ = false;
+  bool is_last_write_acknowledged_ = false;
   bool was_refused_ = false;
   bool is_version_unknown_ = false;
   bool may_be_revoked_ = false;
@@ -81,8 +81,11 @@ class own_session {
   time_point renew_at_{};
   time_point lease_end_{};
   milliseconds used_lease_{};
-  duration slowest_answer_{};   ///< It fades with each acknowledged write.
-  duration slowest_failure_{};  ///< It is forgotten then, so an outage leaves no long lease behind.
+  /// The slowest successful request. It decays with each acknowledged write.
+  duration slowest_answer_{};
+  /// The slowest failed request. An acknowledged write resets it, so that an outage leaves no long
+  /// lease behind.
+  duration slowest_failure_{};
 };
 
 }  // namespace lifering::ownership_detail

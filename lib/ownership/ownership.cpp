@@ -1,4 +1,4 @@
-// The public classes of <lifering/ownership.hpp>. They check their arguments, and call the shell.
+// The public classes of <lifering/ownership.hpp>. They check arguments, and call the I/O driver.
 #include <lifering/detail/extension.hpp>
 #include <lifering/ownership.hpp>
 
@@ -14,29 +14,30 @@ namespace {
 
 constexpr std::size_t key_max = 65535;
 
-bool is_good_key(std::string_view key) {
+bool is_valid_key(std::string_view key) {
   return !key.empty() && key.size() <= key_max;
 }
 
-result<> error_of_bad(std::string_view key) {
+result<> bad_key_error(std::string_view key) {
   if (key.empty()) return {errc::empty_key, "an empty key has no holder"};
   return {errc::message_too_large, "the key " + base::quoted(key) + " is too long; " +
                                        std::to_string(key_max) + " bytes are allowed"};
 }
 
 /// Sets `entered` and returns true if the request needs no waiting.
-bool try_enter(shell& on, std::string_view key, result<entry>& entered) {
-  if (is_good_key(key)) return on.try_enter(key, entered.value);
-  entered = {error_of_bad(key), {}};
+bool try_enter(shell& driver, std::string_view key, result<entry>& entered) {
+  if (is_valid_key(key)) return driver.try_enter(key, entered.value);
+  entered = {bad_key_error(key), {}};
   return true;
 }
 
-pending_call enter_and_call(shell& on, std::string_view key, milliseconds timeout,
+pending_call enter_and_call(shell& driver, std::string_view key, milliseconds timeout,
                             callback<result<entry>>& done) {
-  const auto& thread = extension(on.members()).callbacks();
-  if (result<entry> entered; try_enter(on, key, entered))
+  const auto& thread = extension(driver.members()).callbacks();
+  if (result<entry> entered; try_enter(driver, key, entered))
     return base::answer_now(thread, done, std::move(entered));
-  return base::answer_later(thread, done, [&](auto to) { on.enter(key, timeout, std::move(to)); });
+  return base::answer_later(thread, done,
+                            [&](auto to) { driver.enter(key, timeout, std::move(to)); });
 }
 
 }  // namespace
@@ -112,7 +113,7 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
 }
 
 ownership::~ownership() {
-  // In a forked child the threads are gone, but not their references, so nothing is destroyed.
+  // In a forked child the threads don't exist, but their references do, so the driver is leaked.
   if (shell_->is_in_forked_child()) return;
   shell_->stop();
   extension(shell_->members()).callbacks()->flush();
@@ -137,14 +138,14 @@ pending_call ownership::enter(std::string_view key, std::chrono::milliseconds ti
 }
 
 result<> ownership::keep_active(std::string_view key) {
-  if (!ownership_detail::is_good_key(key)) return ownership_detail::error_of_bad(key);
-  shell_->set_kept(key, true);
+  if (!ownership_detail::is_valid_key(key)) return ownership_detail::bad_key_error(key);
+  shell_->set_kept_active(key, true);
   return {};
 }
 
 result<> ownership::deactivate(std::string_view key) {
-  if (!ownership_detail::is_good_key(key)) return ownership_detail::error_of_bad(key);
-  shell_->set_kept(key, false);
+  if (!ownership_detail::is_valid_key(key)) return ownership_detail::bad_key_error(key);
+  shell_->set_kept_active(key, false);
   return {};
 }
 

@@ -11,11 +11,11 @@ namespace lifering::ownership_detail {
 namespace {
 
 constexpr milliseconds probation_max = std::chrono::minutes{10};
-/// More than one, since our link to the oldest holder may be broken.
+/// We ask several holders, since our link to the oldest one may be broken.
 constexpr std::size_t holders_asked_max = 3;
 
-/// Of members that use different stores, the one for which this is least decides. An established
-/// member comes first, so that a newcomer with a wrong clock can't displace a running group.
+/// If members use different stores, the store of the member with the least value wins. Established
+/// members come first, so that a new member with a wrong clock can't displace a running group.
 auto seniority(const announcement& announced, const std::string& name) {
   return std::tuple(!announced.is_established, announced.since, std::string_view(name));
 }
@@ -47,31 +47,31 @@ bool reachability::set_view(gossip_view view) {
   return !is_same;
 }
 
-void reachability::review(const session_table& sessions, const std::optional<head_record>& head,
-                          time_point listed_at, time_point now) {
+void reachability::reassess(const session_table& sessions, const std::optional<group_record>& group,
+                            time_point listed_at, time_point now) {
   crashes_.reset();
-  if (head) {
-    if (announced_.store_id != head->store_id)
-      former_store_id_ = std::exchange(announced_.store_id, head->store_id);
-    if (const auto found = head->crashes.find(member_); found != head->crashes.end())
+  if (group) {
+    if (announced_.store_id != group->store_id)
+      former_store_id_ = std::exchange(announced_.store_id, group->store_id);
+    if (const auto found = group->crashes.find(member_); found != group->crashes.end())
       crashes_ = found->second;
   }
-  const std::string copy = find_copy(sessions, listed_at);
-  conflict_ = find_conflict(sessions, head);
+  const std::string copy = find_store_copy(sessions, listed_at);
+  conflict_ = find_conflict(sessions, group);
   if (conflict_.empty()) conflict_ = copy;
   if (!conflict_.empty()) announced_.is_established = false;
-  count_reach(sessions, now);
+  count_reached_sessions(sessions, now);
 }
 
 std::string reachability::find_conflict(const session_table& sessions,
-                                        const std::optional<head_record>& head) const {
-  if (!head) return {};
+                                        const std::optional<group_record>& group) const {
+  if (!group) return {};
   auto oldest = seniority(announced_, member_);
   std::uint64_t store_of_oldest = announced_.store_id;
   for (const peer& each : view_.peers) {
-    // A member that can't reach the store doesn't know yet that it was wiped, as we do.
+    // A member that can't reach the store doesn't know yet that the store was wiped.
     const bool is_out_of_date =
-        each.announced.store_id == former_store_id_ && each.announced.has_lapsed;
+        each.announced.store_id == former_store_id_ && each.announced.has_no_lease;
     const auto rank = seniority(each.announced, each.contact->name);
     if (each.announced.store_id == 0 || is_out_of_date || rank >= oldest) continue;
     oldest = rank;
@@ -84,93 +84,94 @@ std::string reachability::find_conflict(const session_table& sessions,
     return "the lease store has been wiped or replaced, and " + who +
            " still goes by the former one";
   }
-  if (head->shard_bits != sessions.shard_bits() && sessions.has_session_with(head->shard_bits)) {
+  if (group->shard_bits != sessions.shard_bits() && sessions.has_session_with(group->shard_bits)) {
     return "shard_bits is " + std::to_string(sessions.shard_bits()) +
-           ", but the members in the store have " + std::to_string(head->shard_bits) +
+           ", but the members in the store have " + std::to_string(group->shard_bits) +
            "; use that value, or stop all members to change it";
   }
   return {};
 }
 
-// A copy of a store has the same identity, so only the missing records give it away. But gossip
-// may go on calling a dead member a holder for any length of time, as when a whole region is lost.
-// So only the answers of the holders themselves count.
-std::string reachability::find_copy(const session_table& sessions, time_point listed_at) {
-  std::map<std::uint64_t, bool> is_overdue;  // By process. Its latest session counts.
+// A copy of a store has the same id, so only missing sessions reveal it. But gossip may list a dead
+// member as a holder for a long time, as when a whole region is lost. So only direct answers from
+// the holders count as proof.
+std::string reachability::find_store_copy(const session_table& sessions, time_point listed_at) {
+  std::map<std::uint64_t, bool> is_overdue;  // By process. The latest session of each counts.
   for (const auto& [key, each] : sessions.all())
     is_overdue[each.record.process] = each.is_overdue;
-  misses_a_lease_ = false;
+  sees_holder_without_lease_ = false;
   auto oldest = seniority(announced_, member_);
-  const peer* decisive = nullptr;  // The store of the oldest holder counts.
+  // The oldest holder, if it has no session in our store.
+  const peer* absent_oldest_holder = nullptr;
   std::vector<std::string> absent;
-  // An unreadable record could be anybody's.
+  // An unreadable record could be the session of any member.
   const bool is_readable = !sessions.has_session_with(0);
   for (const peer& each : view_.peers) {
     if (!is_readable || !each.is_alive || !each.announced.holds_shards) continue;
     const auto found = is_overdue.find(each.announced.process);
     const bool is_absent = found == is_overdue.end();
-    misses_a_lease_ |= is_absent || found->second;
+    sees_holder_without_lease_ |= is_absent || found->second;
     if (is_absent && absent.size() < holders_asked_max) absent.push_back(each.contact->name);
     if (seniority(each.announced, each.contact->name) < oldest) {
       oldest = seniority(each.announced, each.contact->name);
-      decisive = is_absent ? &each : nullptr;
+      absent_oldest_holder = is_absent ? &each : nullptr;
     }
   }
-  // A list from before the news in gossip is no evidence.
+  // Only a listing that is newer than the news from gossip is evidence.
   if (std::exchange(listed_at_, listed_at) != listed_at) absent_holders_ = std::move(absent);
-  if (decisive == nullptr) {
+  if (absent_oldest_holder == nullptr) {
     absent_holders_.clear();
-    is_copy_after_ = base::never;
-    is_copy_ = false;
+    proves_copy_after_ = base::never;
+    is_store_copy_ = false;
   }
-  if (!is_copy_) return {};
-  return "the older member " + base::quoted(decisive->contact->name) +
+  if (!is_store_copy_) return {};
+  return "the older member " + base::quoted(absent_oldest_holder->contact->name) +
          " holds keys, but has no lease in our store, so one store is a copy; give all members the "
          "same store";
 }
 
-void reachability::count_reach(const session_table& sessions, time_point now) {
-  std::vector<const session*> others;  // That have renewed their leases, and still do.
-  std::optional<bool> reaches_oldest;  // The keys of sessions begin with their times.
-  reach_ = 1;
+void reachability::count_reached_sessions(const session_table& sessions, time_point now) {
+  std::vector<const session*> others;  // The other sessions that have been renewed, and still are.
+  std::optional<bool> reaches_oldest;  // The sessions are sorted by age.
+  reached_count_ = 1;
   cut_off_delay_ = cut_off_after_;
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
-    if (!sessions.is_like_ours(each) || each.record.age == milliseconds(0)) continue;
-    // A late renewal is no reason for a newcomer to conclude that the running members are gone.
+    if (!sessions.has_our_shard_bits(each) || each.record.age == milliseconds(0)) continue;
+    // A new member must not conclude from a late renewal that the running members are gone.
     if (each.is_overdue && announced_.is_established) continue;
-    // Newcomers that don't reach the running members offer nothing, so they can't outvote them.
+    // New members that don't reach the running ones offer no weight, so they can't outvote them.
     if (!is_ours && each.record.offered.weight.owns_nothing()) continue;
     const peer* known = peer_of(each);
     const bool is_reached = known != nullptr && known->is_alive;
     if (!reaches_oldest) reaches_oldest = is_ours || is_reached;
     if (is_ours) continue;
     others.push_back(&each);
-    reach_ += is_reached;
+    reached_count_ += is_reached;
     cut_off_delay_ = std::max<duration>(cut_off_delay_, each.record.lease);
   }
   // Of two equal halves only one may go on, since neither can forward requests to the other.
-  if (2 * reach_ + reaches_oldest.value_or(true) > others.size() + 1) {
+  if (2 * reached_count_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
-    // A newcomer has no keys that waiting would spare a move.
+    // A new member has no keys that would move needlessly, so it counts as cut off at once.
     minority_since_ = now - cut_off_delay_;
   } else if (!minority_since_) {
     minority_since_ = now;
   }
-  knows_better_connected_ = std::ranges::any_of(others, [this](const session* each) {
-    return each->record.reach == 0 || each->record.reach > reach_;
+  has_better_connected_peer_ = std::ranges::any_of(others, [this](const session* each) {
+    return each->record.reached_count == 0 || each->record.reached_count > reached_count_;
   });
 }
 
 void reachability::note_holder_answer(duration lease, time_point now) {
   if (absent_holders_.empty()) return;
-  is_copy_after_ = std::min(is_copy_after_, now + lease);
-  is_copy_ |= listed_at_ > is_copy_after_;
+  proves_copy_after_ = std::min(proves_copy_after_, now + lease);
+  is_store_copy_ |= listed_at_ > proves_copy_after_;
 }
 
 bool reachability::is_cut_off(time_point now) const {
-  return minority_since_ && now >= *minority_since_ + cut_off_delay_ && knows_better_connected_;
+  return minority_since_ && now >= *minority_since_ + cut_off_delay_ && has_better_connected_peer_;
 }
 
 offer reachability::offered(duration age, time_point now, wall_time wall) const {
@@ -179,14 +180,14 @@ offer reachability::offered(duration age, time_point now, wall_time wall) const 
   result.claims.segment_bits = 0;
   result.is_cut_off = is_cut_off(now);
   result.is_on_probation = crashes_ && crashes_->is_recent(wall) &&
-                           age < std::min(2 * crashes_->longest_life, probation_max);
+                           age < std::min(2 * crashes_->longest_uptime, probation_max);
   return result;
 }
 
 const peer* reachability::peer_of(const session& other) const {
   const auto found = std::ranges::lower_bound(view_.peers, other.record.process, {}, process_of);
-  const bool is_it = found != view_.peers.end() && process_of(*found) == other.record.process;
-  return is_it ? &*found : nullptr;
+  const bool is_match = found != view_.peers.end() && process_of(*found) == other.record.process;
+  return is_match ? &*found : nullptr;
 }
 
 std::shared_ptr<const member> reachability::any_peer(std::size_t choice) const {

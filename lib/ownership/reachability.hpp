@@ -1,4 +1,4 @@
-// Whether this member is fit to take shards, and whom it can reach.
+// Decides from gossip whether this member may take shards, and which peers it can reach.
 //
 // All that gossip contributes to ownership passes through here. None of it decides who may hold a
 // shard within one store, so a wrong view can only delay a move or cause a needless one.
@@ -18,20 +18,20 @@ namespace lifering::ownership_detail {
 
 /// Another present member that takes part in the group.
 struct peer {
-  std::shared_ptr<const member> contact;  ///< Never null.
+  std::shared_ptr<const member> contact;  ///< The peer as gossip describes it. Never null.
   announcement announced;
-  bool is_alive = true;  ///< It is not suspected, and we are not isolated.
+  bool is_alive = true;  ///< The peer is not suspected, and this member is not isolated.
 
   /// Whether a request that we forward to it can be served.
-  bool takes_requests() const { return is_alive && !announced.has_lapsed; }
-  /// Whether it will also go on doing so, as far as gossip knows.
+  bool takes_requests() const { return is_alive && !announced.has_no_lease; }
+  /// Whether it takes requests, and is neither draining nor leaving.
   bool serves() const { return takes_requests() && contact->phase == member_phase::serving; }
 };
 
-/// What the cluster says at one moment.
+/// What gossip says about this member and its peers at one moment.
 struct gossip_view {
-  lifering::weight weight{0};  ///< Ours, or 0 unless our phase is `serving`.
-  ring_claims claims{};        ///< Ours, on the group's ring.
+  lifering::weight weight{0};  ///< This member's weight, or 0 unless its phase is `serving`.
+  ring_claims claims{};        ///< This member's overrides on the group's ring.
   std::vector<peer> peers{};
 };
 
@@ -43,71 +43,77 @@ class reachability {
   /// Returns whether a peer has come, gone or changed in a way that may move shards.
   bool set_view(gossip_view view);
 
-  /// Draws the conclusions. Call it after each change of the view, the sessions or the head.
-  void review(const session_table& sessions, const std::optional<head_record>& head,
-              time_point listed_at, time_point now);
+  /// Recomputes all outputs. Call it after each change of the view, the sessions or the group
+  /// record.
+  void reassess(const session_table& sessions, const std::optional<group_record>& group,
+                time_point listed_at, time_point now);
 
-  /// Gossip takes some seconds to conclude that no peer answers. This says since when that is so.
+  /// Backdates the loss of the majority to when a peer was last heard, since gossip takes some
+  /// seconds to report isolation.
   void set_isolated_since(time_point since) {
     if (minority_since_) minority_since_ = std::min(*minority_since_, since);
   }
 
-  /// One of absent_holders() has answered that it holds shards. If it uses our store, it can say
-  /// so for at most `lease` after its record has gone. Call review() afterwards.
+  /// Reports that one of absent_holders() has confirmed that it holds shards. A member that uses
+  /// our store can do so for at most `lease` after its record is gone. Call reassess() afterwards.
   void note_holder_answer(duration lease, time_point now);
 
-  /// Call it when our session has outlasted its hold-off, and there is no conflict().
+  /// Call it when our grace period has ended, and there is no conflict().
   void establish() { announced_.is_established = true; }
 
-  /// What we ask of the ring, if we may take shards at all. `age` is that of our session.
+  /// The weight and overrides that we put into our record. `age` is the age of our session.
   offer offered(duration age, time_point now, wall_time wall) const;
 
-  /// Whether we have long reached only a minority, while others are better connected.
+  /// Whether we have reached only a minority for a long time, while other members reach more.
   bool is_cut_off(time_point now) const;
 
   /// Why we must not take part in this group, for the operator. Empty if we may.
   const std::string& conflict() const { return conflict_; }
   /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
-  bool misses_a_lease() const { return misses_a_lease_; }
-  /// If our last list lacks the oldest peer that gossip calls a holder: a few of the holders that
-  /// it lacks. They may use a copy of the store, or be dead, so we have to ask them.
+  bool sees_holder_without_lease() const { return sees_holder_without_lease_; }
+  /// A few peers that announce that they hold shards, but have no session in our last listing. It
+  /// is empty unless the oldest holder is such a peer. They are either dead or use a copy of the
+  /// store, so we have to ask them.
   const std::vector<std::string>& absent_holders() const { return absent_holders_; }
-  /// The value for session_record::reach.
-  std::uint64_t reach() const { return minority_since_ ? reach_ : 0; }
-  /// Its fields `has_lapsed` and `holds_shards` are not set.
+  /// The value for session_record::reached_count.
+  std::uint64_t reached_count() const { return minority_since_ ? reached_count_ : 0; }
+  /// What we announce by gossip, except for the fields `has_no_lease` and `holds_shards`.
   const announcement& announced() const { return announced_; }
 
-  /// The peer that is the process of this session, or null.
+  /// The peer that has written this session, or null if gossip doesn't know it.
   const peer* peer_of(const session& other) const;
-  /// Some peer that has a lease in the group's store, or null. `choice` spreads the answers.
+  /// Some peer that has a lease in the group's store, or null. Each `choice` picks another peer.
   std::shared_ptr<const member> any_peer(std::size_t choice) const;
 
  private:
   std::string find_conflict(const session_table& sessions,
-                            const std::optional<head_record>& head) const;
-  std::string find_copy(const session_table& sessions, time_point listed_at);
-  void count_reach(const session_table& sessions, time_point now);
+                            const std::optional<group_record>& group) const;
+  std::string find_store_copy(const session_table& sessions, time_point listed_at);
+  void count_reached_sessions(const session_table& sessions, time_point now);
 
   const std::string member_;
   const duration cut_off_after_;
   announcement announced_;
-  gossip_view view_;  ///< Its peers are sorted by their processes.
+  gossip_view view_;  ///< Its peers are sorted by announcement::process.
   std::vector<std::shared_ptr<const member>>
-      established_;  ///< Those peers that any_peer() chooses from.
+      established_;  ///< The peers that any_peer() chooses from.
 
+  /// The id that our store had before it was wiped or replaced.
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;
-  bool misses_a_lease_ = false;
+  bool sees_holder_without_lease_ = false;
   std::vector<std::string> absent_holders_;
-  time_point is_copy_after_ = base::never;  ///< An answer proves a copy if it follows a later list.
-  bool is_copy_ = false;
+  /// If a holder answers although a listing after this time lacks it, one store is a copy.
+  time_point proves_copy_after_ = base::never;
+  bool is_store_copy_ = false;
   time_point listed_at_{};
   std::optional<crash_history> crashes_;
-  std::uint64_t reach_ = 1;
+  std::uint64_t reached_count_ = 1;
   std::optional<time_point> minority_since_;
-  /// cut_off_after_, or the others' longest lease. Within that time we learn whether they are dead.
+  /// The greater of `cut_off_after_` and the peers' longest lease, which is how long it takes to
+  /// learn from the store whether they are dead.
   duration cut_off_delay_ = cut_off_after_;
-  bool knows_better_connected_ = false;
+  bool has_better_connected_peer_ = false;
 };
 
 }  // namespace lifering::ownership_detail

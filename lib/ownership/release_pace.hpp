@@ -1,5 +1,5 @@
-// What the calls of `release` have shown about the application's database: how many keep it busy
-// without a long queue, and how long a call can take that doesn't hang.
+// Estimates from past calls of `release` how many concurrent calls keep the application's database
+// busy without a long queue, and how long a call can take without being hung.
 #pragma once
 
 #include <algorithm>
@@ -14,13 +14,14 @@ namespace lifering::ownership_detail {
 
 class release_pace {
  public:
-  /// No call is under way, so the next ones will show how long a call takes without a queue.
-  void note_lull() { quickest_.reset(); }
+  /// Call it when no `release` is running. The next calls then show the time without a queue.
+  void note_no_calls_running() { quickest_.reset(); }
 
-  /// A call has succeeded.
-  void note(base::duration took, base::time_point now) {
+  /// Records a call that has succeeded after the time `took`.
+  void note_success(base::duration took, base::time_point now) {
     if (took >= trivial_max) quickest_ = std::min(took, quickest_.value_or(took));
-    // A call counts by its length, or those that had nothing to store would let the others queue.
+    // Calls are weighted by their duration. Otherwise calls with nothing to store would raise the
+    // limit, and the real writes would queue up.
     ended_.push_back({now, std::min(took, period())});
     work_ += ended_.back().work;
     forget_old(now);
@@ -28,18 +29,20 @@ class release_pace {
     succeeded_at_ = now;
   }
 
-  /// When a call has last succeeded.
+  /// When the last successful call ended.
   base::time_point succeeded_at() const { return succeeded_at_; }
   /// The time of the slowest recent call that has succeeded.
   base::duration slowest() const { return slowest_; }
 
   struct limits {
-    std::size_t calls = 0;  ///< That are under way.
-    std::size_t keys = 0;   ///< That take no requests, also while they wait for their guards.
+    std::size_t calls = 0;  ///< How many calls of `release` may run at once.
+    /// How many keys may be out of service, including those that are draining.
+    std::size_t keys = 0;
   };
 
-  /// By Little's law, twice the work of one period takes two periods. So the limits grow while the
-  /// database keeps up, and a key waits for about a second once it doesn't.
+  /// The limits allow twice the work that was done in the last period, which by Little's law takes
+  /// two periods. So they grow while the database keeps up, and otherwise a key waits about a
+  /// second.
   limits limit(base::time_point now) {
     forget_old(now);
     return {.calls = limit_min + static_cast<std::size_t>(2 * work_ / period()),
@@ -54,10 +57,10 @@ class release_pace {
 
   struct call {
     base::time_point ended_at;
-    base::duration work;  ///< Its length, but at most one period.
+    base::duration work;  ///< Its duration, but at most one period.
   };
 
-  /// A call that takes long without a queue needs a period that is as long.
+  /// The time over which calls are summed. It is at least the duration of a call that had no queue.
   base::duration period() const { return std::max(period_min, quickest_.value_or(period_min)); }
 
   void forget_old(base::time_point now) {
@@ -65,9 +68,9 @@ class release_pace {
       work_ -= ended_.front().work;
   }
 
-  std::optional<base::duration> quickest_;  ///< Of the calls that were not trivial.
-  std::deque<call> ended_;                  ///< Those that have succeeded in the last period.
-  base::duration work_{};                   ///< Their sum.
+  std::optional<base::duration> quickest_;  ///< The quickest call that took at least `trivial_max`.
+  std::deque<call> ended_;                  ///< The calls that have succeeded in the last period.
+  base::duration work_{};                   ///< The sum of call::work over `ended_`.
   base::duration slowest_{};
   base::time_point succeeded_at_{};
 };

@@ -9,11 +9,11 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// For how long, and for how many sessions, a return after their end is recognised.
+/// How long and how many ended sessions are remembered, to notice if one appears again.
 constexpr duration ended_remembered_for = std::chrono::hours{24};
 constexpr std::size_t ended_remembered_max = 4096;
 
-/// Even while a quarter of the members are leaving, one of so many nearly always stays.
+/// Even while a quarter of the members are leaving, one of this many nearly always stays.
 constexpr std::size_t preference_list_size = 8;
 
 /// 64 bits from two checksums. The text is not chosen by an attacker, and a collision only delays
@@ -24,7 +24,7 @@ std::uint64_t digest_of(std::string text) {
   return forwards << 32 | crc32(text);
 }
 
-/// Removes the candidates that `is_unfit`, provided that at least `left_min` remain.
+/// Removes the candidates whose offer `is_unfit`, provided that at least `left_min` remain.
 void prefer_others(std::vector<const session*>& candidates, std::size_t left_min, auto is_unfit) {
   auto fit = candidates;
   std::erase_if(fit, [&](const session* each) { return is_unfit(each->record.offered); });
@@ -36,10 +36,10 @@ void prefer_others(std::vector<const session*>& candidates, std::size_t left_min
 session_table::session_table(unsigned shard_bits)
     : shard_bits_(shard_bits),
       ring_(placement_options::slots(shard_bits)),
-      places_(std::size_t{1} << shard_bits),
+      locations_(std::size_t{1} << shard_bits),
       assigned_to_us_(shard_bits),
-      claimed_by_others_(shard_bits),
-      awaited_(shard_bits) {}
+      requested_by_others_(shard_bits),
+      ready_to_move_(shard_bits) {}
 
 bool session_table::observe(const lease_record& found, time_point sent, time_point now) {
   session& known = sessions_[found.key];
@@ -48,9 +48,9 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
     session_record record = decode_session(found.value)
                                 .value_or(session_record{.member = found.key, .lease = lease_max});
     has_changed = record.offered != known.record.offered;
-    known = {found.key, found.version, std::move(record), now, false, known.has_returned};
+    known = {found.key, found.version, std::move(record), now, false, known.has_reappeared};
   }
-  known.was_tried = false;
+  known.erase_was_tried = false;
   // A renewal is due after a third of the lease.
   known.is_overdue = sent > known.unchanged_since + duration(known.record.lease) * 2 / 5;
   return has_changed || known.is_overdue;
@@ -62,15 +62,16 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
   changes found;
   std::set<std::string_view> present;
   for (const lease_record& each : records) {
-    if (!each.key.starts_with(session_key_prefix)) continue;
+    if (!each.key.starts_with(session_name_prefix)) continue;
     observe(each, sent, now);
     present.insert(each.key);
-    if (ended_.erase(each.key) != 0) found.has_gone_back = sessions_[each.key].has_returned = true;
+    if (ended_.erase(each.key) != 0)
+      found.shows_rollback = sessions_[each.key].has_reappeared = true;
   }
   std::erase_if(sessions_, [&](const auto& each) {
     if (present.contains(each.first)) return false;
     ended_[each.first] = now;
-    if (each.second.is_overdue && !each.second.has_returned) found.revoked.push_back(each.second);
+    if (each.second.is_overdue && !each.second.has_reappeared) found.revoked.push_back(each.second);
     return true;
   });
   std::erase_if(ended_, [&](const auto& each) { return now > each.second + ended_remembered_for; });
@@ -78,7 +79,7 @@ session_table::changes session_table::replace(const std::vector<lease_record>& r
     ended_.erase(ended_.begin());
 
   assign_targets(own_key);
-  collect_claims(own_key);
+  collect_shard_requests(own_key);
   return found;
 }
 
@@ -87,7 +88,7 @@ void session_table::assign_targets(const std::string& own_key) {
   std::vector<const session*> candidates;
   for (const auto& [key, each] : sessions_) {
     offers += key + ' ' + encode(each.record.offered) + '\n';
-    if (is_like_ours(each) && !each.record.offered.weight.owns_nothing())
+    if (has_our_shard_bits(each) && !each.record.offered.weight.owns_nothing())
       candidates.push_back(&each);
   }
   digest_ = digest_of(std::move(offers));
@@ -97,7 +98,8 @@ void session_table::assign_targets(const std::string& own_key) {
   prefer_others(candidates, (candidates.size() + 1) / 2,
                 [](const offer& offered) { return offered.is_on_probation; });
 
-  std::map<std::string_view, const session*> by_name;  // Of two with one name, the older counts.
+  // Of two sessions of one member, the older counts.
+  std::map<std::string_view, const session*> by_name;
   for (const session* each : candidates)
     by_name.emplace(each->record.member, each);
   std::vector<ring_node> nodes;
@@ -112,45 +114,45 @@ void session_table::assign_targets(const std::string& own_key) {
   ring_.assign(std::move(nodes));
 
   const ring_view ring = ring_.view();
-  for (shard_id id = 0; id < places_.size(); ++id) {
+  for (shard_id id = 0; id < locations_.size(); ++id) {
     const ring_node* owner = ring.owner_at(id << (32 - shard_bits_));
-    places_[id] = {.target = owner != nullptr ? in_ring_[owner->epoch] : nullptr};
+    locations_[id] = {.target = owner != nullptr ? in_ring_[owner->epoch] : nullptr};
   }
 }
 
-void session_table::collect_claims(const std::string& own_key) {
-  claimed_by_others_.clear();
-  is_settled_ = true;
-  bool is_all_claimed = false;
+void session_table::collect_shard_requests(const std::string& own_key) {
+  requested_by_others_.clear();
+  is_stable_ = true;
+  bool are_all_requested = false;
   for (const auto& entry : sessions_) {
     const session& each = entry.second;
-    if (!is_like_ours(each)) {
-      is_all_claimed |= each.record.shard_bits == 0 || !each.record.claims.empty();
+    if (!has_our_shard_bits(each)) {
+      are_all_requested |= each.record.shard_bits == 0 || !each.record.requested_shards.empty();
       continue;
     }
     const bool is_ours = each.key == own_key;
-    each.record.claims.for_each([&](shard_id id) {
-      place& at = places_[id];
-      if (!is_ours) claimed_by_others_.insert(id);
-      if (at.target == &each) {
-        at.is_claimed_by_target = true;
+    each.record.requested_shards.for_each([&](shard_id id) {
+      shard_location& location = locations_[id];
+      if (!is_ours) requested_by_others_.insert(id);
+      if (location.target == &each) {
+        location.is_requested_by_target = true;
         return;
       }
-      is_settled_ = false;
-      if (!is_ours) at.giver = &each;
+      is_stable_ = false;
+      if (!is_ours) location.source = &each;
     });
   }
 
   assigned_to_us_.clear();
-  awaited_.clear();
-  for (shard_id id = 0; id < places_.size(); ++id) {
-    const place& at = places_[id];
-    if (is_all_claimed) claimed_by_others_.insert(id);
-    if (at.target != nullptr && at.target->key == own_key) assigned_to_us_.insert(id);
-    if (at.target == nullptr || at.is_claimed_by_target) {
-      awaited_.insert(id);
+  ready_to_move_.clear();
+  for (shard_id id = 0; id < locations_.size(); ++id) {
+    const shard_location& location = locations_[id];
+    if (are_all_requested) requested_by_others_.insert(id);
+    if (location.target != nullptr && location.target->key == own_key) assigned_to_us_.insert(id);
+    if (location.target == nullptr || location.is_requested_by_target) {
+      ready_to_move_.insert(id);
     } else {
-      is_settled_ = false;
+      is_stable_ = false;
     }
   }
 }
@@ -173,13 +175,13 @@ const session* session_table::find(const std::string& key) const {
   return found == sessions_.end() ? nullptr : &found->second;
 }
 
-const session* session_table::successor_of(const std::string& key) const {
+const session* session_table::watched_by(const std::string& key) const {
   if (sessions_.empty()) return nullptr;
   const auto after = sessions_.upper_bound(key);
   return &(after == sessions_.end() ? sessions_.begin() : after)->second;
 }
 
-const session* session_table::predecessor_of(const std::string& key) const {
+const session* session_table::watcher_of(const std::string& key) const {
   if (sessions_.empty()) return nullptr;
   const auto at = sessions_.lower_bound(key);
   return &std::prev(at == sessions_.begin() ? sessions_.end() : at)->second;

@@ -1,7 +1,7 @@
 // The sessions that we have last seen in the store, and the ring that they form.
 //
 // The ring is computed from the store and not from gossip, so that members which can't reach each
-// other still agree on it. At rest it equals the group's service ring in the cluster.
+// other still agree on it. While nothing changes, it equals the group's service ring.
 #pragma once
 
 #include <cstdint>
@@ -23,70 +23,75 @@ using base::time_point;
 struct session {
   std::string key;
   std::string version;
-  /// If the record is unreadable, this has no shard bits, and the longest lease that there can be.
+  /// For an unreadable record, `shard_bits` is 0 and `lease` is `lease_max`.
   session_record record;
   time_point unchanged_since{};  ///< When the first answer with this version arrived.
-  bool is_overdue = false;       ///< It still had that version when a renewal should have landed.
-  bool has_returned = false;     ///< We have seen it end, so the store must have gone back.
-  bool was_tried = false;        ///< We have tried to erase it, and haven't read it since.
+  bool is_overdue = false;  ///< The version was still the same when a renewal should have arrived.
+  /// We saw this session end before, so the store must have lost writes.
+  bool has_reappeared = false;
+  bool erase_was_tried = false;  ///< We have tried to erase the session, and haven't read it since.
 };
 
 class session_table {
  public:
-  /// What a list has shown beyond the sessions themselves.
+  /// What replace() has found by comparing a listing with the previous one.
   struct changes {
-    std::vector<session> revoked;  ///< They were overdue, and are gone now.
-    bool has_gone_back = false;    ///< A session has newly returned.
+    std::vector<session> revoked;  ///< The sessions that were overdue, and are gone now.
+    bool shows_rollback = false;   ///< A session that had ended exists again.
   };
 
-  /// Where one shard belongs, and who claims it.
-  struct place {
-    const session* target = nullptr;  ///< Null if no session offers to take shards.
-    const session* giver = nullptr;   ///< A claimant that is neither the target nor we.
-    bool is_claimed_by_target = false;
+  /// Which session should hold one shard, and which sessions request it.
+  struct shard_location {
+    /// The owner by the ring. Null if no session offers a weight.
+    const session* target = nullptr;
+    /// A session that still requests the shard, other than the target and ours.
+    const session* source = nullptr;
+    bool is_requested_by_target = false;
   };
 
   explicit session_table(unsigned shard_bits);
 
-  /// Replaces the sessions by those of a list, which was sent at `sent` and answered at `now`.
+  /// Replaces the sessions by those in a listing, which was sent at `sent` and answered at `now`.
   changes replace(const std::vector<lease_record>& records, const std::string& own_key,
                   time_point sent, time_point now);
 
-  /// Notes one record. Returns whether it is overdue, or its offer has changed.
+  /// Updates one session from its record. Returns whether it is overdue, or its offer has changed.
   bool observe(const lease_record& found, time_point sent, time_point now);
 
   /// Notes that we have tried to erase the session's current version.
-  void set_tried(const std::string& key) { sessions_.at(key).was_tried = true; }
+  void note_erase_attempt(const std::string& key) { sessions_.at(key).erase_was_tried = true; }
 
   const std::map<std::string, session>& all() const { return sessions_; }
   const session* find(const std::string& key) const;
-  /// The session that the one with this key watches, and the one that watches it. Null if the table
-  /// is empty.
-  const session* successor_of(const std::string& key) const;
-  const session* predecessor_of(const std::string& key) const;
+  /// The sessions form a circle, in which each watches the next for a missed renewal. These return
+  /// the next and the previous session, or null if the table is empty.
+  const session* watched_by(const std::string& key) const;
+  const session* watcher_of(const std::string& key) const;
   unsigned shard_bits() const { return shard_bits_; }
   bool has_session_with(unsigned shard_bits) const;
   /// Whether the session has our number of shards. Only such sessions are in the ring.
-  bool is_like_ours(const session& other) const { return other.record.shard_bits == shard_bits_; }
+  bool has_our_shard_bits(const session& other) const {
+    return other.record.shard_bits == shard_bits_;
+  }
 
-  const place& place_of(shard_id id) const { return places_[id]; }
-  /// The start of the shard's preference list: its target, and those that would take its place.
+  const shard_location& location_of(shard_id id) const { return locations_[id]; }
+  /// The start of the shard's preference list: its target, and the sessions that would succeed it.
   /// Takes linear time in the number of sessions.
   std::vector<const session*> preference_list(shard_id id) const;
   std::uint64_t digest() const { return digest_; }
   /// Whether our session is in the ring.
   bool includes_us() const { return includes_us_; }
   const shard_set& assigned_to_us() const { return assigned_to_us_; }
-  /// Includes all shards if a session with other shards claims any, or can't be read.
-  const shard_set& claimed_by_others() const { return claimed_by_others_; }
-  /// The shards that their target has claimed, or that have no target.
-  const shard_set& awaited() const { return awaited_; }
-  /// Whether each shard is claimed by its target alone.
-  bool is_settled() const { return is_settled_; }
+  /// Includes all shards if a session is unreadable, or has other `shard_bits` and requests any.
+  const shard_set& requested_by_others() const { return requested_by_others_; }
+  /// The shards that their target has requested, or that have no target.
+  const shard_set& ready_to_move() const { return ready_to_move_; }
+  /// Whether each shard is requested by its target and by no other session.
+  bool is_stable() const { return is_stable_; }
 
  private:
   void assign_targets(const std::string& own_key);
-  void collect_claims(const std::string& own_key);
+  void collect_shard_requests(const std::string& own_key);
 
   const unsigned shard_bits_;
   std::map<std::string, session> sessions_;
@@ -94,14 +99,15 @@ class session_table {
   hash_ring ring_;
   std::uint64_t digest_ = 0;
 
-  // These are as of the last list.
-  std::vector<const session*> in_ring_;  ///< The epoch of a node of `ring_` is its index here.
-  std::vector<place> places_;
+  // replace() computes the following from the last listing.
+  /// ring_node::epoch in `ring_` is an index into this vector.
+  std::vector<const session*> in_ring_;
+  std::vector<shard_location> locations_;
   bool includes_us_ = false;
   shard_set assigned_to_us_;
-  shard_set claimed_by_others_;
-  shard_set awaited_;
-  bool is_settled_ = false;
+  shard_set requested_by_others_;
+  shard_set ready_to_move_;
+  bool is_stable_ = false;
 };
 
 }  // namespace lifering::ownership_detail

@@ -1,4 +1,4 @@
-// Shards, and sets of them.
+// The mapping from keys to shards, and sets of shards.
 #pragma once
 
 #include <algorithm>
@@ -15,14 +15,14 @@ using shard_id = std::uint32_t;
 
 inline constexpr unsigned shard_bits_max = 16;
 
-inline std::uint32_t token_of(std::string_view key) noexcept {
+inline std::uint32_t hash_of(std::string_view key) noexcept {
   return mix32(crc32(key));
 }
 
 /// The key's shard, which is its segment in a ring with the placement `slots(bits)`. It doesn't
 /// depend on the cluster's placement, so all members that share a store agree on it.
 inline shard_id shard_of(std::string_view key, unsigned bits) noexcept {
-  return token_of(key) >> (32 - bits);
+  return hash_of(key) >> (32 - bits);
 }
 
 /// A bitmap with one bit for each shard. The operands of an operator must have the same size.

@@ -18,32 +18,33 @@
 namespace lifering::stores {
 
 struct host_addresses {
-  std::vector<std::string> addresses{};  ///< As numbers, without brackets.
+  std::vector<std::string> addresses{};  ///< IP addresses as text, without brackets.
   std::string error{};                   ///< The reason, if there is no address.
   deadline_type expiry{};
 };
 
-/// A name has at most one open question, so a name server that hangs costs one thread for each
-/// name. An answer that comes too late for one call serves the next. It is thread-safe.
+/// Each name has at most one lookup running, so a name server that hangs costs one thread per name.
+/// A result that comes too late for one call is used by the next. It is thread-safe.
 class host_lookups {
  public:
   static constexpr std::chrono::milliseconds poll_interval{2};
   static constexpr const char* no_answer = "DNS has not answered for that name in time";
 
-  /// Returns nothing while the answer is missing; call it again after `poll_interval`. It never
-  /// blocks. Each answer is returned once, so every new connection gets the present addresses.
+  /// Returns nothing while the lookup is running; call it again after `poll_interval`. It never
+  /// blocks. Each result is returned only once, so every new connection gets current addresses.
   std::optional<host_addresses> take(const std::string& host) {
-    if (host_addresses itself = ask(host, AI_NUMERICHOST); itself.error.empty()) return itself;
+    if (host_addresses numeric = resolve(host, AI_NUMERICHOST); numeric.error.empty())
+      return numeric;
     const base::unique_lock lock(mutex_);
-    std::future<host_addresses>& open = questions_[host];
+    std::future<host_addresses>& open = lookups_[host];
     if (open.valid()) {
       if (open.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return std::nullopt;
       if (host_addresses found = open.get(); milliseconds_until(found.expiry) > 0) return found;
     }
     try {
-      std::packaged_task<host_addresses()> question([host] { return ask(host, 0); });
-      std::future<host_addresses> answer = question.get_future();
-      base::start_thread("lifering-dns", std::move(question)).detach();
+      std::packaged_task<host_addresses()> lookup([host] { return resolve(host, 0); });
+      std::future<host_addresses> answer = lookup.get_future();
+      base::start_thread("lifering-dns", std::move(lookup)).detach();
       open = std::move(answer);
       return std::nullopt;
     } catch (const std::system_error& error) {
@@ -54,9 +55,9 @@ class host_lookups {
  private:
   static constexpr std::chrono::seconds answer_lifetime{30};
 
-  // base::resolve_host() won't do. On a host that has only IPv6 it leaves 127.0.0.1 out of
-  // "localhost", where a pooler may listen.
-  static host_addresses ask(const std::string& host, int flags) {
+  // We can't use base::resolve_host(). On a host that has only IPv6 it omits 127.0.0.1 from
+  // "localhost", where a connection pooler may listen.
+  static host_addresses resolve(const std::string& host, int flags) {
     addrinfo hints{}, *first = nullptr;
     hints.ai_flags = flags;
     hints.ai_socktype = SOCK_STREAM;
@@ -73,7 +74,7 @@ class host_lookups {
   }
 
   base::mutex mutex_;
-  std::map<std::string, std::future<host_addresses>> questions_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, std::future<host_addresses>> lookups_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::stores

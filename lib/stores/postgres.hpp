@@ -17,7 +17,7 @@
 
 namespace lifering::stores {
 
-/// Throws std::system_error unless libpq can read the text. `store` is such as "the lease store".
+/// Throws std::system_error unless libpq can parse the text. `store` names the store in the error.
 inline void check_connection_string(const std::string& text, const std::string& store) {
   // libpq's own message may quote the password.
   if (postgres_options(PQconninfoParse(text.c_str(), nullptr), PQconninfoFree)) return;
@@ -26,7 +26,7 @@ inline void check_connection_string(const std::string& text, const std::string& 
                        "; write it as \"host=db dbname=shop\" or as \"postgresql://db/shop\""});
 }
 
-/// Throws std::system_error unless the name can stand in a statement as it is.
+/// Throws std::system_error unless the name is safe to use in SQL without quoting.
 inline void check_table_name(std::string_view name, const std::string& store) {
   const auto is_identifier = [](std::string_view word) {
     return !word.empty() && (word[0] < '0' || word[0] > '9') &&
@@ -43,26 +43,27 @@ inline void check_table_name(std::string_view name, const std::string& store) {
 struct postgres_answer {
   std::string state{};  ///< The SQLSTATE, if a statement has failed.
   std::string error{};  ///< Empty if all statements have succeeded, and have been committed.
-  postgres_result last{nullptr, PQclear};  ///< Of the last statement.
+  postgres_result last{nullptr, PQclear};  ///< The result of the last statement.
 
   int rows() const { return PQntuples(last.get()); }
-  /// It lasts as long as this object. NULL is empty.
+  /// The text of one field, which is valid as long as this object. NULL gives an empty text.
   std::string_view at(int row, int column) const {
     return {PQgetvalue(last.get(), row, column),
             static_cast<std::size_t>(PQgetlength(last.get(), row, column))};
   }
 };
 
-/// Its functions return the error of a statement. They throw a store_error if the connection breaks
-/// or the deadline passes, and the connection can't be used after that. It is not thread-safe.
+/// One connection, which is not thread-safe. The error of a statement is returned. If the
+/// connection breaks or the deadline passes, a store_error is thrown, and the connection is
+/// unusable.
 class postgres_connection {
  public:
   postgres_connection(postgres_connector& connector, deadline_type deadline)
-      : link_(connector.connect(deadline)) {}
+      : handle_(connector.connect(deadline)) {}
 
   /// Runs the statements as one transaction, in one round trip. The results are text.
   postgres_answer query(const std::string& statements, deadline_type deadline) {
-    return finish(PQsendQuery(link_.get(), statements.c_str()), deadline);
+    return finish(PQsendQuery(handle_.get(), statements.c_str()), deadline);
   }
 
   /// Runs one statement, which is prepared on its first use if is_direct(). Parameters and results
@@ -79,29 +80,29 @@ class postgres_connection {
       sizes.push_back(static_cast<int>(each.size()));
     }
     if (!is_direct(deadline)) {
-      return finish(PQsendQueryParams(link_.get(), statement.c_str(), count, nullptr, values.data(),
-                                      sizes.data(), formats.data(), binary),
+      return finish(PQsendQueryParams(handle_.get(), statement.c_str(), count, nullptr,
+                                      values.data(), sizes.data(), formats.data(), binary),
                     deadline);
     }
     auto prepared = names_.find(statement);
     if (prepared == names_.end()) {
       const std::string name = "lifering_" + std::to_string(names_.size());
       postgres_answer got = finish(
-          PQsendPrepare(link_.get(), name.c_str(), statement.c_str(), count, nullptr), deadline);
+          PQsendPrepare(handle_.get(), name.c_str(), statement.c_str(), count, nullptr), deadline);
       if (!got.error.empty()) return got;
       prepared = names_.emplace(statement, name).first;
     }
-    return finish(PQsendQueryPrepared(link_.get(), prepared->second.c_str(), count, values.data(),
+    return finish(PQsendQueryPrepared(handle_.get(), prepared->second.c_str(), count, values.data(),
                                       sizes.data(), formats.data(), binary),
                   deadline);
   }
 
-  /// Whether the session is ours alone. A pooler makes up the process id that it gives at login.
+  /// Whether we are connected without a pooler, which would report a made-up process id at login.
   /// The first call asks the server.
   bool is_direct(deadline_type deadline) {
     if (!is_direct_) {
       const postgres_answer got = query("SELECT pg_backend_pid()", deadline);
-      is_direct_ = got.rows() == 1 && got.at(0, 0) == std::to_string(PQbackendPID(link_.get()));
+      is_direct_ = got.rows() == 1 && got.at(0, 0) == std::to_string(PQbackendPID(handle_.get()));
     }
     return *is_direct_;
   }
@@ -109,30 +110,30 @@ class postgres_connection {
   /// Whether nothing has been sent since the login.
   bool is_new() const { return is_new_; }
 
-  /// Between two statements, a server has something to say only when it closes the connection.
+  /// A server sends data between two statements only when it closes the connection.
   bool is_open() const {
-    pollfd socket{PQsocket(link_.get()), POLLIN, 0};
+    pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
     return ::poll(&socket, 1, 0) == 0;
   }
 
   /// Throws a store_error that names the server.
   [[noreturn]] void fail(errc code, const std::string& reason) const {
-    throw store_error{code, "PostgreSQL at " + server_of(link_) + ": " + reason};
+    throw store_error{code, "PostgreSQL at " + server_of(handle_) + ": " + reason};
   }
 
  private:
   /// `was_sent` is the result of one of libpq's functions PQsend...().
   postgres_answer finish(int was_sent, deadline_type deadline) {
     is_new_ = false;
-    if (was_sent == 0) fail_link();
-    for (int more = 0; (more = PQflush(link_.get())) != 0; await(POLLIN | POLLOUT, deadline)) {
-      if (more < 0) fail_link();
+    if (was_sent == 0) fail_connection();
+    for (int more = 0; (more = PQflush(handle_.get())) != 0; await(POLLIN | POLLOUT, deadline)) {
+      if (more < 0) fail_connection();
     }
     postgres_answer got;
-    for (;;) {  // Up to the last result, because rows can arrive before the commit has failed.
-      while (PQisBusy(link_.get()) != 0)
+    for (;;) {  // Read all results, because rows can arrive before the commit fails.
+      while (PQisBusy(handle_.get()) != 0)
         await(POLLIN, deadline);
-      PGresult* const part = PQgetResult(link_.get());
+      PGresult* const part = PQgetResult(handle_.get());
       if (part == nullptr) return got;
       got.last.reset(part);
       const ExecStatusType status = PQresultStatus(part);
@@ -145,19 +146,20 @@ class postgres_connection {
   }
 
   void await(short events, deadline_type deadline) {
-    pollfd socket{PQsocket(link_.get()), events, 0};
-    if (socket.fd < 0) fail_link();
+    pollfd socket{PQsocket(handle_.get()), events, 0};
+    if (socket.fd < 0) fail_connection();
     if (::poll(&socket, 1, milliseconds_until(deadline)) == 0)
       fail(errc::timed_out, "it has not answered in time");
-    if (PQconsumeInput(link_.get()) == 0) fail_link();
+    if (PQconsumeInput(handle_.get()) == 0) fail_connection();
   }
 
-  [[noreturn]] void fail_link() const {
-    fail(errc::unreachable, first_line(PQerrorMessage(link_.get())));
+  [[noreturn]] void fail_connection() const {
+    fail(errc::unreachable, first_line(PQerrorMessage(handle_.get())));
   }
 
-  const postgres_link link_;
-  std::map<std::string, std::string> names_;  ///< Of the prepared statements, by their text.
+  const postgres_handle handle_;
+  /// The names of the prepared statements, by their text.
+  std::map<std::string, std::string> names_;
   std::optional<bool> is_direct_;
   bool is_new_ = true;
 };

@@ -19,23 +19,23 @@
 
 namespace lifering::stores {
 
-using postgres_link = std::unique_ptr<PGconn, decltype(&PQfinish)>;
+using postgres_handle = std::unique_ptr<PGconn, decltype(&PQfinish)>;
 using postgres_options = std::unique_ptr<PQconninfoOption, decltype(&PQconninfoFree)>;
 using postgres_result = std::unique_ptr<PGresult, decltype(&PQclear)>;
 
-inline std::string server_of(const postgres_link& link) {
+inline std::string server_of(const postgres_handle& link) {
   const char* const host = PQhost(link.get());
   const char* const port = PQport(link.get());
   return std::string(host != nullptr ? host : "") + " port " + (port != nullptr ? port : "");
 }
 
-/// It is thread-safe.
+/// Opens connections to the writable server among those of a connection string. It is thread-safe.
 class postgres_connector {
  public:
   explicit postgres_connector(std::string connection) : connection_(std::move(connection)) {}
 
   /// Returns a connection that doesn't block, or throws a store_error that names every server.
-  postgres_link connect(deadline_type deadline) {
+  postgres_handle connect(deadline_type deadline) {
     std::deque<server> waiting = servers();
     std::vector<attempt> running;
     std::string errors;
@@ -44,7 +44,7 @@ class postgres_connector {
       if (!waiting.empty() && milliseconds_until(next_start) == 0) {
         running.push_back(begin(waiting.front()));
         waiting.pop_front();
-        next_start = deadline_after(head_start);
+        next_start = deadline_after(attempt_delay);
       } else {
         await(running, waiting.empty() ? deadline : std::min(deadline, next_start));
       }
@@ -73,11 +73,11 @@ class postgres_connector {
   }
 
  private:
-  static constexpr std::chrono::milliseconds head_start{250};
+  static constexpr std::chrono::milliseconds attempt_delay{250};
 
-  /// An empty text leaves the choice to libpq.
+  /// One server to try. For an empty field, libpq uses its default.
   struct server {
-    std::size_t position = 0;  ///< In the list of hosts.
+    std::size_t position = 0;  ///< Its index in the connection string's list of hosts.
     std::string host{};
     std::string address{};
     std::string port{};
@@ -85,16 +85,16 @@ class postgres_connector {
 
   struct attempt {
     server at;
-    postgres_link link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
+    postgres_handle link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
     PostgresPollingStatusType state = PGRES_POLLING_WRITING;
-    bool is_ready = false;   ///< Its socket has the event that `state` names.
-    bool has_asked = false;  ///< It has logged in, and waits for the answer to a first query.
+    bool is_ready = false;        ///< Its socket has the event that `state` names.
+    bool has_sent_query = false;  ///< It has logged in, and waits for the answer to a first query.
     std::string error{};
 
     std::string name() const { return link ? server_of(link) : at.host; }
   };
 
-  postgres_link start(const server& at, const char* ssl_mode = "") const {
+  postgres_handle start(const server& at, const char* ssl_mode = "") const {
     // A later value overrides an earlier one, unless it is empty.
     const char* const names[] = {"target_session_attrs",
                                  "fallback_application_name",
@@ -115,10 +115,10 @@ class postgres_connector {
     return {PQconnectStartParams(names, values, 1), PQfinish};
   }
 
-  /// Beginning with the one that was used last.
+  /// The servers of the connection string, beginning with the one that was used last.
   std::deque<server> servers() const {
-    // libpq shows what the string, the environment and a service file add up to only for a
-    // connection. With an invalid option, that fails before it has touched the network.
+    // libpq merges the string, the environment and a service file only when it starts a connection.
+    // With an invalid sslmode, that connection fails before it touches the network.
     const postgres_options options(PQconninfo(start({}, "invalid").get()), PQconninfoFree);
     std::deque<server> found(1);
     const auto read = [&](const PQconninfoOption& option, std::string server::*field) {
@@ -153,8 +153,8 @@ class postgres_connector {
     return made;
   }
 
-  /// A name's attempt ends with the answer from DNS. Each address then gets an attempt of its own,
-  /// since libpq would stay with a silent one.
+  /// Ends the attempt for a host name once DNS has answered, and queues an attempt for each
+  /// address. libpq itself would keep waiting for a silent address.
   void look_up(attempt& named, std::deque<server>& waiting) {
     const std::optional<host_addresses> found = lookups_.take(named.at.host);
     if (!found) return;
@@ -165,7 +165,7 @@ class postgres_connector {
     named.error = found->error;
   }
 
-  /// Waits until an attempt can go on.
+  /// Waits until the socket of some attempt is ready, or until `limit`.
   static void await(std::vector<attempt>& running, deadline_type limit) {
     std::vector<pollfd> sockets;
     for (const attempt& each : running) {
@@ -178,18 +178,18 @@ class postgres_connector {
       running[i].is_ready = sockets[i].revents != 0;
   }
 
-  /// A pooler such as PgBouncer answers a login by itself, even if its server is dead or has become
-  /// read-only. So where there is a choice, only the answer to a query counts.
-  static void advance(attempt& each, bool has_rivals) {
+  /// A pooler such as PgBouncer answers a login by itself, even if its server is dead or read-only.
+  /// So if there are other servers to try, an attempt succeeds only when it has answered a query.
+  static void advance(attempt& each, bool has_other_servers) {
     PGconn* const link = each.link.get();
     each.is_ready = false;
-    if (!each.has_asked) {
+    if (!each.has_sent_query) {
       each.state = PQconnectPoll(link);
       if (each.state != PGRES_POLLING_OK) return;
-      each.has_asked = has_rivals;
-      if (has_rivals) each.state = PGRES_POLLING_READING;
+      each.has_sent_query = has_other_servers;
+      if (has_other_servers) each.state = PGRES_POLLING_READING;
       if (PQsetnonblocking(link, 1) != 0 ||
-          (has_rivals && PQsendQuery(link, "SHOW transaction_read_only") == 0))
+          (has_other_servers && PQsendQuery(link, "SHOW transaction_read_only") == 0))
         each.state = PGRES_POLLING_FAILED;
       return;
     }

@@ -1,4 +1,4 @@
-// What all clients of a store share: deadlines, errors, and the rule for their connections.
+// What the clients of all stores share: deadlines, errors, and a pool of connections.
 #pragma once
 
 #include <algorithm>
@@ -32,14 +32,14 @@ inline deadline_type deadline_after(std::chrono::milliseconds timeout) {
   return std::chrono::steady_clock::now() + timeout;
 }
 
-/// Rounded up, and 0 if the deadline has passed.
+/// The time until the deadline, rounded up. It is 0 if the deadline has passed.
 inline int milliseconds_until(deadline_type deadline) {
   const auto left =
       std::chrono::ceil<std::chrono::milliseconds>(deadline - std::chrono::steady_clock::now());
   return static_cast<int>(std::clamp<std::int64_t>(left.count(), 0, INT_MAX));
 }
 
-/// Ends a call of a store with an error. The stores throw it inside, and return it as a result.
+/// The exception that ends a call of a store. as_result() turns it into the call's result.
 struct store_error {
   std::error_code code;
   std::string message;
@@ -52,9 +52,9 @@ auto as_result(Work work) -> result<decltype(work())> try {
   return {{error.code, error.message}, {}};
 }
 
-/// The connections to a store that no call is using. Each call has a connection to itself, so it
-/// never waits for another call. After any failure, a timeout included, the store begins afresh:
-/// with new addresses, a new connection and a new login. It is thread-safe.
+/// The idle connections to a store. Each call has a connection to itself, so it never waits for
+/// another call. After any failure or timeout, the next call looks up the addresses, connects and
+/// logs in again. It is thread-safe.
 template <class Connection>
 class connection_pool {
  public:
@@ -62,14 +62,15 @@ class connection_pool {
   /// from `arguments`. If `work` throws, its connection and all idle ones are closed.
   template <class Work, class... Arguments>
   auto use(Work work, Arguments&&... arguments) {
-    std::unique_ptr<Connection> mine = take();
-    while (mine && !mine->is_open())
-      mine = take();
-    if (!mine) mine = std::make_unique<Connection>(std::forward<Arguments>(arguments)...);
+    std::unique_ptr<Connection> connection = take();
+    while (connection && !connection->is_open())
+      connection = take();
+    if (!connection)
+      connection = std::make_unique<Connection>(std::forward<Arguments>(arguments)...);
     try {
-      auto outcome = work(*mine);
+      auto outcome = work(*connection);
       const base::unique_lock lock(mutex_);
-      idle_.push_back(std::move(mine));
+      idle_.push_back(std::move(connection));
       return outcome;
     } catch (...) {
       const base::unique_lock lock(mutex_);

@@ -1,6 +1,6 @@
-// The member that has taken a request. It alone repeats the request, until an answer or the
-// deadline, so attempts can't multiply. It has no thread and no clock. lib/protocols.md has the
-// rules.
+// The state machine of the member that has received a request from the application. Only this
+// member repeats the request, until an answer or the deadline, so attempts can't multiply. It uses
+// no thread and no clock. lib/protocols.md has the rules.
 #pragma once
 
 #include <chrono>
@@ -22,26 +22,29 @@ namespace lifering::tenants_detail {
 using base::time_point;
 using std::chrono::milliseconds;
 
-/// How long an attempt may be silent before the next one is made beside it.
-inline constexpr milliseconds attempt_time{1000};
+/// If an attempt gets no reply for this long, another attempt is made in parallel.
+inline constexpr milliseconds attempt_timeout{1000};
 
-/// What a request counts against `tenants_options::queue_max`.
-inline std::size_t weight_of(const request& asked) {
+/// The bytes that a request counts against `tenants_options::queue_max`.
+inline std::size_t queued_size_of(const request& asked) {
   return asked.body.size() + 1024;
 }
 
-/// What the application gets for a reply that ends its request.
-result<std::string> ending_of(reply last);
+/// Converts the final reply to a request into the result for the application.
+result<std::string> result_of(reply last);
 
 class caller {
  public:
   struct attempt {
-    std::string address;  ///< Empty for this member, which serves it or names the holder.
+    /// The member to send to. Empty means this member, which serves the request or names the
+    /// holder.
+    std::string address;
     request asked;
   };
   struct effects {
     std::vector<attempt> attempts;
-    std::vector<std::pair<std::uint64_t, result<std::string>>> endings;  ///< By number.
+    /// The requests that have ended, by their numbers.
+    std::vector<std::pair<std::uint64_t, result<std::string>>> results;
   };
 
   /// No other caller may ever have the same `id`.
@@ -49,10 +52,11 @@ class caller {
 
   /// Returns the request's number, and makes its first attempt, which goes to this member.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);
-  /// Takes what has come back from `address` for that request, however late. It makes no attempt.
-  void heard(std::uint64_t number, const std::string& address, reply got, time_point now);
+  /// Handles a reply from `address` to that request, however late. The next attempt waits for
+  /// advance().
+  void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
   /// Ends the request, unless it has ended.
-  void end(std::uint64_t number, result<std::string> ending);
+  void end(std::uint64_t number, result<std::string> outcome);
   /// Makes the attempts that are due, and ends the requests whose time is over.
   void advance(time_point now);
 
@@ -60,27 +64,30 @@ class caller {
   effects& out() { return out_; }
 
  private:
+  /// A holder's ticket, and when we received it.
   struct dated_ticket {
     ticket given{};
     time_point received{};
   };
+  /// A request that has not ended yet.
   struct call {
     request asked;
     time_point deadline;
     time_point due{};
-    std::string address{};  ///< Of the next attempt.
-    unsigned hops = 0;      ///< Attempts in a row that have followed a reply at once.
+    std::string address{};  ///< Where the next attempt goes.
+    unsigned hops = 0;      ///< How many attempts in a row have followed a reply without a pause.
     unsigned failures = 0;
-    std::string trouble{};
+    std::string last_error{};
   };
+  /// The pending requests for one tenant: which receipt slots they use, and their size.
   struct queue {
     std::vector<bool> slots;
     std::size_t bytes = 0;
   };
 
-  void make_attempt(call& open, time_point now);
-  void schedule(call& open, time_point due, std::string address);
-  static void use_ticket(call& open, const dated_ticket& latest);
+  void make_attempt(call& pending, time_point now);
+  void schedule(call& pending, time_point due, std::string address);
+  static void use_ticket(call& pending, const dated_ticket& latest);
 
   const std::uint64_t id_;
   const std::size_t queue_max_;

@@ -1,7 +1,7 @@
 // Encrypts and authenticates messages with XChaCha20-Poly1305, under a key that is derived from the
-// cluster's. Without one the key is all zeros, which still tells a message from anything else.
+// cluster's encryption key. Without an encryption key it uses zeros, which still detects junk.
 //
-// A message is the key's id with its size in front, the nonce, and the ciphertext with its tag.
+// A message is the encryption key's id with its size in front, the nonce, the ciphertext and a tag.
 #pragma once
 
 #include <sodium.h>
@@ -80,7 +80,7 @@ class envelope {
     return id.empty() || keys_->derive(id, "tenants", key.bytes);
   }
 
-  /// It differs by direction, so that a request that comes back is not taken for its reply.
+  /// The associated data. It differs by direction, so that an echoed request can't pass as a reply.
   template <class Message>
   std::string scope_of() const {
     return scope_ + (std::is_same_v<Message, request> ? '>' : '<');

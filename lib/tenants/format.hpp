@@ -16,36 +16,39 @@ namespace lifering::tenants_detail {
 
 inline constexpr std::uint64_t format_version = 1;
 
-/// A holder's permission to send it changes. Every reply of a holder carries one.
+/// A holder's permission to send changes to it. Every reply of a holder carries a ticket.
 struct ticket {
-  std::uint64_t copy = 0;      ///< Names one load of the tenant. 0 means that there is no ticket.
+  /// A random id for each time the tenant is loaded. 0 means no ticket.
+  std::uint64_t load_id = 0;
   std::uint64_t sequence = 0;  ///< A value that record::sequence has had in the store.
   std::uint64_t time = 0;      ///< In milliseconds of the holder's monotonic clock.
 
-  static auto fields(auto& self) { return std::tie(self.copy, self.sequence, self.time); }
+  static auto fields(auto& self) { return std::tie(self.load_id, self.sequence, self.time); }
 };
 
 enum class operation : std::uint8_t { read, change, erase, count_ };
 
 struct request {
-  operation what = operation::read;
+  operation type = operation::read;
   std::string key{};
   std::string body{};
   std::string idempotency_key{};
   std::uint64_t caller = 0;  ///< Random for each `tenants` object.
   std::uint64_t number = 0;  ///< Rises with each request of that caller.
-  std::uint64_t slot = 0;    ///< No other open change of that caller for this key has it.
-  /// The copy that may apply it; the sequence of its first ticket; its deadline at that copy.
-  ticket permit{};
+  /// Where its receipt is stored. The caller's pending changes of one key differ in this.
+  std::uint64_t slot = 0;
+  /// The ticket for a change. Its `sequence` is that of the request's first ticket, and its `time`
+  /// is the request's deadline on the holder's clock.
+  ticket change_ticket{};
 
   static auto fields(auto& self) {
-    return std::tie(self.what, self.key, self.body, self.idempotency_key, self.caller, self.number,
-                    self.slot, self.permit);
+    return std::tie(self.type, self.key, self.body, self.idempotency_key, self.caller, self.number,
+                    self.slot, self.change_ticket);
   }
 };
 
-enum class outcome : std::uint8_t {
-  // These end the request. The text is its answer, or the message of its error.
+enum class reply_type : std::uint8_t {
+  // These end the request. reply::text is the answer, or the error message.
   answered,
   rejected,
   too_large,
@@ -54,46 +57,48 @@ enum class outcome : std::uint8_t {
   forgotten,
   // These lead to another attempt.
   needs_ticket,
-  elsewhere,  ///< The text is the holder's address.
-  again,      ///< The text is the reason.
+  redirect,  ///< The text is the holder's address.
+  retry,     ///< The text is the reason.
   // An earlier attempt is still waiting at the holder, and will get the reply.
-  under_way,
+  in_progress,
   count_
 };
 
 struct reply {
-  outcome what = outcome::again;
+  reply_type type = reply_type::retry;
   std::string text{};
-  ticket offer{};
+  ticket new_ticket{};
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
 
   static auto fields(auto& self) {
-    return std::tie(self.what, self.text, self.offer, self.caller, self.number);
+    return std::tie(self.type, self.text, self.new_ticket, self.caller, self.number);
   }
 };
 
 /// The stored answer to a change.
 struct receipt {
-  std::uint64_t request = 0;   ///< Its number in a slot, or its hash under an idempotency key.
-  std::uint64_t sequence = 0;  ///< Of the record that had it first.
-  std::uint64_t clock = 0;     ///< record::clock at that time.
-  std::uint64_t wall = 0;      ///< The holder's wall clock at that time.
-  outcome what = outcome::answered;
+  std::uint64_t request = 0;   ///< The request's number, or in record::by_key the hash of its body.
+  std::uint64_t sequence = 0;  ///< record::sequence of the save that first stored this receipt.
+  std::uint64_t clock = 0;     ///< record::clock when the change was applied.
+  std::uint64_t wall = 0;      ///< The holder's wall clock when the change was applied.
+  reply_type type = reply_type::answered;
   std::string text{};
 
   static auto fields(auto& self) {
-    return std::tie(self.request, self.sequence, self.clock, self.wall, self.what, self.text);
+    return std::tie(self.request, self.sequence, self.clock, self.wall, self.type, self.text);
   }
 };
 using receipts = std::map<std::string, receipt>;
 
+/// What the state store keeps for one tenant.
 struct record {
   std::uint64_t sequence = 0;  ///< Counts the saves.
-  std::uint64_t horizon = 0;   ///< The greatest sequence of a receipt that `by_slot` has dropped.
-  std::uint64_t clock = 0;     ///< The milliseconds that the tenant has spent in memory.
-  receipts by_slot{};          ///< By caller and slot.
-  receipts by_key{};           ///< By idempotency key.
+  /// The greatest sequence of any receipt that was dropped from `by_slot`.
+  std::uint64_t horizon = 0;
+  std::uint64_t clock = 0;  ///< The milliseconds that the tenant has spent in memory.
+  receipts by_slot{};       ///< By caller and slot.
+  receipts by_key{};        ///< By idempotency key.
   std::string state{};
 
   static auto fields(auto& self) {
@@ -101,6 +106,7 @@ struct record {
   }
 };
 
+/// Appends the encoding of a value to `out`.
 template <class Value>
 void put(std::string& out, const Value& value) {
   if constexpr (std::is_same_v<Value, std::string>) {

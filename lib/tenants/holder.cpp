@@ -11,12 +11,12 @@
 namespace lifering::tenants_detail {
 namespace {
 
-/// A receipt in a slot lasts a minute in memory. A tenant that is seldom there would collect them,
-/// so they also go after a day by the wall clock, or after a minute if they have reached their
-/// limit. The horizon makes all of that safe.
-constexpr std::uint64_t slot_time = 60'000;
-constexpr std::uint64_t slot_wall_time = 24 * 3600'000;
-constexpr const char* lease_is_over = "the holder's lease has run out";
+/// A receipt in a slot is dropped after the tenant has spent a minute in memory. A tenant that is
+/// seldom in memory would collect receipts, so they are also dropped after a day by the wall clock,
+/// or after a minute if they have reached answers_max. record::horizon makes dropping them safe.
+constexpr std::uint64_t receipt_lifetime = 60'000;
+constexpr std::uint64_t receipt_wall_lifetime = 24 * 3600'000;
+constexpr const char* lease_ended_text = "the holder's lease has run out";
 
 std::uint64_t size_of(const receipts::value_type& each) {
   return each.first.size() + each.second.text.size() + 32;
@@ -29,19 +29,20 @@ std::uint64_t size_of(const receipts& all) {
   return bytes;
 }
 
-std::uint64_t fingerprint_of(const request& asked) {
-  if (asked.what == operation::erase) return 0;
+std::uint64_t hash_of_body(const request& asked) {
+  if (asked.type == operation::erase) return 0;
   return (std::uint64_t{asked.body.size()} + 1) << 32 | crc32(asked.body);
 }
 
-reply too_large(const std::string& what, std::size_t size, const char* option, std::size_t limit) {
-  return {outcome::too_large, what + " would have " + std::to_string(size) + " bytes, and " +
-                                  option + " is " + std::to_string(limit)};
+reply too_large(const std::string& subject, std::size_t size, const char* option,
+                std::size_t limit) {
+  return {reply_type::too_large, subject + " would have " + std::to_string(size) + " bytes, and " +
+                                     option + " is " + std::to_string(limit)};
 }
 
 }  // namespace
 
-bool mark::is_lost_in(const state_record& found) const {
+bool record_version::is_lost_in(const state_record& found) const {
   if (version == 0 || found.version == version) return false;
   const auto content = decode<record>(found.bytes);
   return found.version == 0 || (content && content->sequence <= sequence);
@@ -49,52 +50,53 @@ bool mark::is_lost_in(const state_record& found) const {
 
 // --- Inputs ---
 
-std::optional<reply> holder::read_at_once(std::string_view body, const circumstances& now) const {
+std::optional<reply> holder::read_at_once(std::string_view body, const member_snapshot& now) const {
   return now.is_held && is_current(now) ? std::optional(read(body)) : std::nullopt;
 }
 
-holder::need holder::begin(std::vector<request> batch, const circumstances& now) {
+holder::need holder::begin(std::vector<request> batch, const member_snapshot& now) {
   batch_ = std::move(batch);
   rollbacks_at_begin_ = now.rollbacks;
   return now.is_held && !is_current(now) ? need::load : run_batch(now);
 }
 
-holder::need holder::loaded(result<state_record> found, const circumstances& now) {
-  if (!found) return forget(notice::kind::store_error, found.message);
+holder::need holder::loaded(result<state_record> found, const member_snapshot& now) {
+  if (!found) return fail_and_unload(notice::kind::store_error, found.message);
   if (known_.is_lost_in(found.value)) notices_.push_back({notice::kind::rollback, "", rollbacks_});
   known_.version = found.value.version;
   stored_ = std::move(found.value.bytes);
   if (const result<> restored = base::run_catching([&] { restore(); }); !restored) {
     known_.version = 0;
-    return forget(notice::kind::undecodable, restored.message);
+    return fail_and_unload(notice::kind::undecodable, restored.message);
   }
   known_.sequence = record_.sequence;
-  copy_ = rng_.next() | 1;
+  load_id_ = rng_.next() | 1;
   rollbacks_ = rollbacks_at_begin_;
   clock_offset_ = record_.clock - now.steady;
   return run_batch(now);
 }
 
-void holder::saved(const result<bool>& was_made, const circumstances& now) {
+void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
   std::string bytes = std::exchange(unsaved_, {});
   if (!was_made) {
-    forget(notice::kind::store_error, was_made.message);
+    fail_and_unload(notice::kind::store_error, was_made.message);
   } else if (!was_made.value) {
-    forget(notice::kind::conflict, "its record is locked, or somebody else has changed it");
+    fail_and_unload(notice::kind::conflict,
+                    "its record is locked, or somebody else has changed it");
   } else {
     stored_ = std::move(bytes);
     known_.sequence = record_.sequence;
     known_.version = new_version_;
     notices_.push_back({notice::kind::saved});
-    // Otherwise a successor may have loaded before this save, and its reads would miss the changes.
-    now.is_held ? conclude(now) : refuse_all(outcome::again, lease_is_over);
+    // Without the lease, a successor may have loaded before this save, and would miss the changes.
+    now.is_held ? finish_batch(now) : refuse_all(reply_type::retry, lease_ended_text);
   }
 }
 
 // --- A batch ---
 
-holder::need holder::run_batch(const circumstances& now) {
-  if (!now.is_held) return refuse_all(outcome::again, lease_is_over);
+holder::need holder::run_batch(const member_snapshot& now) {
+  if (!now.is_held) return refuse_all(reply_type::retry, lease_ended_text);
   // Encoding after each change would be slow, so we do that only to find and undo one that fails.
   pass quick{now, batch_.size() == 1};
   pass careful{now, true};
@@ -104,8 +106,8 @@ holder::need holder::run_batch(const circumstances& now) {
     restore();
     run(careful);
   });
-  if (!ran) return forget(notice::kind::undecodable, ran.message);
-  if (!(quick.has_failed ? careful : quick).has_receipts) return conclude(now);
+  if (!ran) return fail_and_unload(notice::kind::undecodable, ran.message);
+  if (!(quick.has_failed ? careful : quick).has_receipts) return finish_batch(now);
   record_.sequence = known_.sequence + 1;
   unsaved_ = encode(record_);
   new_version_ = static_cast<std::int64_t>(rng_.next() >> 1 | 1);
@@ -114,10 +116,10 @@ holder::need holder::run_batch(const circumstances& now) {
 
 void holder::run(pass& current) {
   replies_.clear();
-  if (std::ranges::any_of(batch_, [](const request& each) { return each.what != operation::read; }))
+  if (std::ranges::any_of(batch_, [](const request& each) { return each.type != operation::read; }))
     drop_old_receipts(current);
   for (const request& asked : batch_) {
-    replies_.push_back(asked.what == operation::read ? read(asked.body) : serve(asked, current));
+    replies_.push_back(asked.type == operation::read ? read(asked.body) : serve(asked, current));
     if (current.has_failed) return;
   }
   current.has_failed = current.has_changes && encode_state(current);
@@ -130,15 +132,15 @@ reply holder::serve(const request& asked, pass& current) {
   const auto before = record_.by_slot.find(slot);
   const bool has_slot = before != record_.by_slot.end();
   if (has_slot && before->second.request == asked.number)
-    return {before->second.what, before->second.text};
+    return {before->second.type, before->second.text};
   if (has_slot && before->second.request > asked.number)
-    return {outcome::again, "its caller has finished with it"};
-  if (asked.permit.copy != copy_ || asked.permit.time <= current.now.steady)
-    return {outcome::needs_ticket};
-  if (asked.permit.sequence < record_.horizon)
-    return {outcome::forgotten, "the change is so old that its answer may have been dropped"};
+    return {reply_type::retry, "its caller has finished with it"};
+  if (asked.change_ticket.load_id != load_id_ || asked.change_ticket.time <= current.now.steady)
+    return {reply_type::needs_ticket};
+  if (asked.change_ticket.sequence < record_.horizon)
+    return {reply_type::forgotten, "the change is so old that its answer may have been dropped"};
   const std::uint64_t other_slots = current.bytes_by_slot - (has_slot ? size_of(*before) : 0);
-  if (other_slots >= options_.answers_max && asked.what != operation::erase) return full();
+  if (other_slots >= options_.answers_max && asked.type != operation::erase) return receipts_full();
 
   // Every outcome gets a receipt, since a repeat of the request might otherwise have another.
   const reply made = execute(asked, current);
@@ -153,49 +155,49 @@ reply holder::serve(const request& asked, pass& current) {
 reply holder::execute(const request& asked, pass& current) {
   const std::string& name = asked.idempotency_key;
   const auto apply = [&] {
-    return asked.what == operation::erase ? erase(current) : change(asked, current);
+    return asked.type == operation::erase ? erase(current) : change(asked, current);
   };
   if (name.empty()) return apply();
   if (const auto first = record_.by_key.find(name); first != record_.by_key.end()) {
-    if (first->second.what == outcome::forgotten || first->second.request == fingerprint_of(asked))
-      return {first->second.what, first->second.text};
-    return {outcome::rejected,
+    if (first->second.type == reply_type::forgotten || first->second.request == hash_of_body(asked))
+      return {first->second.type, first->second.text};
+    return {reply_type::rejected,
             "the idempotency key " + base::quoted(name) + " was used for another request"};
   }
-  if (current.bytes_by_key >= options_.answers_max) return full();
+  if (current.bytes_by_key >= options_.answers_max) return receipts_full();
   const reply made = apply();
-  const auto kept = record_.by_key.emplace(name, receipt_for(fingerprint_of(asked), made, current));
+  const auto kept = record_.by_key.emplace(name, receipt_for(hash_of_body(asked), made, current));
   current.bytes_by_key += size_of(*kept.first);
   return made;
 }
 
 receipt holder::receipt_for(std::uint64_t asked, const reply& made, const pass& current) const {
-  return {asked, known_.sequence + 1, record_.clock, current.now.wall, made.what, made.text};
+  return {asked, known_.sequence + 1, record_.clock, current.now.wall, made.type, made.text};
 }
 
-reply holder::full() const {
-  return {outcome::full, "the stored answers of " + base::quoted(known_.key) +
-                             " have reached answers_max, which is " +
-                             std::to_string(options_.answers_max) + "; try again later"};
+reply holder::receipts_full() const {
+  return {reply_type::full, "the stored answers of " + base::quoted(known_.key) +
+                                " have reached answers_max, which is " +
+                                std::to_string(options_.answers_max) + "; try again later"};
 }
 
 reply holder::read(std::string_view body) const {
-  reply made{outcome::answered};
+  reply made{reply_type::answered};
   const result<> ran = base::run_catching([&] { made.text = object_->read(body); });
-  return ran ? made : reply{outcome::rejected, ran.message};
+  return ran ? made : reply{reply_type::rejected, ran.message};
 }
 
 reply holder::change(const request& asked, pass& current) {
-  reply made{outcome::answered};
+  reply made{reply_type::answered};
   const result<> ran = base::run_catching([&] { made.text = object_->change(asked.body); });
-  if (!ran) made = {outcome::rejected, ran.message.substr(0, options_.request_max)};
+  if (!ran) made = {reply_type::rejected, ran.message.substr(0, options_.request_max)};
   if (made.text.size() > options_.request_max)
     made = too_large("the answer", made.text.size(), "request_max", options_.request_max);
   current.has_changes = !current.is_careful;
-  if (made.what == outcome::answered && current.is_careful)
+  if (made.type == reply_type::answered && current.is_careful)
     made = encode_state(current).value_or(made);
 
-  if (made.what == outcome::answered) return made;
+  if (made.type == reply_type::answered) return made;
   current.has_failed = !current.is_careful;
   if (current.is_careful) make_object();
   return made;
@@ -205,27 +207,30 @@ reply holder::erase(pass& current) {
   record_.state.clear();
   make_object();
   current.has_changes = false;
-  // The receipts stay without their content, so that a repeat isn't applied to the new tenant.
+  // The receipts stay, without their answers, so that a repeated change isn't applied to the new
+  // tenant.
   const auto blank = [](receipt& each) {
-    each.what = outcome::forgotten;
+    each.type = reply_type::forgotten;
     each.text.clear();
   };
   for (auto& [slot, each] : record_.by_slot) {
     if (!each.text.empty()) blank(each);
   }
-  // A fingerprint would give a short request away. That of an earlier erasure is 0.
+  // The hash would reveal a short request. The receipt of an earlier erasure has the hash 0, and
+  // stays.
   for (auto& [key, each] : record_.by_key) {
     if (std::exchange(each.request, 0) != 0) blank(each);
   }
-  return {outcome::answered};
+  return {reply_type::answered};
 }
 
-/// Returns the failure, if any.
+/// Encodes the tenant object into record::state. If that fails, returns the error reply.
 std::optional<reply> holder::encode_state(pass& current) {
   std::string state;
   const result<> ran = base::run_catching([&] { state = object_->encode(); });
-  if (!ran) return reply{outcome::rejected, ran.message.substr(0, options_.request_max)};
-  // A member with a greater limit may have stored it, and it must be able to shrink.
+  if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.request_max)};
+  // A member with a greater state_max may have stored the state, which must still be able to
+  // shrink.
   if (state.size() > std::max(options_.state_max, record_.state.size()))
     return too_large("the state", state.size(), "state_max", options_.state_max);
   record_.state = std::move(state);
@@ -236,11 +241,11 @@ std::optional<reply> holder::encode_state(pass& current) {
 void holder::drop_old_receipts(pass& current) {
   const std::uint64_t clock = record_.clock = current.now.steady + clock_offset_;
   const std::uint64_t wall = current.now.wall;
-  const std::uint64_t wall_time =
-      size_of(record_.by_slot) >= options_.answers_max ? slot_time : slot_wall_time;
+  const std::uint64_t wall_lifetime =
+      size_of(record_.by_slot) >= options_.answers_max ? receipt_lifetime : receipt_wall_lifetime;
   std::erase_if(record_.by_slot, [&](const auto& named) {
     const receipt& each = named.second;
-    const bool is_old = each.clock + slot_time <= clock || each.wall + wall_time <= wall;
+    const bool is_old = each.clock + receipt_lifetime <= clock || each.wall + wall_lifetime <= wall;
     if (is_old) record_.horizon = std::max(record_.horizon, each.sequence);
     return is_old;
   });
@@ -253,7 +258,7 @@ void holder::drop_old_receipts(pass& current) {
   current.bytes_by_key = size_of(record_.by_key);
 }
 
-/// Goes back to the stored record. Throws if that can't be decoded.
+/// Resets the memory to the stored record. Throws if that can't be decoded.
 void holder::restore() {
   auto content = known_.version == 0 ? record{} : decode<record>(stored_);
   if (!content) throw std::runtime_error("it is damaged, or a later version of lifering wrote it");
@@ -269,31 +274,32 @@ void holder::make_object() {
 
 // --- The end of a batch ---
 
-holder::need holder::conclude(const circumstances& now) {
+holder::need holder::finish_batch(const member_snapshot& now) {
   for (reply& each : replies_) {
-    each.offer = {copy_, known_.sequence, now.steady};
-    if (each.what == outcome::forgotten && each.text.empty())
+    each.new_ticket = {load_id_, known_.sequence, now.steady};
+    if (each.type == reply_type::forgotten && each.text.empty())
       each.text = "the tenant was erased after this change, and the answer with it";
   }
   batch_.clear();
   return need::nothing;
 }
 
-holder::need holder::refuse_all(outcome what, const std::string& text) {
-  replies_.assign(batch_.size(), {what, text});
+holder::need holder::refuse_all(reply_type type, const std::string& text) {
+  replies_.assign(batch_.size(), {type, text});
   batch_.clear();
   return need::nothing;
 }
 
-/// The memory may differ from the store, so nothing is answered from it again.
-holder::need holder::forget(notice::kind why, const std::string& text) {
-  copy_ = 0;
+/// Fails the batch. The memory may now differ from the store, so the next batch loads again.
+holder::need holder::fail_and_unload(notice::kind why, const std::string& text) {
+  load_id_ = 0;
   const bool is_undecodable = why == notice::kind::undecodable;
   notices_.push_back(
       {why, (is_undecodable ? "the state store has a record that can't be decoded, for "
                             : "the state store fails for ") +
                 base::quoted(known_.key) + ": " + text});
-  return refuse_all(is_undecodable ? outcome::undecodable : outcome::again, notices_.back().text);
+  return refuse_all(is_undecodable ? reply_type::undecodable : reply_type::retry,
+                    notices_.back().text);
 }
 
 }  // namespace lifering::tenants_detail

@@ -14,9 +14,9 @@ using namespace std::chrono_literals;
 using base::boot_time;
 
 constexpr milliseconds housekeeping_interval{250};
-constexpr milliseconds trouble_time{10'000};
+constexpr milliseconds trouble_shown_for{10'000};
 constexpr std::size_t batch_max = 256;
-constexpr const char* has_stopped = "this member has stopped serving tenants";
+constexpr const char* stopped_text = "this member has stopped serving tenants";
 
 }  // namespace
 
@@ -35,11 +35,11 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
           log_level::debug)) {}
 
 void shell::start(std::shared_ptr<lease_store> leases) {
-  // The first batch loads the tenant, and nothing acknowledged is only in memory. So a key needs no
-  // release, and its move never waits for more than its requests.
+  // The first batch loads the tenant, and every acknowledged change is already stored. So there is
+  // no `release` handler, and a move waits only for the running requests.
   const auto acquire = [this](const tenure& held) {
-    held.state() =
-        std::make_shared<seat>(holder(held.key(), options_, make_, base::rng(base::random_seed())));
+    held.state() = std::make_shared<held_tenant>(
+        holder(held.key(), options_, make_, base::rng(base::random_seed())));
   };
   keys_.emplace(cluster_, std::move(leases), ownership_handlers{.acquire = acquire},
                 ownership_options{.name = options_.name,
@@ -62,15 +62,15 @@ void shell::stop() {
   drive([this](time_point) LIFERING_REQUIRES(mutex_) {
     is_stopped_ = true;
     timer_wakeup_.notify_one();
-    for (const auto& [number, done] : open_)
-      caller_.end(number, {{errc::stopped, has_stopped}, {}});
+    for (const auto& [number, done] : result_handlers_)
+      caller_.end(number, {{errc::stopped, stopped_text}, {}});
   });
   timer_thread_ = {};
   callbacks_->flush();  // A callback may be making the next call, which uses `keys_`.
   extension(cluster_).detach(*this);
   keys_.reset();
-  for (unsigned left = 0; (left = turns_) != 0;)
-    turns_.wait(left);
+  for (unsigned left = 0; (left = running_batches_) != 0;)
+    running_batches_.wait(left);
   store_.stop();
   workers_.finish(0, std::chrono::years{1});
   callbacks_->flush();
@@ -78,7 +78,7 @@ void shell::stop() {
 
 // --- Our own requests ---
 
-/// Gives the caller an input, and carries out its effects.
+/// Passes an input to the state machine `caller_`, and performs the resulting effects.
 void shell::drive(auto input) {
   base::unique_lock lock(mutex_);
   input(boot_time());
@@ -87,10 +87,10 @@ void shell::drive(auto input) {
     timer_wakeup_.notify_one();
   }
   caller::effects effects = std::exchange(caller_.out(), {});
-  // Under the lock, so that stop() finds every callback either open or posted.
-  for (auto& [number, ending] : effects.endings) {
-    status_.timeouts += ending.error == errc::timed_out;
-    open_.extract(number).mapped()(std::move(ending));
+  // This happens under the lock, so that stop() finds every callback either pending or posted.
+  for (auto& [number, outcome] : effects.results) {
+    status_.timeouts += outcome.error == errc::timed_out;
+    result_handlers_.extract(number).mapped()(std::move(outcome));
   }
   lock.unlock();
 
@@ -100,17 +100,17 @@ void shell::drive(auto input) {
       continue;
     }
     const std::uint64_t number = each.asked.number;
-    const auto done = [this, number](reply got) { hear(number, "", std::move(got)); };
+    const auto done = [this, number](reply got) { handle_reply(number, "", std::move(got)); };
     serve(std::move(each.asked), done, number);
   }
 }
 
-std::function<void()> shell::begin(request asked, milliseconds timeout, ending_handler done) {
+std::function<void()> shell::begin(request asked, milliseconds timeout, result_handler done) {
   std::uint64_t number = 0;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
-    if (is_stopped_) return done({{errc::stopped, has_stopped}, {}});
+    if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
     number = caller_.begin(std::move(asked), timeout, now);
-    open_.emplace(number, std::move(done));
+    result_handlers_.emplace(number, std::move(done));
   });
   return [weak = weak_from_this(), number] {
     if (const auto self = weak.lock()) self->end(number, {errc::canceled, "the call was canceled"});
@@ -121,9 +121,10 @@ void shell::end(std::uint64_t number, const result<>& error) {
   drive([&](time_point) LIFERING_REQUIRES(mutex_) { caller_.end(number, {error, {}}); });
 }
 
-void shell::hear(std::uint64_t number, const std::string& address, reply got) {
-  drive([&](time_point now)
-            LIFERING_REQUIRES(mutex_) { caller_.heard(number, address, std::move(got), now); });
+void shell::handle_reply(std::uint64_t number, const std::string& address, reply got) {
+  drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
+    caller_.handle_reply(number, address, std::move(got), now);
+  });
 }
 
 void shell::send(const caller::attempt& made) {
@@ -133,10 +134,10 @@ void shell::send(const caller::attempt& made) {
     if (!self) return;
     auto got = self->envelope_.open<reply>(bytes);
     if (!got) {
-      got = {outcome::again,
+      got = {reply_type::retry,
              "no valid reply from " + address + ": " + base::escaped(bytes.substr(0, 200), "")};
     }
-    self->hear(number, address, *std::move(got));
+    self->handle_reply(number, address, *std::move(got));
   };
   const auto call = [&] { options_.send(made.address, envelope_.seal(made.asked), on_reply); };
   if (const result<> sent = base::run_catching(call); !sent) on_reply(sent.message);
@@ -176,7 +177,7 @@ void shell::receive(std::string_view message,
     made.number = number;
     done->complete(envelope_.seal(made));
   };
-  if (asked->what == operation::read) {
+  if (asked->type == operation::read) {
     if (auto made = read_at_once(asked->key, asked->body)) return answer(*std::move(made));
   }
   serve(*std::move(asked), std::move(answer), 0);
@@ -186,147 +187,151 @@ std::optional<reply> shell::read_at_once(std::string_view key, std::string_view 
   if (is_stopped_) return std::nullopt;
   const guard held = keys_->enter(key, 0ms).value.guard;
   if (!held) return std::nullopt;
-  const seat_ptr& its = held->get<seat_ptr>();
-  if (const base::unique_lock lock(its->mutex); std::exchange(its->has_turn, true))
+  const held_tenant_ptr& state = held->get<held_tenant_ptr>();
+  if (const base::unique_lock lock(state->mutex); std::exchange(state->is_busy, true))
     return std::nullopt;
-  auto made = its->machine.read_at_once(body, circumstances_of(held));
-  pass_turn(its);
-  if (made) count(held->key());
+  auto made = state->machine.read_at_once(body, snapshot_for(held));
+  start_next_batch(state);
+  if (made) call_on_request(held->key());
   return made;
 }
 
-void shell::serve(request asked, reply_handler done, std::uint64_t own) {
-  if (is_stopped_) return done({outcome::again, has_stopped});
+void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
+  if (is_stopped_) return done({reply_type::retry, stopped_text});
   const std::string key = asked.key;
-  keys_->enter(key, attempt_time - 100ms,
-               [self = shared_from_this(), own, asked = std::move(asked),
+  keys_->enter(key, attempt_timeout - 100ms,
+               [self = shared_from_this(), own_number, asked = std::move(asked),
                 done = std::move(done)](result<entry> entered) mutable {
                  auto& [held, other] = entered.value;
-                 if (self->is_stopped_) return done({outcome::again, has_stopped});
+                 if (self->is_stopped_) return done({reply_type::retry, stopped_text});
                  if (held) return self->admit({std::move(asked), std::move(done), std::move(held)});
-                 if (own != 0 && entered.error == errc::stopped) return self->end(own, entered);
-                 if (!other) return done({outcome::again, entered.message});
-                 if (!other->service.empty()) return done({outcome::elsewhere, other->service});
-                 done({outcome::again, "its holder " + base::quoted(other->name) +
-                                           " has no address; set options::service there"});
+                 if (own_number != 0 && entered.error == errc::stopped)
+                   return self->end(own_number, entered);
+                 if (!other) return done({reply_type::retry, entered.message});
+                 if (!other->service.empty()) return done({reply_type::redirect, other->service});
+                 done({reply_type::retry, "its holder " + base::quoted(other->name) +
+                                              " has no address; set options::service there"});
                });
 }
 
-void shell::admit(waiting entered) {
-  const seat_ptr its = entered.held->get<seat_ptr>();
-  base::unique_lock lock(its->mutex);
-  if (its->queued_bytes >= options_.queue_max) {
+void shell::admit(admitted_request entered) {
+  const held_tenant_ptr state = entered.held->get<held_tenant_ptr>();
+  base::unique_lock lock(state->mutex);
+  if (state->queued_bytes >= options_.queue_max) {
     lock.unlock();
-    return entered.done({outcome::again, "its queue at the holder has reached queue_max"});
+    return entered.done({reply_type::retry, "its queue at the holder has reached queue_max"});
   }
-  if (!its->admitted.emplace(entered.asked.caller, entered.asked.number).second) {
+  if (!state->admitted.emplace(entered.asked.caller, entered.asked.number).second) {
     lock.unlock();
-    return entered.done({outcome::under_way});
+    return entered.done({reply_type::in_progress});
   }
-  its->queued_bytes += weight_of(entered.asked);
-  its->queue.push_back(std::move(entered));
-  if (its->queue.size() == its->expected) its->has_gathered.notify_one();
-  if (std::exchange(its->has_turn, true)) return;
+  state->queued_bytes += queued_size_of(entered.asked);
+  state->queue.push_back(std::move(entered));
+  if (state->queue.size() == state->expected) state->has_gathered.notify_one();
+  if (std::exchange(state->is_busy, true)) return;
   lock.unlock();
-  pass_turn(its);
+  start_next_batch(state);
 }
 
-/// Gives the turn to the next batch, if any request is waiting.
-void shell::pass_turn(const seat_ptr& its) {
-  base::unique_lock lock(its->mutex);
-  its->has_turn = !its->queue.empty();
-  if (!its->has_turn) return;
+/// Starts the next batch if a request is waiting, and otherwise marks the tenant as idle.
+void shell::start_next_batch(const held_tenant_ptr& state) {
+  base::unique_lock lock(state->mutex);
+  state->is_busy = !state->queue.empty();
+  if (!state->is_busy) return;
   lock.unlock();
-  ++turns_;
-  workers_.post([this, its] { begin_batch(its); });
+  ++running_batches_;
+  workers_.post([this, state] { begin_batch(state); });
 }
 
-void shell::begin_batch(const seat_ptr& its) {
+void shell::begin_batch(const held_tenant_ptr& state) {
   std::vector<request> requests;
-  base::unique_lock lock(its->mutex);
-  // Clients that have just got their answers often ask again at once. Without this short wait they
-  // would miss the save, and split into two crowds that take turns.
-  its->has_gathered.wait_for(
-      lock, its->gather_until - boot_time(),
-      [&]() LIFERING_REQUIRES(its->mutex) { return its->queue.size() >= its->expected; });
-  for (; !its->queue.empty() && requests.size() < batch_max; its->queue.pop_front()) {
-    its->queued_bytes -= weight_of(its->queue.front().asked);
-    requests.push_back(std::move(its->batch.emplace_back(std::move(its->queue.front())).asked));
+  base::unique_lock lock(state->mutex);
+  // Clients that have just got their answers often send again at once. Without this short wait they
+  // would miss this save, and the clients would split into two groups that alternate.
+  state->has_gathered.wait_for(
+      lock, state->gather_until - boot_time(),
+      [&]() LIFERING_REQUIRES(state->mutex) { return state->queue.size() >= state->expected; });
+  for (; !state->queue.empty() && requests.size() < batch_max; state->queue.pop_front()) {
+    state->queued_bytes -= queued_size_of(state->queue.front().asked);
+    requests.push_back(std::move(state->batch.emplace_back(std::move(state->queue.front())).asked));
   }
   lock.unlock();
-  proceed(its, its->machine.begin(std::move(requests), circumstances_of(its->batch[0].held)));
+  proceed(state, state->machine.begin(std::move(requests), snapshot_for(state->batch[0].held)));
 }
 
-void shell::proceed(const seat_ptr& its, holder::need next) {
-  for (const holder::notice& each : std::exchange(its->machine.notices(), {}))
-    take_notice(each, its->machine.known());
-  if (next == holder::need::nothing) return end_batch(its);
+void shell::proceed(const held_tenant_ptr& state, holder::need next) {
+  for (const holder::notice& each : std::exchange(state->machine.notices(), {}))
+    take_notice(each, state->machine.known());
+  if (next == holder::need::nothing) return end_batch(state);
 
-  const auto loaded = [this, its](const result<state_record>& found) {
-    its->is_suspect = its->is_suspect || !found;
-    workers_.post([this, its, found] {
-      proceed(its, its->machine.loaded(found, circumstances_of(its->batch[0].held)));
+  const auto loaded = [this, state](const result<state_record>& found) {
+    state->is_suspect = state->is_suspect || !found;
+    workers_.post([this, state, found] {
+      proceed(state, state->machine.loaded(found, snapshot_for(state->batch[0].held)));
     });
   };
-  const auto saved = [this, its, began = boot_time()](const result<state_record>& written) {
-    its->is_suspect = !written;
-    its->gather_until = boot_time() + std::min<base::duration>((boot_time() - began) / 2, 2ms);
-    its->machine.saved({written, written.value.version != 0}, circumstances_of(its->batch[0].held));
-    proceed(its, holder::need::nothing);
+  const auto saved = [this, state, began = boot_time()](const result<state_record>& written) {
+    state->is_suspect = !written;
+    state->gather_until = boot_time() + std::min<base::duration>((boot_time() - began) / 2, 2ms);
+    state->machine.saved({written, written.value.version != 0}, snapshot_for(state->batch[0].held));
+    proceed(state, holder::need::nothing);
   };
-  if (next == holder::need::save) return store_.add({its->machine.write(), its->is_suspect, saved});
-  store_.add({{its->machine.known().key, 0, 0, {}}, its->is_suspect, loaded});
+  if (next == holder::need::save)
+    return store_.add({state->machine.write(), state->is_suspect, saved});
+  store_.add({{state->machine.known().key, 0, 0, {}}, state->is_suspect, loaded});
 }
 
-void shell::end_batch(const seat_ptr& its) {
-  base::unique_lock lock(its->mutex);
-  its->expected = std::min(its->batch.size() + its->queue.size(), batch_max);
-  for (const waiting& each : its->batch)
-    its->admitted.erase({each.asked.caller, each.asked.number});
+void shell::end_batch(const held_tenant_ptr& state) {
+  base::unique_lock lock(state->mutex);
+  state->expected = std::min(state->batch.size() + state->queue.size(), batch_max);
+  for (const admitted_request& each : state->batch)
+    state->admitted.erase({each.asked.caller, each.asked.number});
   lock.unlock();
-  std::vector<waiting> batch = std::exchange(its->batch, {});
-  std::vector<reply> replies = std::exchange(its->machine.replies(), {});
-  pass_turn(its);  // First, so that the read that follows a change finds the tenant idle.
+  std::vector<admitted_request> batch = std::exchange(state->batch, {});
+  std::vector<reply> replies = std::exchange(state->machine.replies(), {});
+  // This comes before the replies, so that a read after a change finds the tenant idle.
+  start_next_batch(state);
   for (std::size_t i = 0; i < batch.size(); ++i) {
-    if (replies[i].what < outcome::needs_ticket) count(batch[i].held->key());
+    if (replies[i].type < reply_type::needs_ticket) call_on_request(batch[i].held->key());
     batch[i].done(std::move(replies[i]));
   }
   batch.clear();
-  if (--turns_ == 0 && is_stopped_) turns_.notify_all();
+  if (--running_batches_ == 0 && is_stopped_) running_batches_.notify_all();
 }
 
-circumstances shell::circumstances_of(const guard& held) const {
+member_snapshot shell::snapshot_for(const guard& held) const {
   return {.steady = static_cast<std::uint64_t>(boot_time().time_since_epoch() / 1ms),
           .wall = base::wall_clock_ms(),
           .is_held = held->valid() && !is_stopped_,
           .rollbacks = rollbacks_};
 }
 
-void shell::count(const std::string& key) const {
+void shell::call_on_request(const std::string& key) const {
   if (options_.on_request) static_cast<void>(base::run_catching([&] { options_.on_request(key); }));
 }
 
 // --- What the operator sees ---
 
-void shell::take_notice(const holder::notice& found, const mark& known) {
+void shell::take_notice(const holder::notice& found, const record_version& known) {
   using enum holder::notice::kind;
   const base::unique_lock lock(mutex_);
   const time_point now = boot_time();
-  if (found.what == saved) {
+  if (found.type == saved) {
     ++status_.saves;
     watch_.saved(known);
     if (std::exchange(is_store_failing_, false)) trouble_until_ = {};
     return;
   }
   std::string text = found.text;
-  if (found.what == conflict) ++status_.conflicts;
-  if (found.what == undecodable) ++status_.undecodable;
-  if (found.what == store_error) {
+  if (found.type == conflict) ++status_.conflicts;
+  if (found.type == undecodable) ++status_.undecodable;
+  if (found.type == store_error) {
     ++status_.store_errors;
     watch_.failed();
   }
-  if (found.what == rollback) {
-    // That makes every tenant load again. The others that it has hurt then report the same one.
+  if (found.type == rollback) {
+    // Raising the count makes every tenant load again. Other tenants that have lost writes then
+    // report the same rollback with the old count, so it is counted only once.
     if (found.rollbacks == rollbacks_) {
       status_.rollbacks = ++rollbacks_;
       watch_.reset();
@@ -336,27 +341,29 @@ void shell::take_notice(const holder::notice& found, const mark& known) {
   }
   // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
   // "a record that can't be decoded"
-  log_(found.what, found.what >= undecodable ? log_level::error : log_level::warning, now,
+  log_(found.type, found.type >= undecodable ? log_level::error : log_level::warning, now,
        [&] { return options_.name + ": " + text; });
-  if (found.what == conflict) return;  // The next load resolves it.
-  if (found.what == store_error && !is_store_failing_ && now < trouble_until_) return;
-  is_store_failing_ = found.what == store_error;
+  if (found.type == conflict) return;  // The next load resolves a conflict.
+  if (found.type == store_error && !is_store_failing_ && now < trouble_until_) return;
+  is_store_failing_ = found.type == store_error;
   status_.trouble = std::move(text);
-  trouble_until_ = now + trouble_time;
+  trouble_until_ = now + trouble_shown_for;
 }
 
 void shell::probe_store() {
   base::unique_lock lock(mutex_);
-  const auto sought = std::make_shared<const std::optional<mark>>(watch_.next_probe(boot_time()));
+  const auto probed_save =
+      std::make_shared<const std::optional<record_version>>(watch_.next_probe(boot_time()));
   lock.unlock();
-  if (!*sought) return;
-  const auto done = [this, sought, known = rollbacks_.load()](const result<state_record>& found) {
+  if (!*probed_save) return;
+  const auto done = [this, probed_save,
+                     known = rollbacks_.load()](const result<state_record>& found) {
     base::unique_lock held(mutex_);
-    const bool is_lost = watch_.probed(**sought, found, boot_time());
+    const bool is_lost = watch_.probed(**probed_save, found, boot_time());
     held.unlock();
-    if (is_lost) take_notice({holder::notice::kind::rollback, "", known}, **sought);
+    if (is_lost) take_notice({holder::notice::kind::rollback, "", known}, **probed_save);
   };
-  store_.add({{(*sought)->key, 0, 0, {}}, true, done});
+  store_.add({{(*probed_save)->key, 0, 0, {}}, true, done});
 }
 
 tenants_status shell::status() {

@@ -1,5 +1,5 @@
-// Runs the `caller` and the `holder`s on threads, between ownership, the state store and the
-// application's transport. It decides nothing about a request.
+// The I/O driver of tenants. It runs the state machines `caller` and `holder` on threads, and
+// connects them to ownership, the state store and the application's transport.
 #pragma once
 
 #include <atomic>
@@ -29,7 +29,7 @@ namespace lifering::tenants_detail {
 
 class shell final : public std::enable_shared_from_this<shell>, private part {
  public:
-  using ending_handler = std::function<void(result<std::string>)>;
+  using result_handler = std::function<void(result<std::string>)>;
 
   shell(cluster& members, std::shared_ptr<state_store> states, tenant_factory make,
         tenants_options options);
@@ -38,7 +38,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void stop();
 
   /// Begins a request, and returns the function that cancels it. `done` must not block.
-  std::function<void()> begin(request asked, milliseconds timeout, ending_handler done);
+  std::function<void()> begin(request asked, milliseconds timeout, result_handler done);
   /// Answers on this thread, if the tenant is in our memory and has no batch under way.
   std::optional<reply> read_at_once(std::string_view key, std::string_view body);
   void receive(std::string_view message,
@@ -52,52 +52,55 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
  private:
   using reply_handler = std::function<void(reply)>;
 
-  struct waiting {
+  struct admitted_request {
     request asked;
     reply_handler done;
     guard held;
   };
 
-  /// A tenure's state. One thread at a time has its *turn*, which lasts for one batch or read.
-  struct seat {
-    explicit seat(holder given) : machine(std::move(given)) {}
+  /// The state of a tenant that this member holds. A thread sets `is_busy` to get exclusive use of
+  /// `machine`, for one batch or one read.
+  struct held_tenant {
+    explicit held_tenant(holder given) : machine(std::move(given)) {}
 
-    // These belong to the turn.
+    // Only the thread that has set `is_busy` uses these.
     holder machine;
-    std::vector<waiting> batch;
-    bool is_suspect = false;    ///< See store_queue::job.
+    std::vector<admitted_request> batch;
+    bool is_suspect = false;    ///< See store_queue::job::is_suspect.
     time_point gather_until{};  ///< Until when the next batch waits for `expected` requests.
 
     base::mutex mutex;
     std::condition_variable has_gathered;
-    std::deque<waiting> queue LIFERING_GUARDED_BY(mutex);
+    std::deque<admitted_request> queue LIFERING_GUARDED_BY(mutex);
     /// The caller and number of each request in `queue` and `batch`. If their repeats were queued
     /// too, a tenant that is a second behind would get ever more work, and never catch up.
     std::set<std::pair<std::uint64_t, std::uint64_t>> admitted LIFERING_GUARDED_BY(mutex);
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
     /// How many requests the next batch waits for.
     std::size_t expected LIFERING_GUARDED_BY(mutex) = 0;
-    bool has_turn LIFERING_GUARDED_BY(mutex) = false;
+    bool is_busy LIFERING_GUARDED_BY(mutex) = false;
   };
-  using seat_ptr = std::shared_ptr<seat>;
+  using held_tenant_ptr = std::shared_ptr<held_tenant>;
 
   void drive(auto input);
   void end(std::uint64_t number, const result<>& error);
-  void hear(std::uint64_t number, const std::string& address, reply got);
+  void handle_reply(std::uint64_t number, const std::string& address, reply got);
   void send(const caller::attempt& made);
   void run_timers();
 
-  /// `own` is the number of the request if we are its caller, and otherwise 0.
-  void serve(request asked, reply_handler done, std::uint64_t own);
-  void admit(waiting entered);
-  void pass_turn(const seat_ptr& its);
-  void begin_batch(const seat_ptr& its);
-  void proceed(const seat_ptr& its, holder::need next);
-  void end_batch(const seat_ptr& its);
-  circumstances circumstances_of(const guard& held) const;
-  void count(const std::string& key) const;
+  /// `own_number` is the request's number if this member is its caller, and otherwise 0.
+  void serve(request asked, reply_handler done, std::uint64_t own_number);
+  /// Queues a request at a tenant that this member holds.
+  void admit(admitted_request entered);
+  void start_next_batch(const held_tenant_ptr& state);
+  void begin_batch(const held_tenant_ptr& state);
+  /// Makes the load or save that the tenant's state machine needs next, or ends the batch.
+  void proceed(const held_tenant_ptr& state, holder::need next);
+  void end_batch(const held_tenant_ptr& state);
+  member_snapshot snapshot_for(const guard& held) const;
+  void call_on_request(const std::string& key) const;
 
-  void take_notice(const holder::notice& found, const mark& known);
+  void take_notice(const holder::notice& found, const record_version& known);
   void probe_store();
   void report();
   void add_metrics(std::vector<metric>& all) override;
@@ -111,22 +114,24 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
 
   std::atomic<bool> is_stopped_{false};
   std::atomic<std::uint64_t> rollbacks_{0};
-  std::atomic<unsigned> turns_{0};  ///< Those of batches, which stop() waits for.
+  /// The number of running batches, which stop() waits for.
+  std::atomic<unsigned> running_batches_{0};
   std::optional<ownership> keys_;
   store_queue store_;
   base::thread_pool workers_{"lifering-change"};
   std::jthread timer_thread_;
-  bool has_report_ = false;  ///< Belongs to that thread.
+  bool has_report_ = false;  ///< Only the timer thread uses it.
 
   base::mutex mutex_;
   std::condition_variable timer_wakeup_;
   time_point timer_deadline_ LIFERING_GUARDED_BY(mutex_){};
   caller caller_ LIFERING_GUARDED_BY(mutex_);
-  std::map<std::uint64_t, ending_handler> open_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
   rollback_watch watch_ LIFERING_GUARDED_BY(mutex_);
   tenants_status status_ LIFERING_GUARDED_BY(mutex_);
   time_point trouble_until_ LIFERING_GUARDED_BY(mutex_){};
-  bool is_store_failing_ LIFERING_GUARDED_BY(mutex_) = false;  ///< That is the trouble.
+  /// status_.trouble describes an error of the store.
+  bool is_store_failing_ LIFERING_GUARDED_BY(mutex_) = false;
   base::limited_log<holder::notice::kind> log_ LIFERING_GUARDED_BY(mutex_);
 };
 

@@ -21,11 +21,11 @@ namespace lifering::tenants_detail {
 class store_queue {
  public:
   struct job {
-    state_write write;  ///< With no new version, the job is a load of its key.
-    /// Its tenant was part of a call that failed, and may be the cause. So the job shares no call,
-    /// and all such jobs together get only half of the threads.
+    state_write write;  ///< If `write.new_version` is 0, the job loads `write.key` instead.
+    /// The tenant was part of a failed call, and may have caused the failure. So the job gets a
+    /// call of its own, and all such jobs together may use only half of the threads.
     bool is_suspect = false;
-    /// After a save, the record has no bytes, and has the version 0 if the write was refused.
+    /// Gets the loaded record. After a save it gets only the new version, which is 0 for a refusal.
     std::function<void(result<state_record>)> done;
     base::time_point queued = base::boot_time();
   };
@@ -40,7 +40,7 @@ class store_queue {
     }
   }
 
-  /// Ends the remaining jobs first.
+  /// Finishes the queued jobs, and joins the threads.
   void stop() {
     base::unique_lock lock(mutex_);
     is_stopped_ = true;
@@ -51,18 +51,20 @@ class store_queue {
 
   void add(job added) {
     const base::unique_lock lock(mutex_);
-    const kind its = added.is_suspect ? suspects : added.write.new_version != 0 ? saves : loads;
-    queues_[its].push_back(std::move(added));
-    const std::size_t size = queues_[its].size();
-    if (its != saves || size == 1 || size == writes_enough) has_job_.notify_one();
+    const kind job_kind = added.is_suspect               ? suspects
+                          : added.write.new_version != 0 ? saves
+                                                         : loads;
+    queues_[job_kind].push_back(std::move(added));
+    const std::size_t size = queues_[job_kind].size();
+    if (job_kind != saves || size == 1 || size == writes_enough) has_job_.notify_one();
   }
 
  private:
   enum kind : std::size_t { loads, saves, suspects, none };
   static constexpr std::size_t writes_max = 64;
   static constexpr std::size_t bytes_max = 1 << 20;
-  /// A call costs the database far more than a write in it. So while a save is under way, the next
-  /// waits for its end, for this many writes, or for this time.
+  /// A call costs the database far more than one more write in a call. So while a save is running,
+  /// the next save waits until that one ends, this many writes are queued, or this time has passed.
   static constexpr std::size_t writes_enough = 16;
   static constexpr std::chrono::milliseconds gather_time{2};
 
@@ -124,7 +126,7 @@ class store_queue {
       for (std::size_t i = 0; i < jobs.size(); ++i)
         records[i].version = made.at(i) ? writes[i].new_version : 0;
     };
-    // While the store hangs, the jobs behind it must end too.
+    // While the store hangs, the queued jobs must time out too.
     const bool is_late = base::boot_time() > jobs.back().queued + options_.store_timeout;
     const result<> ended =
         is_late ? result<>{errc::unreachable,
@@ -139,7 +141,8 @@ class store_queue {
   base::mutex mutex_;
   std::condition_variable has_job_;
   std::array<std::deque<job>, none> queues_ LIFERING_GUARDED_BY(mutex_);
-  std::array<unsigned, none> calls_ LIFERING_GUARDED_BY(mutex_){};  ///< Those under way.
+  /// The running calls of each kind.
+  std::array<unsigned, none> calls_ LIFERING_GUARDED_BY(mutex_){};
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::vector<std::jthread> threads_;
 };

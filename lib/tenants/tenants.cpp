@@ -1,4 +1,4 @@
-// The public classes of <lifering/tenants.hpp>. They check their arguments, and call the shell.
+// The public classes of <lifering/tenants.hpp>. They check arguments, and call the I/O driver.
 #include <lifering/tenants.hpp>
 
 #include "base/option_checks.hpp"
@@ -13,37 +13,37 @@ namespace {
 constexpr std::size_t key_max = 1024;
 constexpr std::size_t idempotency_key_max = 255;
 
-/// The arguments of a call, in either form.
+/// The arguments of a blocking call or of a call with a callback.
 struct arguments {
-  shell& on;
-  operation what;
+  shell& driver;
+  operation type;
   std::string_view key;
   std::string_view body;
   const request_options& options;
 
   /// The answer, if it needs no waiting.
   std::optional<result<std::string>> try_at_once() const {
-    using ending = result<std::string>;
+    using outcome = result<std::string>;
     const auto too_large = [](const char* part, std::size_t size, std::size_t limit) {
-      return ending{{errc::message_too_large, part + (" has " + std::to_string(size)) +
-                                                  " bytes; the limit is " + std::to_string(limit)},
-                    {}};
+      return outcome{{errc::message_too_large, part + (" has " + std::to_string(size)) +
+                                                   " bytes; the limit is " + std::to_string(limit)},
+                     {}};
     };
-    if (key.empty()) return ending{{errc::empty_key, "a tenant's key must not be empty"}, {}};
+    if (key.empty()) return outcome{{errc::empty_key, "a tenant's key must not be empty"}, {}};
     if (key.size() > key_max) return too_large("the tenant's key", key.size(), key_max);
-    if (body.size() > on.options().request_max)
-      return too_large("the request", body.size(), on.options().request_max);
+    if (body.size() > driver.options().request_max)
+      return too_large("the request", body.size(), driver.options().request_max);
     if (options.idempotency_key.size() > idempotency_key_max)
       return too_large("the idempotency key", options.idempotency_key.size(), idempotency_key_max);
-    auto made = what == operation::read ? on.read_at_once(key, body) : std::nullopt;
-    return made ? std::optional(ending_of(*std::move(made))) : std::nullopt;
+    auto made = type == operation::read ? driver.read_at_once(key, body) : std::nullopt;
+    return made ? std::optional(result_of(*std::move(made))) : std::nullopt;
   }
 
   template <class Result>
   async_detail::request<Result> begin() const {
     return [this](const auto& done) {
-      done->on_cancel(on.begin(
-          {what, std::string(key), std::string(body), options.idempotency_key}, options.timeout,
+      done->on_cancel(driver.begin(
+          {type, std::string(key), std::string(body), options.idempotency_key}, options.timeout,
           [done](result<std::string> got) { done->complete(std::move(got)); }));
     };
   }
@@ -56,8 +56,8 @@ struct arguments {
   template <class Result>
   pending_call call(callback<Result>& done) const {
     if (auto ready = try_at_once())
-      return base::answer_now(on.callbacks(), done, *std::move(ready));
-    return base::answer_later(on.callbacks(), done, begin<Result>());
+      return base::answer_now(driver.callbacks(), done, *std::move(ready));
+    return base::answer_later(driver.callbacks(), done, begin<Result>());
   }
 };
 
@@ -74,7 +74,7 @@ std::optional<problem> tenants_options::validate() const {
            "tenants::receive() of another member";
   });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
-  // A ticket ends when its tenant leaves the memory, so that must take longer than a round trip.
+  // A ticket expires when its tenant is unloaded, so the timeout must be longer than a round trip.
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("request_max", request_max, 1 << 10, 256 << 20);
@@ -102,7 +102,7 @@ tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
 }
 
 tenants::~tenants() {
-  // In a forked child the threads are gone, but not their references, so nothing is destroyed.
+  // In a forked child the threads don't exist, but their references do, so the driver is leaked.
   if (!shell_->is_in_forked_child()) shell_->stop();
 }
 

@@ -72,7 +72,7 @@ struct checked_client {
   std::string group;
 };
 
-/// Four threads on two clients raise one counter. Returns whether every write that was made counts.
+/// Four threads on two clients increment one counter. Returns whether no successful write was lost.
 bool has_one_winner(const checked_client& a, const checked_client& b, const std::string& key,
                     int rounds) {
   std::atomic<std::size_t> wins = 0, errors = 0;
@@ -88,7 +88,7 @@ bool has_one_winner(const checked_client& a, const checked_client& b, const std:
   std::array threads{std::jthread(race, a), std::jthread(race, a), std::jthread(race, b),
                      std::jthread(race, b)};
   threads = {};
-  // A store may fail a write that meets another, and that write may have been made.
+  // A store may report an error for a concurrent write, which may have taken effect nevertheless.
   const std::size_t count = a.load(key).bytes.size();
   return wins > 0 && count >= wins && count <= wins + errors;
 }

@@ -57,7 +57,7 @@ int main(int argc, char** argv) try {
   group.run_for(4s);
   report("at rest", world, group, 4s);
 
-  group.rest();
+  group.run_until_idle();
   const duration began = world.now();
   const duration pause = duration(1s) * given["rollout"] / given["members"];
   const duration end = began + 1s * std::min(given["seconds"], given["rollout"]);

@@ -5,7 +5,7 @@ if(NOT LIFERING_OWNERSHIP)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(ownership_machine SOURCES keeper_test.cpp large_group_test.cpp leases_test.cpp records_test.cpp simulator.cpp
+  lifering_test(ownership_machine SOURCES key_machine_test.cpp large_group_test.cpp leases_test.cpp records_test.cpp simulator.cpp
     LAYERS base ring ownership_machine LABELS unit long)
 endif()
 

@@ -18,7 +18,7 @@ inline constexpr server_cost kubernetes_cost{875us, 8us, 7us};
 
 class large_group {
  public:
-  /// Starts the members within a second, and runs until they hold all shards and are at rest.
+  /// Starts the members within a second, and runs until they hold all shards and are idle.
   large_group(simulator& world, int size, const member_options& options)
       : world_(world), options_(options), held_at_(std::size_t{1} << options.shard_bits) {
     for (int i = 0; i < size; ++i) {
@@ -27,7 +27,7 @@ class large_group {
     }
     world.random.shuffle(std::span(old_));
     world.settle();
-    rest();
+    run_until_idle();
   }
 
   /// Starts a member with a name like that of a pod.
@@ -53,7 +53,7 @@ class large_group {
   }
 
   /// Runs until nobody lists any more, and then forgets the load, the gaps and the clients' times.
-  void rest() {
+  void run_until_idle() {
     server_load& load = world_.stores[0].load;
     world_.run_until(
         [&] {

@@ -1,5 +1,5 @@
-// Groups so large that a bystander's list is outdated for a long time: what a change costs, and
-// that nothing suffers from such a list.
+// Groups so large that an unaffected member's listing is outdated for a long time: what a change
+// costs, and that nothing suffers from such a list.
 #include "large_group.hpp"
 
 #include <algorithm>
@@ -12,8 +12,8 @@ namespace large_group_test {
 
 using process = simulator::process;
 
-/// In a small group every peek is a bystander's turn. With this, it is one in 16, as among 1,000.
-const member_options like_a_thousand{.shard_bits = 5, .bystanders_per_turn = 2};
+/// In a small group every poll may lead to a listing. With this, one in 16 does, as among 1,000.
+const member_options like_a_thousand{.shard_bits = 5, .unaffected_listings_max = 2};
 constexpr int group_size = 30;
 
 process& member_with_shards(simulator& world) {
@@ -33,7 +33,7 @@ void require_no_complaint(simulator& world) {
 /// The lists in a second, while one member is replaced in each second.
 double lists_in_a_rollout(int members, unsigned shard_bits) {
   simulator world(1);
-  large_group group(world, members, {.shard_bits = shard_bits, .bystanders_per_turn = 8});
+  large_group group(world, members, {.shard_bits = shard_bits, .unaffected_listings_max = 8});
   world.start_clients(simulator::numbered("tenant-", 200), 100ms);
   for (int second = 0; second < 8; ++second) {
     group.replace_one();
@@ -49,7 +49,7 @@ TEST_CASE("the lists for a rollout don't grow with the group") {
   CHECK(lists_in_a_rollout(64, 7) < 1.5 * small);
 }
 
-TEST_CASE("the bystanders take turns after every change, and don't fall into step") {
+TEST_CASE("the unaffected members take turns after every change, and don't fall into step") {
   simulator world(1);
   large_group group(world, group_size, like_a_thousand);
   for (int change = 0; change < 2; ++change) {
@@ -82,7 +82,7 @@ TEST_CASE("in a rollout, outdated lists fail no request and cause no complaint")
   });
 }
 
-TEST_CASE("while a move is deferred, the requests at bystanders cause no lists") {
+TEST_CASE("while a move is deferred, the requests at unaffected members cause no lists") {
   simulator world(1);
   large_group group(world, group_size, like_a_thousand);
   world.application = [](handler_kind kind, const std::string&) {
@@ -99,7 +99,7 @@ TEST_CASE("while a move is deferred, the requests at bystanders cause no lists")
   CHECK(world.stores[0].load.lists <= 8);
 }
 
-TEST_CASE("a crash among bystanders is healed in one and a half leases, and then forgotten") {
+TEST_CASE("a crash in a large group is healed in one and a half leases, and then forgotten") {
   with_seeds(3, [](simulator& world) {
     large_group group(world, group_size, like_a_thousand);
     world.start_clients(world.jobs, 200ms);
@@ -121,14 +121,15 @@ TEST_CASE("a newcomer is watched as soon as it has shards") {
     world.run_until([&] { return !newcomer.shards.held().empty(); });
     newcomer.reaches_store = false;  // Gossip says nothing about that.
     const auto has_record = [&](const auto& each) {
-      return each.second.value.find(newcomer.name) != std::string::npos && each.first != head_key;
+      return each.second.value.find(newcomer.name) != std::string::npos &&
+             each.first != group_record_name;
     };
     CHECK(world.run_until(
               [&] { return std::ranges::none_of(world.stores[0].records, has_record); }) < 6s);
   });
 }
 
-TEST_CASE("if the leaver's hints are lost, the bystanders soon tell its heirs") {
+TEST_CASE("if a leaver's notifications are lost, the others soon notify its successors") {
   with_seeds(3, [](simulator& world) {
     large_group group(world, group_size, like_a_thousand);
     process& leaver = member_with_shards(world);
@@ -156,22 +157,22 @@ TEST_CASE("a member that leaves before it has its first shard leaves none withou
   });
 }
 
-TEST_CASE("a member that can't list is given no shards, although it was a bystander") {
+TEST_CASE("a member that can't list is given no shards, although no change had affected it") {
   with_seeds(3, [](simulator& world) {
     large_group group(world, group_size, like_a_thousand);
     process& leaver = member_with_shards(world);
     shard_id id = 0;
     leaver.shards.held().for_each([&](shard_id each) { id = each; });
-    const std::string heir = leaver.shards.sessions().preference_list(id).at(1)->record.member;
+    const std::string successor = leaver.shards.sessions().preference_list(id).at(1)->record.member;
     for (process* each : world.running())
-      each->hears_lists = each->name != heir;
+      each->hears_lists = each->name != successor;
     world.leave(leaver);
     group.run_for(20s);
     CHECK(group.longest_gap() < 12s);
   });
 }
 
-TEST_CASE("bystanders step back in three leases if the oldest member moves to a copy") {
+TEST_CASE("unaffected members give way in three leases if the oldest member moves to a copy") {
   with_seeds(3, [](simulator& world) {
     process& oldest = world.start("oldest", like_a_thousand);
     oldest.claims.segments = {0};
@@ -192,7 +193,7 @@ TEST_CASE("bystanders step back in three leases if the oldest member moves to a 
 }
 
 // The faults are those that a group must outlast without a conflict, however large it is.
-void shake_a_rollout(simulator& world, int size, member_options options) {
+void inject_faults_into_a_rollout(simulator& world, int size, member_options options) {
   const auto any = [&](std::uint64_t bound) { return static_cast<int>(world.random.below(bound)); };
   large_group group(world, size, options);
   world.stores[0].cost = kubernetes_cost;
@@ -217,7 +218,7 @@ void shake_a_rollout(simulator& world, int size, member_options options) {
         [&] { for_a_while(some.reaches_store, false); },
         [&] { for_a_while(some.hears_store, false); },
         [&] { for_a_while(some.hears_lists, false); },
-        [&] { for_a_while(some.hears_hints, false); },
+        [&] { for_a_while(some.hears_notifications, false); },
         [&] { for_a_while(some.side, 1); },
         [&] { some.weight = 1 + any(3); },
         [&] { some.claims.pins["job-" + std::to_string(any(24))] = world.random.below(100); },
@@ -230,7 +231,7 @@ void shake_a_rollout(simulator& world, int size, member_options options) {
   }
   world.run_for(8s);
   world.settle();
-  group.rest();
+  group.run_until_idle();
   group.run_for(5s);
   CHECK(world.is_whole());
   CHECK(world.clients.errors == std::vector<std::string>{});
@@ -238,17 +239,20 @@ void shake_a_rollout(simulator& world, int size, member_options options) {
   for (const process* each : world.running()) {
     CHECK(each->shards.is_in_ring());
     CHECK(!each->has_noticed(notice::kind::conflict));
-    CHECK(!each->has_noticed(notice::kind::store_went_back));
+    CHECK(!each->has_noticed(notice::kind::store_lost_writes));
   }
 }
 
-TEST_CASE("no key has two holders under random faults in a rollout among bystanders", "[long]") {
-  with_seeds(20, [](simulator& world) { shake_a_rollout(world, group_size, like_a_thousand); });
+TEST_CASE("no key has two holders under random faults in a rollout of a large group", "[long]") {
+  with_seeds(20, [](simulator& world) {
+    inject_faults_into_a_rollout(world, group_size, like_a_thousand);
+  });
 }
 
 TEST_CASE("no key has two holders under random faults in a rollout of 130", "[long]") {
   if (is_sanitized) return;  // It would take minutes, and the smaller group runs the same code.
-  with_seeds(1, [](simulator& world) { shake_a_rollout(world, 130, {.shard_bits = 10}); });
+  with_seeds(
+      1, [](simulator& world) { inject_faults_into_a_rollout(world, 130, {.shard_bits = 10}); });
 }
 
 }  // namespace large_group_test

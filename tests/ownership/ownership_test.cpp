@@ -7,7 +7,7 @@
 #include <lifering/cluster/monitor.hpp>
 #include <thread>
 
-#include "ownership/instance.hpp"
+#include "ownership/test_member.hpp"
 #include "support/allocations.hpp"
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
@@ -20,8 +20,8 @@ TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long
   const bool leaves = GENERATE(true, false);
   world here;
   const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 1h};
-  instance a(here, "a", here.handlers_of("a"), settings);
-  instance b(here, "b", here.handlers_of("b"), settings);
+  test_member a(here, "a", here.handlers_of("a"), settings);
+  test_member b(here, "b", here.handlers_of("b"), settings);
   REQUIRE(eventually(
       [&] {
         return a.keys->status().balanced && b.keys->status().balanced &&
@@ -62,7 +62,7 @@ TEST_CASE("leave() and agreed() wait for a key's guards and its release", "[long
 TEST_CASE("a member is ready once it may take shards, and releases its keys however it ends") {
   world here;
   here.store->stop();
-  instance a(here, "a", here.handlers_of("a"));
+  test_member a(here, "a", here.handlers_of("a"));
   CHECK(a.keys->enter("key", 0ms).error == errc::unreachable);
   CHECK(!a.report().available);
   CHECK(a.keys->wait_balanced(0ms).message.starts_with("not balanced yet: not serving"));
@@ -119,7 +119,7 @@ TEST_CASE("a handler may block, finish later or fail, without delaying other key
     if (held.key().starts_with("blocks")) blocker.wait();
     if (held.key() != "forgets") done();
   };
-  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
+  test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
   for (int i = 0; i < 20; ++i)
     CHECK(a.keys->keep_active("blocks " + std::to_string(i)));
   CHECK(a.keys->enter("quick", patience));
@@ -153,7 +153,7 @@ bool has_come(const std::future<std::error_code>& ended, std::chrono::millisecon
 
 TEST_CASE("the callback for a held key runs inside the call, which allocates nothing") {
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   const std::string key(100, 'k');
   const std::array<char, 200> large_capture{};
   // A stall that outlasts the lease pauses the key, and the call then has to wait.
@@ -176,7 +176,7 @@ TEST_CASE("each callback may enter again, a million times in a row") {
   std::promise<int> ended;
   int left = is_sanitized ? 50'000 : 1'000'000;
   std::function<void(entry_result)> again;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   again = [&](entry_result got) {
     if (!got || --left == 0) return ended.set_value(left);
     a.keys->enter("key", patience, again);
@@ -189,7 +189,7 @@ TEST_CASE("a canceled call frees its place among the waiting ones") {
   world here;
   here.store->stop();
   std::atomic<int> canceled = 0;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   std::vector<lifering::pending_call> calls;
   for (int i = 0; i < 65536; ++i) {
     calls.push_back(a.keys->enter(
@@ -217,7 +217,7 @@ TEST_CASE("neither a stuck handler nor a slow listener holds up a callback") {
     block();
     done();
   };
-  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
+  test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 1h});
   CHECK(a.keys->keep_active("stuck"));
   CHECK(eventually([&] { return blocked == 1; }, patience));
   a.member.on_event([&](const lifering::event&) { block(); });
@@ -236,7 +236,7 @@ TEST_CASE("a waiting call ends by its timeout, by cancel(), by its answer or wit
   const bool enters = GENERATE(true, false);
   world here;
   here.store->stop();
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   std::future<std::error_code> ended;
   const auto call = [&](std::chrono::milliseconds timeout) {
     return enters ? a.keys->enter("key", timeout, noting_error(ended))
@@ -266,7 +266,7 @@ TEST_CASE("a stuck release is named and fails the leave, and the destructor does
     blocker.wait();
     *has_ended = true;
   };
-  instance a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
+  test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 1s});
   REQUIRE(a.keys->enter("acme", patience));
   CHECK(lifering::extension(a.member).list_held_keys(5).at(0).keys.at(0).key == "acme");
   CHECK(a.member.leave(2s).error == errc::keys_lost);
@@ -281,7 +281,7 @@ TEST_CASE("a stuck release is named and fails the leave, and the destructor does
 
 TEST_CASE("thousands of keys are acquired from several threads at once", "[long]") {
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   const auto enter_all = [&] {
     for (int key = 0; key < 3000; ++key)
       a.keys->enter(std::to_string(key), patience).or_throw();
@@ -295,7 +295,7 @@ TEST_CASE("thousands of keys are acquired from several threads at once", "[long]
 TEST_CASE("a forked child can destroy the object") {
   if (is_sanitized) return;  // The sanitizers' own locks don't survive a fork with threads.
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   REQUIRE(a.keys->enter("key", patience));
   const pid_t child = ::fork();
   if (child == 0) {
@@ -310,7 +310,7 @@ TEST_CASE("a forked child can destroy the object") {
 
 TEST_CASE("wrong arguments are thrown, and leave nothing behind") {
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   const auto constructing = [&](auto store, lifering::ownership_options settings) {
     return thrown_by([&] { return lifering::ownership(a.member, store, {}, settings).status(); });
   };
@@ -354,7 +354,7 @@ TEST_CASE("a bad key is returned as an error, since it comes from a client") {
       GENERATE(table<std::size_t, errc>({{0, errc::empty_key}, {65536, errc::message_too_large}}));
   const std::string key(size, 'k');
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   CHECK(a.keys->enter(key).error == code);
   CHECK(a.keys->enter(key).message.size() < 200);
   CHECK(a.keys->keep_active(key).error == code);

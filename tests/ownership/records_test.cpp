@@ -20,14 +20,14 @@ TEST_CASE("recorded records are read, and written again in the same way") {
   REQUIRE(session);
   CHECK(session->member == "app \xc3\xbc");
   CHECK(session->offered.claims.pins.at("a:b") == 9);
-  CHECK(
-      (session->claims.size() == 3 && session->claims.contains(1) && session->claims.contains(15)));
+  CHECK((session->requested_shards.size() == 3 && session->requested_shards.contains(1) &&
+         session->requested_shards.contains(15)));
   CHECK(encode(*session) == recorded_session);
 
   const std::string head =
       "format=1 store=00000000000000cd shard_bits=10 epoch=1798273370000 digest=00000000000000ef "
       "crashes=app-1:2:9000:1798273360000:s1-2";
-  CHECK(encode(decode_head(head + " later_field=1").value()) == head);
+  CHECK(encode(decode_group_record(head + " later_field=1").value()) == head);
   const std::string announced = "p=00000000000000ab t=1798273360000 s=00000000000000cd e=1 l=1 h=1";
   CHECK(encode(decode_announcement(announced + " z=1").value()) == announced);
 }
@@ -36,11 +36,11 @@ TEST_CASE("a record grows with the shards that it claims, and never beyond a bit
   session_record record = decode_session(recorded_session).value();
   record.shard_bits = shard_bits_max;
   const auto claims_of_every = [&](shard_id step) {
-    record.claims = shard_set(shard_bits_max);
+    record.requested_shards = shard_set(shard_bits_max);
     for (shard_id id = step - 1; id < 65536; id += step)
-      record.claims.insert(id);
+      record.requested_shards.insert(id);
     const std::string text = encode(record);
-    CHECK(decode_session(text).value().claims == record.claims);
+    CHECK(decode_session(text).value().requested_shards == record.requested_shards);
     return text.substr(text.find("claims=") + 7);
   };
   CHECK(claims_of_every(65536) == "YGD8");
@@ -50,11 +50,11 @@ TEST_CASE("a record grows with the shards that it claims, and never beyond a bit
 }
 
 // With another name for the group, two versions would not see each other's leases. With another
-// digest, they would overwrite each other's head for as long as both run.
+// digest, they would overwrite each other's group record for as long as both run.
 TEST_CASE("the name of a group, the key of a session and the digest are as recorded") {
   CHECK(store_group("shop", "ownership") == "shop-ownership-0665bc0a");
-  CHECK(head_key == "head");
-  CHECK(session_key(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
+  CHECK(group_record_name == "head");
+  CHECK(session_name(0x1a2b3c4d5e6, 0xab) == "s1a2b3c4d5e6-00000000000000ab");
   session_table sessions(4);
   sessions.replace({{"s1", "v", recorded_session + " later_field=1"}}, "", {}, {});
   CHECK(sessions.digest() == 0x9b110e9043be5fa6);
@@ -68,7 +68,7 @@ TEST_CASE("a record that is malformed or out of range is not read") {
     CAPTURE(field);
     CHECK(!decode_session(field + (' ' + recorded_session)));  // The first of two fields counts.
   }
-  CHECK(!decode_head("format=1 store=1 shard_bits=10 epoch=8796093022208"));
+  CHECK(!decode_group_record("format=1 store=1 shard_bits=10 epoch=8796093022208"));
   CHECK(!decode_announcement("10.0.0.1:8946"));
 }
 

@@ -1,12 +1,12 @@
 // The shell of lifering::ownership gives its machines each input and option, and carries out each
-// of their effects. The simulator has a shell of its own, so it can't show that.
+// of their effects. The simulator has an I/O driver of its own, so it can't show that.
 #include <atomic>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <thread>
 
-#include "ownership/instance.hpp"
+#include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
 #include "support/thrown_by.hpp"
@@ -14,28 +14,27 @@
 namespace lifering_test::tenants::shell {
 namespace {
 
-bool comes_to_hold(instance& member, const std::string& key) {
+bool comes_to_hold(test_member& member, const std::string& key) {
   return eventually([&] { return bool(member.keys->enter(key).value.guard); }, patience);
 }
 
 /// A ring is published a moment before its members, and a member without a lease is in neither.
-bool comes_to_pin(instance& asker, const std::string& to) {
+bool comes_to_pin(test_member& asker, const std::string& to) {
   const lifering::routing pins(asker.member, "ownership");
   return eventually([&] { return bool(pins.pin("key", to, patience)); }, patience);
 }
 
-TEST_CASE("a new member waits for one lease, and its tokens begin at the wall clock") {
+TEST_CASE("a new member waits for one lease, and its fencing tokens begin at the wall clock") {
   const auto wall_clock = [] {
     return static_cast<std::uint64_t>(std::chrono::system_clock::now().time_since_epoch() / 1ms);
   };
   world here;
   const std::uint64_t began = wall_clock();
-  instance a(here, "a", {}, {.lease = 700ms});
-  const std::uint64_t epoch =
-      a.keys->enter("key", patience).or_throw().guard->fencing_token() >> 20;
+  test_member a(here, "a", {}, {.lease = 700ms});
+  const std::uint64_t term = a.keys->enter("key", patience).or_throw().guard->fencing_token() >> 20;
   CHECK(wall_clock() >= began + 700);
-  CHECK(epoch >= began);
-  CHECK(epoch <= wall_clock());
+  CHECK(term >= began);
+  CHECK(term <= wall_clock());
 }
 
 TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure ends") {
@@ -44,7 +43,7 @@ TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure
   world here;
   std::atomic<int> running = 0, stopped_untold = 0;
   std::atomic<bool> is_destroyed = false;
-  std::optional<instance> a;
+  std::optional<test_member> a;
   const auto acquire = [&](const tenure& held) {
     held.state() = std::shared_ptr<void>(nullptr, [&](void*) {
       static_cast<void>(a->keys->status());  // That would hang under a lock.
@@ -66,7 +65,7 @@ TEST_CASE("a key's job is stopped and its state is destroyed, however its tenure
   if (end == "loss") {
     link->stop();
     here.store_of_next = here.store;
-    instance b(here, "b", {});
+    test_member b(here, "b", {});
     CHECK(comes_to_hold(b, "key"));
     link->start();
   }
@@ -81,7 +80,7 @@ TEST_CASE("an outage leaves the member ready, keeps its keys, and stops their jo
   auto handlers = here.handlers_of("a");
   handlers.start = [&](const tenure&) { here.journal.sink()(0, "start"); };
   handlers.stop = [&](const tenure&) { here.journal.sink()(0, "stop"); };
-  instance a(here, "a", handlers);
+  test_member a(here, "a", handlers);
   const lifering::guard guard = a.keys->enter("key", patience).or_throw().guard;
   const std::stop_token first = guard->stop_token();
   REQUIRE(eventually([&] { return a.report().available; }));
@@ -107,7 +106,7 @@ TEST_CASE("a member is degraded while a job doesn't start") {
   const auto start = [&](const tenure&) {
     if (fails) throw std::runtime_error("no queue");
   };
-  instance a(here, "a", {.start = start, .stop = [](const tenure&) {}});
+  test_member a(here, "a", {.start = start, .stop = [](const tenure&) {}});
   CHECK(a.keys->keep_active("job"));
   CHECK(eventually([&] {
     const lifering::service_report report = a.report();
@@ -129,7 +128,7 @@ TEST_CASE("a handler's error reaches the caller with its code, however it is rep
     done();
     if (held.key() == "late") throw std::system_error(full);
   };
-  instance a(here, "a", {.acquire = acquire});
+  test_member a(here, "a", {.acquire = acquire});
   for (const char* key : {"code", "result", "late"})
     CHECK(a.keys->enter(key, patience).error == full);
   for (const char* key : {"no code", "number"})
@@ -144,7 +143,7 @@ TEST_CASE("`release` is not called if the lease has ended while the job was bein
     here.store->stop();
     static_cast<void>(eventually([&] { return !held.valid(); }, patience));
   };
-  instance a(here, "a", handlers);
+  test_member a(here, "a", handlers);
   REQUIRE(a.keys->enter("key", patience));
   CHECK(a.member.leave(2s).error == errc::keys_lost);
   CHECK(!here.journal.says("a release"));
@@ -159,7 +158,7 @@ TEST_CASE("a guard that outlasts release_timeout is invalid before `release` is 
     was_valid = late->valid();
     could_write = held.valid();
   };
-  instance a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 200ms});
+  test_member a(here, "a", {.release = release}, {.lease = 500ms, .release_timeout = 200ms});
   late = a.keys->enter("key", patience).or_throw().guard;
   CHECK(a.keys->deactivate("key"));
   CHECK(eventually([&] { return a.keys->status().active_keys == 0; }, patience));
@@ -177,8 +176,8 @@ TEST_CASE("threads_max calls of `acquire` run at once") {
     ++calls;
     blocker.wait();
   };
-  instance a(here, "a", {.acquire = acquire},
-             {.lease = 500ms, .handler_timeout = 1h, .threads_max = 2});
+  test_member a(here, "a", {.acquire = acquire},
+                {.lease = 500ms, .handler_timeout = 1h, .threads_max = 2});
   for (const char* key : {"1", "2", "3", "4"})
     CHECK(a.keys->keep_active(key));
   CHECK(eventually([&] { return calls >= 2; }, patience));
@@ -194,7 +193,7 @@ TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
     blocker.wait();
     static_cast<void>(eventually([&] { return held.stop_token().stop_requested(); }, patience));
   };
-  instance a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 100ms});
+  test_member a(here, "a", {.acquire = acquire}, {.lease = 500ms, .handler_timeout = 100ms});
   CHECK(a.keys->keep_active("key"));
   CHECK(eventually([&] { return here.log.says("\"key\" is stuck"); }, 20s));
   CHECK(eventually([&] {
@@ -210,13 +209,14 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   world here;
   const lifering::ownership_options settings{.shard_bits = 4, .lease = 1500ms};
   const auto link_of_a = here.store->connect();
-  std::atomic<int> hints = 0;
-  instance b(here, "b", {}, settings);
+  std::atomic<int> notifications = 0;
+  test_member b(here, "b", {}, settings);
   here.store_of_next = link_of_a;
-  instance a(here, "a", {}, settings);
-  lifering::messenger(b.member).on_query("lifering.leases.ownership", [&](auto&) { ++hints; });
+  test_member a(here, "a", {}, settings);
+  lifering::messenger(b.member).on_query("lifering.leases.ownership",
+                                         [&](auto&) { ++notifications; });
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
-  const auto moves = [&](instance& from, instance& to) {
+  const auto moves = [&](test_member& from, test_member& to) {
     return comes_to_hold(to, "key") && eventually([&] {
              const auto holder = from.keys->enter("key").value.holder;
              return holder && holder->name == to.member.name();
@@ -229,7 +229,7 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   a.member.drain();
   CHECK(moves(a, b));
   CHECK(eventually([&] { return a.report().settled_in == lifering::member_phase::draining; }));
-  CHECK(eventually([&] { return hints > 0; }));
+  CHECK(eventually([&] { return notifications > 0; }));
   a.member.serve();
   REQUIRE(lifering::routing(a.member, "ownership").unpin("key", patience));
   b.member.update({.weight = 0});
@@ -246,9 +246,9 @@ TEST_CASE("a key follows pins, weights and phases, and leaves a member that has 
   link_of_a->start();
 }
 
-TEST_CASE("a hint makes a member read the store at once") {
+TEST_CASE("a notification makes a member read the store at once") {
   world here;
-  instance a(here, "a", {}, {.lease = 1min});
+  test_member a(here, "a", {}, {.lease = 1min});
   CHECK(eventually([&] {
     static_cast<void>(lifering::messenger(a.member).query({"lifering.leases.ownership"}));
     return a.keys->status().store_requests > 30;
@@ -258,8 +258,8 @@ TEST_CASE("a hint makes a member read the store at once") {
 TEST_CASE("a member that can't reach a holder by gossip is degraded, and names it") {
   world here, there;
   there.store_of_next = here.store;
-  instance a(here, "a", {});
-  std::optional<instance> b(std::in_place, there, "b", lifering::ownership_handlers{});
+  test_member a(here, "a", {});
+  std::optional<test_member> b(std::in_place, there, "b", lifering::ownership_handlers{});
   CHECK(eventually([&] {
     const lifering::service_report report = a.report();
     return report.degraded && report.summary.find("\"b\" has a lease") != std::string::npos;
@@ -275,7 +275,7 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
     if (fails) throw std::runtime_error("no database");
   };
   const lifering::ownership_options settings{.lease = long_lease, .release_timeout = 100ms};
-  instance a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
+  test_member a(here, "a", {.release = release}, settings), b(here, "b", {}, settings);
   REQUIRE(eventually([&] { return a.member.ring("ownership").size() == 2; }, patience));
   REQUIRE(comes_to_pin(a, "a"));
   REQUIRE(comes_to_hold(a, "key"));
@@ -296,14 +296,14 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
 
 TEST_CASE("a member on a copy of the store learns that from the answers of the holder") {
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   REQUIRE(comes_to_hold(a, "key"));
   const std::string group = "test-ownership-9d4fa54b";  // See store_group().
   const auto head = here.store->get(group, {"head"}, patience);
   REQUIRE(head.value.size() == 1);
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
   REQUIRE(here.store_of_next->write(group, {"head", "", head.value[0].value}, patience));
-  instance b(here, "b", {});
+  test_member b(here, "b", {});
   CHECK(eventually([&] { return b.keys->status().trouble.find("a copy") != std::string::npos; },
                    patience));
 }
@@ -317,7 +317,7 @@ TEST_CASE("a member gives way three probe intervals after the outage that gossip
     here.protocol.tolerated_outage = 12s;
     here.protocol.suspicion_multiplier = 1;
     here.protocol.suspicion_stretch = 1;
-    instance a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
+    test_member a(here, "a", {}, {}), b(here, "b", {}, {}), c(here, "c", {}, {});
     REQUIRE(eventually([&] { return c.keys->status().members == 3; }, patience));
     REQUIRE(c.keys->wait_balanced(patience));
     here.network.partition({"c"});
@@ -335,7 +335,7 @@ TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
   world here;
   here.store->stop();
   std::atomic<bool> has_returned = false;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   a.keys->enter("key", 1h, [&](const auto&) {
     std::this_thread::sleep_for(100ms);
     has_returned = true;
@@ -346,7 +346,7 @@ TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
 
 TEST_CASE("an object that is destroyed or can't be announced leaves nothing in its member") {
   world here;
-  instance a(here, "a", {});
+  test_member a(here, "a", {});
   a.keys.reset();
   const lifering::extension host(a.member);
   CHECK(host.service_metrics().empty());
@@ -367,7 +367,7 @@ TEST_CASE("the metrics are the counters of the status") {
   const auto acquire = [](const tenure& held) {
     if (held.key().starts_with("bad")) throw std::runtime_error("no such key");
   };
-  instance a(here, "a", {.acquire = acquire}, {.shard_bits = 4, .lease = 500ms});
+  test_member a(here, "a", {.acquire = acquire}, {.shard_bits = 4, .lease = 500ms});
   for (const char* key : {"1", "2", "3", "4", "5", "6", "7", "bad 1", "bad 2", "bad 3"})
     static_cast<void>(a.keys->enter(key, patience));
   for (const char* key : {"1", "2"})

@@ -5,7 +5,7 @@
 #include <future>
 #include <thread>
 
-#include "ownership/instance.hpp"
+#include "ownership/test_member.hpp"
 #include "support/catch.hpp"
 #include "support/scratch.hpp"
 #include "support/thrown_by.hpp"
@@ -169,8 +169,8 @@ TEST_CASE("the name and shard_bits reach the ring and the store, which gets a ti
     if (++calls <= 2) throw std::runtime_error("thrown by the store");
   };
   here.store_of_next = store;
-  instance a(here, "a", {},
-             {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
+  test_member a(here, "a", {},
+                {.name = "jobs", .shard_bits = 3, .lease = 500ms, .is_default_ring = false});
   CHECK(eventually([&] { return a.keys->status().shards == 8; }, patience));
   CHECK(eventually([&] { return a.member.ring("jobs").points() == 8; }, patience));
   CHECK(lifering::extension(a.member).default_ring().empty());
@@ -198,7 +198,7 @@ TEST_CASE("the destructor doesn't wait for a store that ignores its timeout") {
     ++returned;
   };
   here.store_of_next = store;
-  instance a(here, "a", {}, {.lease = 100ms});
+  test_member a(here, "a", {}, {.lease = 100ms});
   REQUIRE(eventually([&] { return begun > 0; }));
   a.keys.reset();
   CHECK(returned == 0);

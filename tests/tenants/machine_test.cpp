@@ -13,13 +13,14 @@ namespace {
 using namespace std::chrono_literals;
 
 /// LIFERING_SEED replays one run, and LIFERING_RUNS asks for more.
-void run_stories(story told, std::uint64_t runs) {
+void run_stories(story scenario, std::uint64_t runs) {
   if (is_sanitized) runs = 1;
   if (const char* given = std::getenv("LIFERING_RUNS")) runs = std::stoull(given);
-  if (const char* given = std::getenv("LIFERING_SEED")) told.seed = std::stoull(given), runs = 1;
-  for (; runs > 0; --runs, ++told.seed) {
-    INFO("LIFERING_SEED=" << told.seed);
-    simulator world(told);
+  if (const char* given = std::getenv("LIFERING_SEED"))
+    scenario.seed = std::stoull(given), runs = 1;
+  for (; runs > 0; --runs, ++scenario.seed) {
+    INFO("LIFERING_SEED=" << scenario.seed);
+    simulator world(scenario);
     REQUIRE(world.run() == "");
     REQUIRE(world.successes() > 100);
   }
@@ -58,8 +59,8 @@ TEST_CASE("Each rule is needed", "[long]") {
 }
 
 /// A holder with a store that answers at once, and a caller that always has a ticket.
-struct desk {
-  explicit desk(tenants_options given = {}) : options(std::move(given)) { move(); }
+struct holder_fixture {
+  explicit holder_fixture(tenants_options given = {}) : options(std::move(given)) { move(); }
 
   void move() { machine.emplace("acme", options, make, base::rng(++last_number)); }
 
@@ -76,8 +77,8 @@ struct desk {
   }
   reply read() { return run({{}})[0]; }
   request change(const std::string& body, const std::string& key = "", std::uint64_t slot = 0) {
-    ticket permit = read().offer;
-    permit.time += 15'000;
+    ticket change_ticket = read().new_ticket;
+    change_ticket.time += 15'000;
     return {body.empty() ? operation::erase : operation::change,
             "acme",
             body,
@@ -85,7 +86,7 @@ struct desk {
             1,
             ++last_number,
             slot,
-            permit};
+            change_ticket};
   }
   reply ask(const std::string& body, const std::string& key = "") {
     return run({change(body, key)})[0];
@@ -93,28 +94,29 @@ struct desk {
 
   tenants_options options;
   tenant_factory make = make_tenant<notebook>;
-  circumstances now{1000, 1'000'000'000, true};
+  member_snapshot now{1000, 1'000'000'000, true};
   std::uint64_t last_number = 0;
   state_record stored;
   std::optional<holder> machine;
 };
 
 TEST_CASE("A change that fails is undone, and harms no other of its batch") {
-  const std::pair<std::string, outcome> failures[] = {{"throw", outcome::rejected},
-                                                      {"talk", outcome::too_large},
-                                                      {std::string(2000, 'x'), outcome::too_large},
-                                                      {"spoil", outcome::rejected}};
+  const std::pair<std::string, reply_type> failures[] = {
+      {"throw", reply_type::rejected},
+      {"talk", reply_type::too_large},
+      {std::string(2000, 'x'), reply_type::too_large},
+      {"spoil", reply_type::rejected}};
   for (const auto& [body, expected] : failures) {
-    desk at({.state_max = 1024});
-    CHECK(at.ask(body).what == expected);
+    holder_fixture at({.state_max = 1024});
+    CHECK(at.ask(body).type == expected);
     const auto got = at.run({at.change("a", "", 1),
                              at.change("b", "", 2),
                              at.change(body, "", 3),
                              {.body = "throw"},
                              {}});
     CHECK(got[1].text == "2");
-    CHECK(got[2].what == expected);
-    CHECK(got[3].what == outcome::rejected);
+    CHECK(got[2].type == expected);
+    CHECK(got[3].type == reply_type::rejected);
     CHECK(got[4].text == "ab");
     at.move();
     CHECK(at.read().text == "ab");
@@ -122,19 +124,19 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
 }
 
 TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
-  desk at;
+  holder_fixture at;
   at.ask(std::string(2000, 'x'));
   at.options.state_max = 1024;
-  CHECK(at.ask("x").what == outcome::too_large);
+  CHECK(at.ask("x").type == reply_type::too_large);
   CHECK(at.read().text.size() == 2000);
 }
 
 TEST_CASE("An idempotency key gets its first answer for its time, whatever the wall clock says") {
-  desk at;
+  holder_fixture at;
   CHECK(at.ask("a", "k").text == "1");
   at.move();
   at.now = {77, at.now.wall + 100 * 3600'000, true};
-  CHECK(at.ask("b", "k").what == outcome::rejected);
+  CHECK(at.ask("b", "k").type == reply_type::rejected);
   at.now.steady += 299'999;
   const request repeat = at.change("a", "k");
   CHECK(at.run({repeat})[0].text == "1");
@@ -144,12 +146,12 @@ TEST_CASE("An idempotency key gets its first answer for its time, whatever the w
 }
 
 TEST_CASE("Full idempotency keys refuse only new keys, and only for their time") {
-  desk at({.answers_max = 1024});
+  holder_fixture at({.answers_max = 1024});
   int count = 0;
-  while (count < 100 && at.ask("a", std::to_string(count)).what == outcome::answered)
+  while (count < 100 && at.ask("a", std::to_string(count)).type == reply_type::answered)
     ++count;
   CHECK(count == 29);
-  CHECK(at.ask("a", "new").what == outcome::full);
+  CHECK(at.ask("a", "new").type == reply_type::full);
   CHECK(at.ask("a", "0").text == "1");
   CHECK(at.ask("a").text == "30");
   at.move();
@@ -159,15 +161,15 @@ TEST_CASE("Full idempotency keys refuse only new keys, and only for their time")
 
 TEST_CASE("Receipts in slots have a limit, and go after a minute") {
   for (const bool stays_in_memory : {true, false}) {
-    desk at({.answers_max = 1024});
+    holder_fixture at({.answers_max = 1024});
     std::vector<request> batch;
     while (batch.size() < 100)
       batch.push_back(at.change("a", "", batch.size()));
-    CHECK(at.run(batch).back().what == outcome::full);
+    CHECK(at.run(batch).back().type == reply_type::full);
     CHECK(at.stored.bytes.size() < 1024);
     if (!stays_in_memory) at.move();
     (stays_in_memory ? at.now.steady : at.now.wall) += 60'000;
-    CHECK(at.run({at.change("a", "", 100)})[0].what == outcome::answered);
+    CHECK(at.run({at.change("a", "", 100)})[0].type == reply_type::answered);
     CHECK(at.stored.bytes.size() < 100);
   }
 }
@@ -182,33 +184,33 @@ TEST_CASE("Changes that follow each other share one slot, however many reads are
 }
 
 TEST_CASE("An erasure removes state and answers, and a repeat doesn't bring them back") {
-  desk at;
+  holder_fixture at;
   const request old = at.change("secret", "", 1);
   at.run({old});
   at.ask("throw", "k");
   at.ask("mute", "m");
-  CHECK(at.ask("", "erase").what == outcome::answered);
+  CHECK(at.ask("", "erase").type == reply_type::answered);
   const record left = decode<record>(at.stored.bytes).value();
   for (const auto& [key, each] : left.by_key)
     CHECK(each.request == 0);
   CHECK(at.stored.bytes.find("secret") == std::string::npos);
   CHECK(at.stored.bytes.find("wish") == std::string::npos);
-  CHECK(at.run({old})[0].what == outcome::forgotten);
-  CHECK(at.ask("throw", "k").what == outcome::forgotten);
+  CHECK(at.run({old})[0].type == reply_type::forgotten);
+  CHECK(at.ask("throw", "k").type == reply_type::forgotten);
   CHECK(at.ask("new").text == "3");
-  CHECK(at.ask("", "erase").what == outcome::answered);
+  CHECK(at.ask("", "erase").type == reply_type::answered);
   CHECK(at.read().text == "new");
 }
 
 TEST_CASE("A record that can't be decoded is never overwritten") {
-  desk at;
+  holder_fixture at;
   at.ask("v2", "k");
   const std::string whole = at.stored.bytes;
   for (std::size_t size = 0; size <= whole.size() + 1; ++size) {
     const std::string bytes = at.stored.bytes = (whole + '.').substr(0, size);
     at.move();
-    CHECK(at.ask("a").what == outcome::undecodable);
-    CHECK(at.ask("").what == outcome::undecodable);
+    CHECK(at.ask("a").type == reply_type::undecodable);
+    CHECK(at.ask("").type == reply_type::undecodable);
     CHECK(at.stored.bytes == bytes);
   }
 }
@@ -223,8 +225,8 @@ TEST_CASE("The watch notices a loss without an error, although other tenants are
     const std::string key = std::to_string(second);
     store[key] = {second, encode(record{.sequence = 1})};
     watch.saved({key, 1, second});
-    if (const auto sought = watch.next_probe(now))
-      losses += watch.probed(*sought, {{}, store[sought->key]}, now);
+    if (const auto probed_save = watch.next_probe(now))
+      losses += watch.probed(*probed_save, {{}, store[probed_save->key]}, now);
   }
   CHECK(losses == 1);
 }
@@ -236,12 +238,12 @@ TEST_CASE("The watch keeps the last save from before an error, until the store a
   watch.saved({"before", 2, 22});
   watch.failed();
   watch.saved({"after", 1, 11});
-  const mark sought = watch.next_probe(now).value();
-  CHECK(sought.key == "before");
-  CHECK_FALSE(watch.probed(sought, {{}, {33, encode(record{.sequence = 3})}}, now));
+  const record_version probed_save = watch.next_probe(now).value();
+  CHECK(probed_save.key == "before");
+  CHECK_FALSE(watch.probed(probed_save, {{}, {33, encode(record{.sequence = 3})}}, now));
   CHECK_FALSE(watch.next_probe(now + 1999ms));
   CHECK(watch.next_probe(now + 2s));
-  CHECK(watch.probed(sought, {{}, {23, encode(record{.sequence = 2})}}, now));
+  CHECK(watch.probed(probed_save, {{}, {23, encode(record{.sequence = 2})}}, now));
 }
 
 }  // namespace

@@ -26,7 +26,7 @@ struct log_tenant final : tenant {
 }  // namespace
 
 std::string check(const std::vector<observation>& history, const std::string& log,
-                  const story& told) {
+                  const story& scenario) {
   // The n-th change has the place 2n in the linearization, and a read that follows it 2n + 1.
   std::map<std::size_t, std::size_t> places;
   std::istringstream numbers(log);
@@ -38,19 +38,19 @@ std::string check(const std::vector<observation>& history, const std::string& lo
   for (std::size_t i = 0; i < history.size(); ++i) {
     const observation& each = history[i];
     if (each.error) continue;
-    if (each.what == operation::erase) {
+    if (each.type == operation::erase) {
       for (const auto& [number, place] : places) {
         if (!history[number].error && history[number].ended < each.began)
           return "an erasure was undone";
       }
-    } else if (told.has_erasures) {
+    } else if (scenario.has_erasures) {
       continue;
-    } else if (each.what == operation::change) {
+    } else if (each.type == operation::change) {
       if (!places.contains(i)) return "an acknowledged change is lost";
       if (each.answer != std::to_string(places[i] / 2)) return "a change has a wrong answer";
     } else if (!log.starts_with(each.answer)) {
       return "a read shows what was not stored";
-    } else if (!told.has_two_holders) {
+    } else if (!scenario.has_two_holders) {
       places[i] = 2 * static_cast<std::size_t>(std::ranges::count(each.answer, ' ')) + 1;
     }
   }
@@ -59,14 +59,15 @@ std::string check(const std::vector<observation>& history, const std::string& lo
       const observation &a = history[first], &b = history[second];
       if (earlier_place >= place || a.ended >= b.began) continue;
       if (!a.error) return "the history is not linearizable";
-      if (a.error == errc::timed_out && b.what == operation::change)
+      if (a.error == errc::timed_out && b.type == operation::change)
         return "a change that timed out has overtaken a later one";
     }
   }
   return "";
 }
 
-simulator::simulator(story told) : told_(told), rng_(told.seed), make_(make_tenant<log_tenant>) {
+simulator::simulator(story scenario)
+    : scenario_(scenario), rng_(scenario.seed), make_(make_tenant<log_tenant>) {
   for (member& each : members_)
     restart(each);
 }
@@ -79,7 +80,7 @@ std::string simulator::run() {
     now_ = events_.begin()->first;
     events_.begin()->second();
   }
-  return check(history_, decode<record>(stored_.bytes).value_or(record{}).state, told_);
+  return check(history_, decode<record>(stored_.bytes).value_or(record{}).state, scenario_);
 }
 
 std::size_t simulator::successes() const {
@@ -131,9 +132,9 @@ void simulator::disturb() {
   } else {
     // With `lease_for_reads` broken, the former holder goes on until it next hears of the move.
     for (member& each : members_) {
-      if (!each.held || (told_.has_two_holders && rng_.chance(3, 4))) continue;
+      if (!each.held || (scenario_.has_two_holders && rng_.chance(3, 4))) continue;
       each.held->is_valid = false;
-      if (told_.broken != rule::lease_for_reads || rng_.chance(1, 2)) each.held = nullptr;
+      if (scenario_.broken != rule::lease_for_reads || rng_.chance(1, 2)) each.held = nullptr;
     }
     lease_at_ = rng_.below(3);
   }
@@ -144,7 +145,7 @@ time_point simulator::time_at(const member& at) const {
   return time_point(milliseconds(now_ + at.steady_offset));
 }
 
-circumstances simulator::seen_by(const member& at, bool is_held) const {
+member_snapshot simulator::seen_by(const member& at, bool is_held) const {
   return {now_ + at.steady_offset, now_ + at.wall_offset, is_held};
 }
 
@@ -153,9 +154,9 @@ circumstances simulator::seen_by(const member& at, bool is_held) const {
 void simulator::begin_operation() {
   if (now_ > run_time) return;
   const std::uint64_t kind = rng_.below(100);
-  history_.push_back({kind < 40                         ? operation::read
-                      : kind > 97 && told_.has_erasures ? operation::erase
-                                                        : operation::change,
+  history_.push_back({kind < 40                             ? operation::read
+                      : kind > 97 && scenario_.has_erasures ? operation::erase
+                                                            : operation::change,
                       now_});
   const bool has_key = rng_.chance(1, 3);
   ask(history_.size() - 1, has_key, has_key ? 3 : 1);
@@ -165,14 +166,14 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
   member& through = members_[rng_.below(3)];
   const std::string name = std::to_string(index);
   const std::uint64_t number =
-      through.calls->begin({history_[index].what, "acme", name, has_key ? name : ""},
+      through.calls->begin({history_[index].type, "acme", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
     const bool is_final = got || got.error == std::errc::invalid_argument;
     if (!is_final && tries > 1) return after(1, [=, this] { ask(index, has_key, tries - 1); });
     // An earlier try may have ended otherwise than by its timeout.
     const std::error_code error = has_key && !is_final ? errc::stopped : got.error;
-    history_[index] = {history_[index].what, history_[index].began, now_, error, got.value};
+    history_[index] = {history_[index].type, history_[index].began, now_, error, got.value};
     after(1 + rng_.below(300), [this] { begin_operation(); });
   };
   drive(through);
@@ -183,8 +184,8 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
 void simulator::drive(member& from) {
   from.calls->advance(time_at(from));
   caller::effects effects = std::exchange(from.calls->out(), {});
-  for (auto& [number, ending] : effects.endings)
-    from.open.extract(number).mapped()(std::move(ending));
+  for (auto& [number, outcome] : effects.results)
+    from.open.extract(number).mapped()(std::move(outcome));
   for (caller::attempt& each : effects.attempts)
     transmit(from, std::move(each));
   if (const time_point due = from.calls->next_deadline(); due != base::never) {
@@ -196,25 +197,26 @@ void simulator::drive(member& from) {
 }
 
 void simulator::transmit(member& from, caller::attempt made) {
-  const auto hear = [this, &from, life = from.life, made](std::uint64_t delay, const reply& got) {
+  const auto handle_reply = [this, &from, life = from.life, made](std::uint64_t delay,
+                                                                  const reply& got) {
     if (from.life != life) return;
     at_member(from, delay, [this, &from, made, got] {
-      from.calls->heard(made.asked.number, made.address, got, time_at(from));
+      from.calls->handle_reply(made.asked.number, made.address, got, time_at(from));
       drive(from);
     });
   };
   if (made.address.empty())
-    return at_member(from, 1,
-                     [=, this, &from] { serve(from, made.asked, std::bind_front(hear, 1)); });
+    return at_member(
+        from, 1, [=, this, &from] { serve(from, made.asked, std::bind_front(handle_reply, 1)); });
 
-  const auto send_back = [this, hear, asked = made.asked](reply got) {
+  const auto send_back = [this, handle_reply, asked = made.asked](reply got) {
     got.caller = asked.caller;
     got.number = asked.number;
     if (rng_.chance(1, 15)) std::swap(got, last_reply_);
-    if (rng_.chance(1, 15)) got = {outcome::again, "503"};
-    if (told_.broken == rule::reply_names_request)
+    if (rng_.chance(1, 15)) got = {reply_type::retry, "503"};
+    if (scenario_.broken == rule::reply_names_request)
       std::tie(got.caller, got.number) = std::tie(asked.caller, asked.number);
-    if (rng_.chance(9, 10)) hear(some_delay(), decode<reply>(encode(got)).value());
+    if (rng_.chance(9, 10)) handle_reply(some_delay(), decode<reply>(encode(got)).value());
   };
   member& to = members_.at(std::stoul(made.address));
   for (unsigned copies = rng_.chance(1, 10) ? 0 : rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
@@ -233,25 +235,26 @@ void simulator::serve(member& at, request asked, respond done) {
   }
   if (!at.held)
     return done(
-        {outcome::elsewhere, std::to_string(rng_.chance(1, 10) ? rng_.below(3) : lease_at_)});
+        {reply_type::redirect, std::to_string(rng_.chance(1, 10) ? rng_.below(3) : lease_at_)});
 
   std::uint64_t& newest = newest_in_slot_[{asked.caller, asked.slot}];
   newest = std::max(newest, asked.number);
-  if (told_.broken == rule::receipts || (told_.broken == rule::slot_order && asked.number < newest))
+  if (scenario_.broken == rule::receipts ||
+      (scenario_.broken == rule::slot_order && asked.number < newest))
     asked.slot = rng_.next();
-  if (told_.broken == rule::horizon) asked.permit.sequence = UINT64_MAX;
-  if (told_.broken == rule::deadline) asked.permit.time = UINT64_MAX;
+  if (scenario_.broken == rule::horizon) asked.change_ticket.sequence = UINT64_MAX;
+  if (scenario_.broken == rule::deadline) asked.change_ticket.time = UINT64_MAX;
 
   const auto held = at.held;
-  if (asked.what == operation::read && held->batch.empty()) {
-    const bool is_held = held->is_valid || told_.broken == rule::lease_for_reads;
+  if (asked.type == operation::read && held->batch.empty()) {
+    const bool is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;
     if (const auto made = held->machine.read_at_once("", seen_by(at, is_held))) return done(*made);
   }
-  // The shell always turns such a repeat away, but no guarantee may depend on that.
+  // The I/O driver always turns such a repeat away, but no guarantee may depend on that.
   const bool is_queued = std::ranges::any_of(held->queue, [&](const auto& each) {
     return each.first.caller == asked.caller && each.first.number == asked.number;
   });
-  if (is_queued && rng_.chance(1, 2)) return done({outcome::under_way});
+  if (is_queued && rng_.chance(1, 2)) return done({reply_type::in_progress});
   held->queue.emplace_back(std::move(asked), std::move(done));
   if (held->batch.empty()) proceed(at, held, holder::need::nothing);
 }
@@ -276,7 +279,7 @@ void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool
   const std::uint64_t delay = some_delay();
   const auto take_effect = [=, this, bytes = std::string(write.bytes)] {
     const bool holds =
-        stored_.version == write.old_version || told_.broken == rule::conditional_save;
+        stored_.version == write.old_version || scenario_.broken == rule::conditional_save;
     if (is_save && holds) stored_ = {write.new_version, bytes};
     *seen = stored_;
   };
@@ -288,8 +291,9 @@ void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool
     const state_record found = seen->value_or(state_record{});
     if (!is_save)
       return proceed(at, held, held->machine.loaded({ended, found}, seen_by(at, held->is_valid)));
-    const circumstances now = seen_by(at, held->is_valid || told_.broken == rule::lease_after_save);
-    if (!ended && told_.broken == rule::load_after_failure) {
+    const member_snapshot now =
+        seen_by(at, held->is_valid || scenario_.broken == rule::lease_after_save);
+    if (!ended && scenario_.broken == rule::load_after_failure) {
       held->machine.saved({{}, true}, now);
       std::ranges::fill(held->machine.replies(), reply{});
     } else {

@@ -45,7 +45,7 @@ struct story {
 
 /// What a client has seen.
 struct observation {
-  operation what = operation::read;
+  operation type = operation::read;
   std::uint64_t began = 0;
   std::uint64_t ended = UINT64_MAX;
   std::error_code error = errc::stopped;
@@ -55,11 +55,11 @@ struct observation {
 /// Returns the first broken guarantee, or nothing. The number of a change is its index in
 /// `history`.
 std::string check(const std::vector<observation>& history, const std::string& log,
-                  const story& told);
+                  const story& scenario);
 
 class simulator {
  public:
-  explicit simulator(story told);
+  explicit simulator(story scenario);
   /// Runs for five minutes of virtual time, and returns the verdict of check().
   std::string run();
   std::size_t successes() const;
@@ -90,10 +90,10 @@ class simulator {
   void serve(member& at, request asked, respond done);
   void proceed(member& at, const std::shared_ptr<tenure>& held, holder::need next);
   void call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save);
-  circumstances seen_by(const member& at, bool is_held) const;
+  member_snapshot seen_by(const member& at, bool is_held) const;
   time_point time_at(const member& at) const;
 
-  const story told_;
+  const story scenario_;
   base::rng rng_;
   tenants_options options_;
   tenant_factory make_;

@@ -47,8 +47,8 @@ struct hooked_store final : state_store {
 };
 
 struct group {
-  struct instance {
-    explicit instance(const options& given) : member(given) {}
+  struct test_member {
+    explicit test_member(const options& given) : member(given) {}
     cluster member;
     std::optional<tenants> books;
   };
@@ -58,12 +58,12 @@ struct group {
     reachable.clear();
   }
 
-  instance& add(const std::string& name, tenants_options given = {},
-                std::shared_ptr<keyring> keys = nullptr) {
+  test_member& add(const std::string& name, tenants_options given = {},
+                   std::shared_ptr<keyring> keys = nullptr) {
     options settings = network.options(name);
     settings.service = name;
     settings.keys = std::move(keys);
-    instance& made = instances.emplace_back(settings);
+    test_member& made = members.emplace_back(settings);
     made.member.start();
     given.lease = 500ms;
     given.shard_bits = 4;
@@ -79,7 +79,7 @@ struct group {
   }
 
   /// Drains the member, so that it forwards every request.
-  static tenants& outsider(instance& each) {
+  static tenants& outsider(test_member& each) {
     each.member.drain();
     REQUIRE(eventually([&] {
       return each.books->status().ownership.members > 0 &&
@@ -94,7 +94,7 @@ struct group {
   std::function<bool(const std::string&, const tenants_options::reply_handler&)> intercept;
   std::shared_mutex mutex;
   std::map<std::string, tenants*> reachable;
-  std::list<instance> instances;
+  std::list<test_member> members;
 };
 
 bool is_degraded(const cluster& member) {
@@ -118,7 +118,7 @@ TEST_CASE("Any member takes any request, in each form, and a successor has every
   CHECK(async_erase(b, "acme", patient, asio::use_future).get());
   CHECK(b.read("acme", "", patient).or_throw() == "");
   CHECK(async_receive(b, "junk", asio::use_future).get().starts_with("this is no message"));
-  CHECK(to_prometheus(monitor(all.instances.back().member).stats())
+  CHECK(to_prometheus(monitor(all.members.back().member).stats())
             .find("tenants_bad_messages_total{group=\"tenants\"} 1") != std::string::npos);
 
   // The read of an idle tenant stays on its thread.

@@ -1,5 +1,5 @@
-// A lease store in etcd, through its JSON gateway. A record is one key with the value
-// "VERSION VALUE". etcd's own revisions won't do as versions, because they repeat after a restore.
+// A lease store in etcd, through its JSON gateway. A record is one key with the value "VERSION
+// VALUE". etcd's revisions can't serve as versions, because they repeat after a restore.
 #include <lifering/ownership/etcd.hpp>
 
 #include "base/system/replace_file.hpp"
@@ -11,7 +11,7 @@ namespace {
 using nlohmann::json;
 using std::chrono::milliseconds;
 
-// The gateway has all keys and values in base64.
+// The gateway encodes all keys and values in base64.
 
 constexpr std::string_view base64_digits =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
@@ -57,8 +57,8 @@ bool mentions(const http_response& response, std::string_view text) {
   return response.status != 200 && response.body.find(text) != std::string::npos;
 }
 
-/// Whether etcd has refused the request because we must log in: the token has expired, the server
-/// has restarted, a user or role has changed, or authentication has just been enabled.
+/// Whether etcd has refused the request because we must log in: the auth token has expired, the
+/// server has restarted, a user or role has changed, or authentication has just been enabled.
 bool wants_login(const http_response& response) {
   return mentions(response, "invalid auth token") || mentions(response, "user name is empty") ||
          (mentions(response, "revision") && mentions(response, "is old"));
@@ -82,8 +82,8 @@ std::string password_of(const etcd_options& settings) {
   return first_line(text);
 }
 
-/// A connection to a server that has a leader, and our login. The token never outlives a failure:
-/// after a restore from a snapshot, etcd doesn't even answer a request that has an older token.
+/// An authenticated connection to a server that has a leader. Any failure discards the auth token,
+/// because after a restore from a snapshot etcd never answers a request with an older auth token.
 class etcd_connection : public http_connection {
  public:
   etcd_connection(http_servers& servers, const etcd_options& settings, deadline_type deadline)
@@ -95,17 +95,17 @@ class etcd_connection : public http_connection {
     const http_response response = post("/v3/auth/authenticate", login, deadline);
     if (mentions(response, "authentication is not enabled")) return;
     if (response.status != 200) throw http_failure{{response}};
-    token_ = json::parse(response.body).at("token").get<std::string>();
+    auth_token_ = json::parse(response.body).at("token").get<std::string>();
   }
 
   http_response post(const char* call, const json& body, deadline_type deadline) {
     // Bytes that are not UTF-8 are replaced, because the exception would quote from a password.
     const std::string text = body.dump(-1, ' ', false, json::error_handler_t::replace);
-    return send({"POST", call, text, token_}, deadline);
+    return send({"POST", call, text, auth_token_}, deadline);
   }
 
  private:
-  std::string token_;
+  std::string auth_token_;
 };
 
 class etcd_store final : public lease_store {
@@ -152,7 +152,7 @@ class etcd_store final : public lease_store {
   }
 
   result<std::vector<lease_record>> read(const json& steps, milliseconds timeout) {
-    return reading_json("etcd", [&] {
+    return as_json_result("etcd", [&] {
       const json answer = transact({{"success", steps}}, timeout);
       std::vector<lease_record> records;
       for (const json& step : answer.at("responses")) {
@@ -169,7 +169,7 @@ class etcd_store final : public lease_store {
   }
 
   result<bool> change(const json& conditions, const json& step, milliseconds timeout) {
-    return reading_json("etcd", [&] {
+    return as_json_result("etcd", [&] {
       const json transaction{{"compare", conditions}, {"success", json::array({step})}};
       return transact(transaction, timeout).value("succeeded", false);
     });
@@ -222,7 +222,7 @@ class etcd_store final : public lease_store {
 };
 
 /// What is wrong with the options, or the empty text.
-std::string mistake_in(const etcd_options& given) {
+std::string error_in_options(const etcd_options& given) {
   if (given.endpoints.empty()) return "endpoints is empty; name each server as http://HOST:PORT";
   const bool has_files = !(given.ca_file + given.certificate_file + given.key_file).empty();
   for (const std::string& each : given.endpoints) {
@@ -249,8 +249,8 @@ std::string mistake_in(const etcd_options& given) {
 }  // namespace lifering::ownership_detail
 
 std::shared_ptr<lifering::lease_store> lifering::etcd_lease_store(etcd_options settings) {
-  if (const std::string mistake = ownership_detail::mistake_in(settings); !mistake.empty())
-    throw_if(problem{errc::invalid_option, "etcd_options::" + mistake});
+  if (const std::string error = ownership_detail::error_in_options(settings); !error.empty())
+    throw_if(problem{errc::invalid_option, "etcd_options::" + error});
   for (std::string& each : settings.endpoints) {
     if (each.ends_with('/')) each.pop_back();
   }

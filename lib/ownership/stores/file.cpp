@@ -77,7 +77,7 @@ class file_store final : public lease_store {
     return number;
   }
 
-  /// What follows that prefix in the names of the folder's files.
+  /// The rest of the name of each file in the folder whose name begins with `prefix`.
   static std::vector<std::string> names_in(const fs::path& folder, std::string_view prefix) {
     std::vector<std::string> names;
     std::error_code error;
@@ -114,7 +114,7 @@ class file_store final : public lease_store {
       for (lease_record each;
            in >> each.key >> each.version && std::getline(in.ignore(), each.value);)
         found.records.push_back(each);
-      // A file that is missing has just been replaced, unless the group is new.
+      // If the file of records is missing, a writer has just replaced it, unless the group is new.
       if (std::error_code ignored;
           !error || fs::exists(folder / (current_prefix + found.name), ignored))
         return found;

@@ -40,25 +40,25 @@ struct http_request {
 };
 
 struct http_response {
-  std::string server{};   ///< Its URL.
-  std::string address{};  ///< If empty, the URL has the address.
+  std::string server{};   ///< The server's URL.
+  std::string address{};  ///< The IP address to connect to. Empty if the URL contains it.
   long status = 0;        ///< 0 if there is no answer. Then `body` says why.
   std::string body{};
   std::chrono::seconds retry_after{};
-  errc code = errc::unreachable;  ///< What to report if this is not the answer that was wanted.
-  bool was_sent = false;          ///< If not, the server has seen nothing of the request's body.
+  errc code = errc::unreachable;  ///< The error to report if this response is a failure.
+  bool was_sent = false;          ///< If false, the server has seen nothing of the request's body.
 
-  /// Whether neither the server nor a proxy has answered, or one of them has failed.
+  /// Whether there is no answer, or the server or a proxy reports an internal error.
   bool is_broken() const { return status == 0 || status >= 500; }
 
-  /// What has gone wrong. Both servers explain an error in the field "message", and a proxy in
-  /// front of them in any way that it likes.
+  /// Describes the error. etcd and Kubernetes explain it in the JSON field "message", but a proxy
+  /// in front of them may send any text.
   std::string explanation() const {
     if (status == 0) return body;
-    const auto verdict = nlohmann::json::parse(body, nullptr, false);
-    const auto message = verdict.find("message");
+    const auto parsed = nlohmann::json::parse(body, nullptr, false);
+    const auto message = parsed.find("message");
     return "status " + std::to_string(status) + ", " +
-           (message != verdict.end() && message->is_string()
+           (message != parsed.end() && message->is_string()
                 ? base::in_one_line(message->get<std::string>())
                 : base::quoted_start(first_line(body)));
   }
@@ -72,13 +72,13 @@ struct http_failure {
 /// A connection to one address of one server, for a connection_pool. It is not thread-safe.
 class http_connection {
  public:
-  /// Sends `probe` to all addresses of all servers at once, and takes the first whose response
-  /// `wins`. Trying one after another would spend a timeout on each that is silent, and an accepted
-  /// connection may be a proxy's. A sole address needs no probe. Throws an http_failure.
+  /// Sends `probe` to all addresses of all servers at once, and keeps the first whose response
+  /// `is_good`. Trying them in turn would cost a timeout for each silent one, and a mere connection
+  /// may end at a proxy. A single address is used without a probe. Throws an http_failure.
   http_connection(http_servers& servers, const http_request& probe,
-                  bool (*wins)(const http_response&), deadline_type deadline)
+                  bool (*is_good)(const http_response&), deadline_type deadline)
       : servers_(servers) {
-    const base::sigpipe_suppressed while_we_send;
+    const base::sigpipe_suppressed no_sigpipe;
     std::vector<std::string> unresolved = servers.urls;
     std::list<transfer> running;
     http_failure failure;
@@ -104,7 +104,7 @@ class http_connection {
       const auto response =
           advance(running, is_waiting_for_dns ? host_lookups::poll_interval : long_wait);
       if (!response) continue;
-      if (wins(*response)) {
+      if (is_good(*response)) {
         chosen_ = {response->server, response->address};
         return;
       }
@@ -118,7 +118,7 @@ class http_connection {
 
   /// A request that has a body is sent at most once.
   http_response send(const http_request& request, deadline_type deadline) {
-    const base::sigpipe_suppressed while_we_send;
+    const base::sigpipe_suppressed no_sigpipe;
     std::list<transfer> running;
     running.emplace_back(*this, chosen_, request, deadline);
     for (;;) {
@@ -158,7 +158,7 @@ class http_connection {
         // succeeded would seem refused. It can't do that if the body comes from a function.
         set(CURLOPT_POST, 1L);
         set(CURLOPT_POSTFIELDSIZE, static_cast<long>(request.body.size()));
-        set(CURLOPT_READFUNCTION, &give_body);
+        set(CURLOPT_READFUNCTION, &supply_request_body);
         set(CURLOPT_READDATA, this);
       }
       if (!files.ca.empty()) {
@@ -175,7 +175,7 @@ class http_connection {
       set(CURLOPT_NOSIGNAL, 1L);
       set(CURLOPT_OPENSOCKETFUNCTION, &open_socket);
       set(CURLOPT_ERRORBUFFER, error_);
-      set(CURLOPT_WRITEFUNCTION, &take_body);
+      set(CURLOPT_WRITEFUNCTION, &append_response_body);
       set(CURLOPT_WRITEDATA, this);
       if (curl_multi_add_handle(connections_, handle_) != CURLM_OK) throw std::bad_alloc();
     }
@@ -208,7 +208,8 @@ class http_connection {
     }
 
    private:
-    /// About 30,000 members. It keeps a broken server from filling our memory.
+    /// Enough for a listing of about 30,000 members. It keeps a broken server from filling our
+    /// memory.
     static constexpr std::size_t response_max = std::size_t{64} << 20;
 
     template <class Value>
@@ -216,7 +217,7 @@ class http_connection {
       curl_easy_setopt(handle_, option, value);
     }
 
-    static std::size_t give_body(char* into, std::size_t, std::size_t room, void* owner) {
+    static std::size_t supply_request_body(char* into, std::size_t, std::size_t room, void* owner) {
       transfer& self = *static_cast<transfer*>(owner);
       const std::size_t size = self.unsent_.copy(into, room);
       self.unsent_.remove_prefix(size);
@@ -224,7 +225,8 @@ class http_connection {
       return size;
     }
 
-    static std::size_t take_body(char* bytes, std::size_t, std::size_t size, void* owner) {
+    static std::size_t append_response_body(char* bytes, std::size_t, std::size_t size,
+                                            void* owner) {
       std::string& body = static_cast<transfer*>(owner)->response_.body;
       return body.append(bytes, size).size() <= response_max ? size : 0;
     }
@@ -248,15 +250,16 @@ class http_connection {
     return servers_.lookups.take(url.substr(host, url.find_first_of(":/", host) - host));
   }
 
-  /// Returns the response of a transfer that has ended, or else waits for at most `patience`.
+  /// Returns the response of a transfer that has ended. If there is none, waits for at most
+  /// `timeout`.
   std::optional<http_response> advance(std::list<transfer>& running,
-                                       std::chrono::milliseconds patience) {
+                                       std::chrono::milliseconds timeout) {
     int count = 0;
     if (const CURLMcode error = curl_multi_perform(connections_.get(), &count))
       throw store_error{errc::unreachable, std::string("libcurl: ") + curl_multi_strerror(error)};
     const CURLMsg* const ended = curl_multi_info_read(connections_.get(), &count);
     if (ended == nullptr) {
-      curl_multi_poll(connections_.get(), nullptr, 0, static_cast<int>(patience.count()), nullptr);
+      curl_multi_poll(connections_.get(), nullptr, 0, static_cast<int>(timeout.count()), nullptr);
       return std::nullopt;
     }
     const auto done = std::ranges::find(running, ended->easy_handle, &transfer::handle);
@@ -271,7 +274,7 @@ class http_connection {
   }
 
   static void close_connections(CURLM* connections) {
-    const base::sigpipe_suppressed while_tls_says_goodbye;
+    const base::sigpipe_suppressed no_sigpipe;
     curl_multi_cleanup(connections);
   }
 
@@ -281,9 +284,9 @@ class http_connection {
   http_response chosen_;  ///< Only its server and address are set.
 };
 
-/// As as_result(), for work that reads the JSON of a server with that name.
+/// Like as_result(), and also returns an error that names `server` if its JSON is malformed.
 template <class Work>
-auto reading_json(const std::string& server, Work work) -> result<decltype(work())> try {
+auto as_json_result(const std::string& server, Work work) -> result<decltype(work())> try {
   return as_result(work);
 } catch (const nlohmann::json::exception& error) {
   return {{errc::unreachable, server + ": its answer is unreadable: " + error.what()}, {}};

@@ -56,7 +56,7 @@ class postgres_states final : public state_store {
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
     // A commit that waits for a lost standby ignores statement_timeout, and keeps its connection.
-    // The thread's later calls queue behind this lock, where the timeout works.
+    // This thread's later calls wait for this advisory lock instead, where the timeout works.
     thread_local const std::string lock = as_int8(static_cast<std::int64_t>(base::random_seed()));
     return stores::as_result([&] {
       const stores::postgres_answer got = run(
@@ -80,7 +80,8 @@ class postgres_states final : public state_store {
                               milliseconds timeout) {
     const stores::deadline_type deadline = stores::deadline_after(timeout);
     const auto execute = [&](stores::postgres_connection& link) {
-      // The server gives up when we do. A plan that was made for an empty table must not scan it.
+      // The server gets our timeout. A plan that was made for an empty table must still use the
+      // index.
       if (link.is_new() && link.is_direct(deadline)) {
         link.query("SET statement_timeout = " + std::to_string(timeout.count()) +
                        "; SET default_transaction_isolation = 'read committed'; SET jit = off"
@@ -98,9 +99,9 @@ class postgres_states final : public state_store {
                               " record bytea NOT NULL, PRIMARY KEY (tenant_group, key))";
   const std::string load_ = "SELECT version, record FROM " + table_ +
                             " WHERE tenant_group = $1::bytea AND key = $2::bytea";
-  /// `held` locks the rows that have their old version. It skips one that somebody else has locked,
-  /// so that this holds up no other tenant. The INSERT replaces those rows, and creates the new
-  /// ones.
+  /// The subquery `held` locks the rows that have the expected old version. It skips rows that
+  /// another transaction has locked, so that one tenant can't delay the others. The INSERT then
+  /// replaces the locked rows, and creates the new ones.
   const std::string save_ =
       "WITH writes AS MATERIALIZED (SELECT w.* FROM (SELECT pg_advisory_xact_lock($6::int8), "
       "CASE current_setting('synchronous_commit') WHEN 'off' "

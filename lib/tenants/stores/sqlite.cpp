@@ -64,7 +64,7 @@ class sqlite_states final : public state_store {
       if (!link.handle) open(link);
       return work(link);
     });
-    if (!made) link.handle.reset();  // That also undoes its transaction.
+    if (!made) link.handle.reset();  // Closing the connection also rolls its transaction back.
     return made;
   }
 

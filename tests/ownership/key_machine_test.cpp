@@ -42,8 +42,8 @@ void release_as(simulator& world, std::function<handler_behaviour(int)> of) {
 }
 
 duration time_to_leave(simulator& world, simulator::process& leaver,
-                       duration patience = simulator::default_patience) {
-  world.leave(leaver, patience);
+                       duration time_limit = simulator::default_release_time) {
+  world.leave(leaver, time_limit);
   return world.run_until([&] { return leaver.shards.has_left(); });
 }
 
@@ -51,12 +51,12 @@ TEST_CASE("a leave with many keys takes the time of the database, and a key wait
   simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 6'000 : 30'000);
   simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
-  const auto keys = static_cast<int>(leaver.keys.count().active);
-  const auto released_before = leaver.keys.count().released;
+  const auto keys = static_cast<int>(leaver.keys.statistics().active);
+  const auto released_before = leaver.keys.statistics().released;
   store_through_pool(world, 1, 500us);
   world.start_clients(simulator::numbered("job-", 200), 100ms);
   CHECK(time_to_leave(world, leaver) < keys * 500us + 100ms);
-  CHECK(leaver.keys.count().released - released_before == static_cast<unsigned>(keys));
+  CHECK(leaver.keys.statistics().released - released_before == static_cast<unsigned>(keys));
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < 300ms);
 }
@@ -67,16 +67,16 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   CAPTURE(leaves, changed_percent);
   simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
-  simulator::process& giver =
+  simulator::process& source =
       *world.start_group(1, {.shard_bits = 8, .calls_max = leaves ? 32U : 256U}).front();
   store_through_pool(world, 8, 300ms, static_cast<unsigned>(changed_percent));
   world.start_clients(simulator::numbered("job-", 100), 500ms);
-  if (leaves) world.after(4400ms, [&] { world.leave(giver, 1min); });
+  if (leaves) world.after(4400ms, [&] { world.leave(source, 1min); });
   world.start("taker", {.shard_bits = 8});
   world.run_for(4500ms);
   const duration took = world.run_until(
-      [&] { return giver.shards.held() == giver.shards.sessions().assigned_to_us(); });
-  const int stored = static_cast<int>(giver.keys.count().released) * changed_percent / 100;
+      [&] { return source.shards.held() == source.shards.sessions().assigned_to_us(); });
+  const int stored = static_cast<int>(source.keys.statistics().released) * changed_percent / 100;
   CHECK(took < stored * 300ms / 8 + (changed_percent == 100 ? 1s : 3s));
   CHECK(stored > 400);
   CHECK(world.lost() == 0);
@@ -89,7 +89,7 @@ TEST_CASE("a leave loses no key whose release waits for its turn for longer than
   simulator::process& only = *world.start_group(1).front();
   store_through_pool(world, 1, 1s);
   CHECK(time_to_leave(world, only, 25s) < 25s);
-  CHECK(only.keys.count().released == world.jobs.size());
+  CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
 TEST_CASE("a leave makes many calls at once if each takes long, but none waits for another") {
@@ -113,7 +113,7 @@ TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
     return only.shards.has_left();
   });
   CHECK(most == 256);
-  CHECK(only.keys.count().released == world.jobs.size());
+  CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
 TEST_CASE("a leave stores every key whose database has the time for it, whatever the others do") {
@@ -137,8 +137,9 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
     }
     world.run_for(10ms);
     const duration took = time_to_leave(world, only);
-    CHECK((took >= simulator::default_patience && took < simulator::default_patience + 600ms));
-    CHECK(only.keys.count().lost_in_leave ==
+    CHECK((took >= simulator::default_release_time &&
+           took < simulator::default_release_time + 600ms));
+    CHECK(only.keys.statistics().lost_in_leave ==
           static_cast<unsigned>(keys / one_in + (keys < one_in)));
   });
 }
@@ -162,23 +163,23 @@ TEST_CASE("streams that need time to close don't slow a leave down by that time 
   store_through_pool(world, 8, 2ms);
   std::list<std::stop_callback<std::function<void()>>> streams;
   for (std::size_t i = 0; i < world.jobs.size(); i += 10) {
-    world.request(only, world.jobs[i], [&](auto&, const holding_ptr& held, auto end) {
+    world.request(only, world.jobs[i], [&](auto&, const tenure_data_ptr& held, auto end) {
       streams.emplace_back(held->stop().get_token(), [&, end] { world.after(closing, end); });
     });
   }
   world.run_for(100ms);
   const duration needed = static_cast<int>(world.jobs.size()) * 250us;
   CHECK(time_to_leave(world, only) < needed + 2 * closing + 1s);
-  CHECK(only.keys.count().released == world.jobs.size());
+  CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
 TEST_CASE("a stream is told that its key has to go, and one that ignores that becomes invalid") {
   simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
-  holding_ptr held;
+  tenure_data_ptr held;
   std::function<void()> end_stream;
-  world.request(holder, "job-0", [&](auto&, const holding_ptr& entered, auto end) {
+  world.request(holder, "job-0", [&](auto&, const tenure_data_ptr& entered, auto end) {
     held = entered;
     end_stream = end;
   });
@@ -210,7 +211,7 @@ TEST_CASE("tenants that call each other without a break don't wait for a timeout
   simulator::process& leaver = *world.start_group(3, {.shard_bits = 10}).front();
   const auto call_partner = [&](const std::string& key) -> simulator::work {
     const std::string partner = 't' + std::to_string(std::stoi(key.substr(1)) ^ 1);
-    return [&world, partner](simulator::process& at, const holding_ptr&, auto end) {
+    return [&world, partner](simulator::process& at, const tenure_data_ptr&, auto end) {
       world.after(10ms, [&world, &at, partner, end] { world.request(at, partner, {}, end); });
     };
   };
@@ -245,7 +246,7 @@ TEST_CASE("a member that joins while the database is down makes nobody lose a ke
   const auto released_before = world.calls(handler_kind::release);
   simulator::process& late = world.start("late");
   world.run_for(120s);
-  CHECK(late.keys.count().acquired == 0);
+  CHECK(late.keys.statistics().acquired == 0);
   // Each of about six keys has had eleven attempts.
   CHECK(world.calls(handler_kind::release) - released_before < 120);
   CHECK(world.restarts() > 0);
@@ -283,10 +284,10 @@ TEST_CASE("a deferred move makes at most three times the usual calls of the stor
   const auto most_calls_in_20_s = [&] {
     std::vector<std::uint64_t> calls;
     for (const simulator::process* each : world.running())
-      calls.push_back(each->shards.count().requests);
+      calls.push_back(each->shards.statistics().requests);
     world.run_for(20s);
     for (std::size_t i = 0; i < calls.size(); ++i)
-      calls[i] = world.running()[i]->shards.count().requests - calls[i];
+      calls[i] = world.running()[i]->shards.statistics().requests - calls[i];
     return std::ranges::max(calls);
   };
   const std::uint64_t usual = most_calls_in_20_s();
@@ -305,29 +306,29 @@ TEST_CASE("a release that is slower than release_timeout counts, and its shard m
   CAPTURE(keys, is_even);
   simulator world(1);
   world.jobs = simulator::numbered("job-", keys);
-  simulator::process& giver = *world.start_group(1, {.shard_bits = 3}).front();
+  simulator::process& source = *world.start_group(1, {.shard_bits = 3}).front();
   release_as(world, [is_even = is_even](int key) {
     return handler_behaviour{8500ms + (is_even ? 1us * key : 3s * (key % 5))};
   });
   world.start_clients(world.jobs, 200ms);
-  giver.phase = lifering::member_phase::draining;
+  source.phase = lifering::member_phase::draining;
   world.start("taker", {.shard_bits = 3});
-  world.run_until([&] { return giver.shards.held().empty(); }, 200s);
+  world.run_until([&] { return source.shards.held().empty(); }, 200s);
   CHECK(world.lost() == 0);
-  if (is_even) CHECK(giver.keys.count().acquired == world.jobs.size());
+  if (is_even) CHECK(source.keys.statistics().acquired == world.jobs.size());
 }
 
 TEST_CASE("a key that can't be released doesn't make its neighbours move again and again") {
   simulator world(1);
   world.start_group(2, {.shard_bits = 1});
-  simulator::process& giver = *world.holder_of("job-0");
+  simulator::process& source = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
-  giver.phase = lifering::member_phase::draining;
+  source.phase = lifering::member_phase::draining;
   world.gossip_soon();
   world.run_for(2s);
-  const std::uint64_t released = giver.keys.count().released;
+  const std::uint64_t released = source.keys.statistics().released;
   world.run_for(120s);
-  CHECK(giver.keys.count().released == released);
+  CHECK(source.keys.statistics().released == released);
   CHECK(std::ranges::all_of(world.jobs, [&](const auto& job) { return world.holder_of(job); }));
 }
 
@@ -351,13 +352,13 @@ TEST_CASE("a move is deferred at once if each release takes long to fail") {
 TEST_CASE("a database that hangs during a move holds up a few keys, and not more and more") {
   simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
-  simulator::process& giver = *world.start_group(1).front();
+  simulator::process& source = *world.start_group(1).front();
   world.application = [&](handler_kind kind, const std::string&) {
     return kind == handler_kind::release ? handler_behaviour{120s, false} : handler_behaviour{};
   };
   world.start("late");
   world.run_for(120s);
-  CHECK(giver.keys.stuck_keys().size() <= 16);
+  CHECK(source.keys.stuck_keys().size() <= 16);
   world.application = {};
   world.settle();
   CHECK(world.lost() == 0);
@@ -369,7 +370,7 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
   simulator::process& holder = *world.holder_of("job-0");
   const auto stop_token_of_a_request = [&] {
     std::stop_token token;
-    world.request(holder, "job-0", [&](auto& at, const holding_ptr& held, auto end) {
+    world.request(holder, "job-0", [&](auto& at, const tenure_data_ptr& held, auto end) {
       if (&at == &holder) token = held->stop().get_token();
       end();
     });
@@ -396,8 +397,8 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
   }
   SECTION("a leave gives the key up") {
     time_to_leave(world, holder);
-    CHECK(holder.has_noticed(notice::kind::release_gave_up));
-    CHECK(holder.keys.count().lost_in_leave == 1);
+    CHECK(holder.has_noticed(notice::kind::keys_abandoned));
+    CHECK(holder.keys.statistics().lost_in_leave == 1);
   }
 }
 
@@ -406,15 +407,15 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
   simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
   world.act(only, [&](time_point now) { only.keys.deactivate("job-0", now); });
-  CHECK(!only.keys.try_enter("job-0", [&] { return world.clock_of(only); }).held);
+  CHECK(!only.keys.try_enter("job-0", [&] { return world.clock_of(only); }).tenure);
   world.start_clients({"job-0"}, 100ms);
   world.run_for(100s);
   CHECK(only.keys.list_keys(1, world.clock_of(only)).at(0).stage == "unreleased");
   CHECK(only.keys.trouble(world.clock_of(only)).starts_with("release fails for \"job-0\""));
   world.application = {};
   world.run_for(21s);
-  CHECK(only.keys.count().released == 1);
-  CHECK(only.keys.count().acquired == world.jobs.size() + 1);
+  CHECK(only.keys.statistics().released == 1);
+  CHECK(only.keys.statistics().acquired == world.jobs.size() + 1);
   CHECK(world.lost() == 0);
   CHECK(world.clients.errors == no_errors);
   CHECK(world.clients.longest_wait < 20ms);
@@ -436,11 +437,11 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
   SECTION("it starts in the end") {
     world.job_control = {};
     CHECK(world.settle() <= 2100ms);
-    CHECK(only.keys.count().acquired == world.jobs.size());
+    CHECK(only.keys.statistics().acquired == world.jobs.size());
   }
   SECTION("a leave stores it") {
     CHECK(time_to_leave(world, only) < 1s);
-    CHECK(only.keys.count().released == world.jobs.size());
+    CHECK(only.keys.statistics().released == world.jobs.size());
   }
 }
 
@@ -448,14 +449,14 @@ TEST_CASE("a shard with many keys moves although some releases fail by chance") 
   const duration fails_after = GENERATE(2ms, 350ms);
   simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
-  simulator::process& giver = *world.start_group(1, {.shard_bits = 2}).front();
+  simulator::process& source = *world.start_group(1, {.shard_bits = 2}).front();
   release_as(world, [&](int) {
     return world.random.chance(1, 10) ? handler_behaviour{fails_after, false} : handler_behaviour{};
   });
-  giver.phase = lifering::member_phase::draining;
+  source.phase = lifering::member_phase::draining;
   world.gossip_soon();
-  world.run_until([&] { return giver.shards.held().empty(); }, 30s);
-  CHECK(giver.keys.count().acquired < 2 * world.jobs.size());
+  world.run_until([&] { return source.shards.held().empty(); }, 30s);
+  CHECK(source.keys.statistics().acquired < 2 * world.jobs.size());
 }
 
 TEST_CASE("calls of start or stop that hang don't keep other jobs running without a lease") {
@@ -482,13 +483,13 @@ TEST_CASE("calls of start or stop that hang don't keep other jobs running withou
 
 TEST_CASE("a stop that hangs defers the move, and costs no state") {
   simulator world(1);
-  simulator::process& giver = *world.start_group(1).front();
+  simulator::process& source = *world.start_group(1).front();
   misbehave(world, handler_kind::stop, "job-0", {100s});
-  giver.phase = lifering::member_phase::draining;
+  source.phase = lifering::member_phase::draining;
   world.start("taker");
   world.run_for(60s);
-  CHECK(giver.keys.stuck_keys().contains("job-0"));
-  CHECK(giver.keys.unreleased_keys() == std::vector<std::string>{"job-0"});
+  CHECK(source.keys.stuck_keys().contains("job-0"));
+  CHECK(source.keys.unreleased_keys() == std::vector<std::string>{"job-0"});
   world.settle();
   CHECK(world.lost() == 0);
 }
@@ -521,13 +522,13 @@ TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
     release_as(world, [=](int) { return does; });
     world.after(18s, [&] { world.application = {}; });
     CHECK(time_to_leave(world, holder) < 18600ms);
-    CHECK(holder.keys.count().lost_in_leave == 0);
+    CHECK(holder.keys.statistics().lost_in_leave == 0);
   }
   SECTION("the database stays down") {
-    const duration patience = GENERATE(2s, 40s);
-    const duration took = time_to_leave(world, holder, patience);
-    CHECK((took >= patience && took < patience + 600ms));
-    CHECK(holder.keys.count().lost_in_leave == 1);
+    const duration time_limit = GENERATE(2s, 40s);
+    const duration took = time_to_leave(world, holder, time_limit);
+    CHECK((took >= time_limit && took < time_limit + 600ms));
+    CHECK(holder.keys.statistics().lost_in_leave == 1);
   }
 }
 
@@ -535,7 +536,7 @@ TEST_CASE("a leave ends at its deadline if nothing can be released") {
   simulator world(1);
   world.jobs = simulator::numbered("job-", 4000);
   simulator::process& leaver = *world.start_group(2).front();
-  const std::size_t keys = leaver.keys.count().active;
+  const std::size_t keys = leaver.keys.statistics().active;
   if (GENERATE(true, false)) {
     world.application = [](handler_kind kind, const std::string&) {
       return handler_behaviour{.succeeds = kind != handler_kind::release};
@@ -545,7 +546,7 @@ TEST_CASE("a leave ends at its deadline if nothing can be released") {
     world.run_for(5s);
   }
   CHECK(time_to_leave(world, leaver, 10s) < 11s);
-  CHECK(leaver.keys.count().lost_in_leave == keys);
+  CHECK(leaver.keys.statistics().lost_in_leave == keys);
 }
 
 TEST_CASE("an idle key is released, and is not lost while its release fails") {
@@ -564,9 +565,9 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
   CHECK(world.clients.served == 2);
   world.application = {};
   world.run_for(10s);
-  CHECK(only.keys.count().acquired == 1);
-  CHECK(only.keys.count().released == 1);
-  CHECK(only.keys.count().lost == 0);
+  CHECK(only.keys.statistics().acquired == 1);
+  CHECK(only.keys.statistics().released == 1);
+  CHECK(only.keys.statistics().lost == 0);
 }
 
 TEST_CASE("a release that an outage overtakes counts if it succeeds, and else the key is served") {
@@ -580,14 +581,14 @@ TEST_CASE("a release that an outage overtakes counts if it succeeds, and else th
   world.application = {};
   world.stores[0].is_down = true;
   world.run_for(20s);
-  CHECK(only.keys.count().released == (succeeds ? 1 : 0));
+  CHECK(only.keys.statistics().released == (succeeds ? 1 : 0));
   world.request(only, "tenant");
   world.stores[0].is_down = false;
   world.run_for(900ms);
-  CHECK(only.keys.count().acquired == (succeeds ? 2 : 1));
+  CHECK(only.keys.statistics().acquired == (succeeds ? 2 : 1));
   world.run_for(3s);
-  CHECK(only.keys.count().released == only.keys.count().acquired);
-  CHECK(only.keys.count().lost == 0);
+  CHECK(only.keys.statistics().released == only.keys.statistics().acquired);
+  CHECK(only.keys.statistics().lost == 0);
 }
 
 TEST_CASE("any number of hung calls of acquire don't block release, and leave no backlog") {
@@ -604,7 +605,7 @@ TEST_CASE("any number of hung calls of acquire don't block release, and leave no
   CHECK(only.keys.stuck_keys().size() == 1280);
   CHECK(!only.keys.has_calls());  // The requests that have given up have left the queue.
   CHECK(time_to_leave(world, only) < 1s);
-  CHECK(only.keys.count().released == world.jobs.size());
+  CHECK(only.keys.statistics().released == world.jobs.size());
 }
 
 TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
@@ -644,7 +645,7 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
   SECTION("it ends after all") {
     world.application = {};
     world.run_for(70s);
-    world.request(holder, "hung", [](auto&, const holding_ptr& held, auto end) {
+    world.request(holder, "hung", [](auto&, const tenure_data_ptr& held, auto end) {
       CHECK(!held->stop().stop_requested());
       end();
     });
@@ -654,7 +655,7 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
   }
   SECTION("its member leaves") {
     CHECK(time_to_leave(world, holder) < 1s);
-    CHECK(holder.keys.count().lost_in_leave == 0);
+    CHECK(holder.keys.statistics().lost_in_leave == 0);
   }
 }
 
@@ -668,40 +669,40 @@ TEST_CASE("a request is served before a backlog of jobs") {
   world.request(only, "tenant");
   world.run_for(2s);
   CHECK(world.clients.served == 2);
-  CHECK(only.keys.count().acquired < 1000);
+  CHECK(only.keys.statistics().acquired < 1000);
 }
 
 TEST_CASE("a pin and a claim move a held key, with release and acquire") {
   simulator world(1);
   const auto group = world.start_group(3);
-  for (simulator::process* taker : group) {
-    taker->claims.pins["job-0"] = static_cast<std::uint64_t>(world.now() / 1ms);
-    taker->claims.segments = {shard_of("job-1", 6)};
+  for (simulator::process* target : group) {
+    target->claims.pins["job-0"] = static_cast<std::uint64_t>(world.now() / 1ms);
+    target->claims.segments = {shard_of("job-1", 6)};
     world.gossip_soon();
     world.run_for(500ms);
-    CHECK(world.holder_of("job-0") == taker);
-    CHECK(world.holder_of("job-1") == taker);
-    taker->claims.segments.clear();
+    CHECK(world.holder_of("job-0") == target);
+    CHECK(world.holder_of("job-1") == target);
+    target->claims.segments.clear();
   }
   CHECK(world.lost() == 0);
   CHECK(world.take_longest_gap() <= 100ms);
 }
 
-TEST_CASE("fencing tokens go on rising when a shard has used up its epoch") {
+TEST_CASE("fencing tokens go on rising when a shard has used up its term") {
   simulator world(1);
   world.jobs.clear();
-  simulator::process& only = *world.start_group(1, {.tenures_per_epoch = 3}).front();
-  std::set<std::uint64_t> epochs;
+  simulator::process& only = *world.start_group(1, {.tenures_per_term = 3}).front();
+  std::set<std::uint64_t> terms;
   for (int tenures = 0; tenures < 10; ++tenures) {
-    world.request(only, "tenant", [&](auto&, const holding_ptr& held, auto end) {
-      epochs.insert(held->fencing_token >> keeper::tenure_bits);
+    world.request(only, "tenant", [&](auto&, const tenure_data_ptr& held, auto end) {
+      terms.insert(held->fencing_token >> key_machine::tenure_bits);
       end();
     });
     world.run_for(100ms);
     world.act(only, [&](time_point now) { only.keys.deactivate("tenant", now); });
   }
   CHECK(world.clients.served == 10);
-  CHECK(epochs.size() == 4);
+  CHECK(terms.size() == 4);
 }
 
 }  // namespace

@@ -35,15 +35,15 @@ struct world {
   lifering::testing::network network;
   std::shared_ptr<lifering::testing::memory_lease_store> store =
       std::make_shared<lifering::testing::memory_lease_store>();
-  std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next instance.
+  std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next member.
   lifering::protocol_options protocol = lifering::options::local().protocol;
   log_memory journal;
   log_memory log;
 };
 
-struct instance {
-  instance(world& in, const std::string& name, lifering::ownership_handlers handlers,
-           lifering::ownership_options settings = {.lease = 500ms})
+struct test_member {
+  test_member(world& in, const std::string& name, lifering::ownership_handlers handlers,
+              lifering::ownership_options settings = {.lease = 500ms})
       : member([&] {
           auto options = in.network.options(name);
           options.protocol = in.protocol;

@@ -1,5 +1,5 @@
-// What a lifering::tenure refers to. The application's threads read all but its
-// stop token without a lock.
+// The data behind a lifering::tenure. The application's threads read it without a lock, except for
+// the stop source.
 #pragma once
 
 #include <any>
@@ -16,12 +16,12 @@
 
 namespace lifering::ownership_detail {
 
-/// Until when the tenures of one member are valid.
-class term {
+/// The time until which all tenures of this member are valid. It is thread-safe.
+class lease_validity {
  public:
-  /// Whoever sees the term expire sets its end to 0. So a renewal that was under way at that moment
-  /// can't undo what the application has seen, and extend() reports the break.
-  bool includes(base::time_point now) noexcept {
+  /// A thread that sees the validity expire sets its end to 0. So a concurrent extend() fails, and
+  /// can't revive a tenure that the application has already seen as invalid.
+  bool is_valid_at(base::time_point now) noexcept {
     base::time_point end = end_;
     while (now >= end) {
       if (end_.compare_exchange_weak(end, {})) return false;
@@ -29,7 +29,8 @@ class term {
     return true;
   }
 
-  /// Moves the end of a term that has not expired. Returns false, and ends the term, otherwise.
+  /// Moves the end to `until` and returns true, unless the validity has expired or would be over by
+  /// `now`. In that case it sets the end to 0.
   bool extend(base::time_point until, base::time_point now) noexcept {
     base::time_point end = end_;
     if (now < end && now < until && end_.compare_exchange_strong(end, until)) return true;
@@ -37,19 +38,22 @@ class term {
     return false;
   }
 
-  /// Begins again after a break. No holding may be live at this moment.
+  /// Begins a new period after an expiry. No tenure may be live at this moment.
   void restart(base::time_point until) noexcept { end_ = until; }
 
  private:
   std::atomic<base::time_point> end_{};
 };
 
-struct holding {
-  holding(std::string name, std::uint64_t token, std::shared_ptr<term> of_member)
-      : key(std::move(name)), fencing_token(token), lease(std::move(of_member)) {}
+struct tenure_data {
+  tenure_data(std::string name, std::uint64_t fencing,
+              std::shared_ptr<lease_validity> shared_validity)
+      : key(std::move(name)), fencing_token(fencing), validity(std::move(shared_validity)) {}
 
-  /// The term is read first. If that is a new one, `is_live` has been cleared before.
-  bool is_valid(base::time_point now) const noexcept { return lease->includes(now) && is_live; }
+  /// `validity` must be read first, because `is_live` is cleared before restart() is called.
+  bool is_valid(base::time_point now) const noexcept {
+    return validity->is_valid_at(now) && is_live;
+  }
 
   bool has_valid_guards() const noexcept { return guards > 0 && are_guards_valid; }
   void add_guards(std::size_t count, bool are_late) noexcept {
@@ -65,7 +69,7 @@ struct holding {
     const base::unique_lock lock(stop_mutex_);
     return stop_;
   }
-  /// For a key that is served again after it was told to stop.
+  /// Replaces the stop source, for a key that is served again after a stop request.
   void renew_stop() {
     std::stop_source fresh;
     const base::unique_lock lock(stop_mutex_);
@@ -74,11 +78,11 @@ struct holding {
 
   const std::string key;
   const std::uint64_t fencing_token;
-  const std::shared_ptr<term> lease;
-  std::atomic<bool> is_live{true};  ///< It has not been released, lost or paused.
+  const std::shared_ptr<lease_validity> validity;
+  std::atomic<bool> is_live{true};  ///< False while the key is released, lost or paused.
   std::atomic<bool> are_guards_valid{true};
   std::atomic<std::size_t> guards{0};
-  std::atomic<std::size_t> late_guards{0};  ///< Those that began while the shard was draining.
+  std::atomic<std::size_t> late_guards{0};  ///< The guards that began while the shard was draining.
   std::any state;
 
  private:
@@ -86,6 +90,6 @@ struct holding {
   std::stop_source stop_ LIFERING_GUARDED_BY(stop_mutex_);
 };
 
-using holding_ptr = std::shared_ptr<holding>;
+using tenure_data_ptr = std::shared_ptr<tenure_data>;
 
 }  // namespace lifering::ownership_detail

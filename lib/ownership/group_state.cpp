@@ -1,0 +1,84 @@
+#include "ownership/group_state.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace lifering::ownership_detail {
+namespace {
+
+/// A wall clock beyond the year 2109 is ignored, since it would use up the range of terms.
+constexpr wall_time plausible_wall_time_max = wall_time{1} << 42;
+constexpr std::size_t crashes_remembered_max = 32;
+
+}  // namespace
+
+const char* group_state::read(const std::vector<lease_record>& records) {
+  const auto found = std::ranges::find(records, group_record_name, &lease_record::key);
+  const bool is_there = found != records.end();
+  const auto before =
+      std::exchange(record_, is_there ? decode_group_record(found->value) : std::nullopt);
+  version_ = is_there ? found->version : "";
+  if (record_) highest_term_ = std::max(highest_term_, record_->term);
+  if (!before || (is_there && !record_)) return nullptr;
+  if (!record_ || record_->store_id != before->store_id) return "it has been wiped or replaced";
+  return record_->term < before->term ? "its counter for fencing tokens has fallen" : nullptr;
+}
+
+void group_state::note_crashes(const std::vector<session>& revoked, wall_time now) {
+  unwritten_crashes_.insert(unwritten_crashes_.end(), revoked.begin(), revoked.end());
+  std::erase_if(unwritten_crashes_, [&](const session& each) { return !add_crash(each, now); });
+}
+
+/// Adds one crash to the record, and returns whether the record has changed.
+bool group_state::add_crash(const session& revoked, wall_time now) {
+  // A session that has offered no weight held no shards, so its crash did no harm.
+  if (!record_ || revoked.record.offered.weight.owns_nothing()) return false;
+  auto& crashes = record_->crashes;
+  std::erase_if(crashes, [&](const auto& each) { return !each.second.is_recent(now); });
+  crash_history& history = crashes[revoked.record.member];
+  if (history.last_session >= revoked.key) return false;  // Session names sort by age.
+  history.last_session = revoked.key;
+  // The uptime before the first crash says nothing about a crash loop, and may have been months.
+  if (++history.count > 1)
+    history.longest_uptime = std::max(history.longest_uptime, revoked.record.age);
+  history.last_at = now;
+  if (crashes.size() > crashes_remembered_max) {
+    crashes.erase(std::ranges::min_element(crashes, {},
+                                           [](const auto& each) { return each.second.last_at; }));
+  }
+  return true;
+}
+
+void group_state::plan(const session_table& sessions, bool needs_new_term, base::rng& random) {
+  proposed_ = record_.value_or(group_record{.store_id = random.next() | 1});
+  proposed_.digest = sessions.digest();
+  if (!record_ || !sessions.has_session_with(record_->shard_bits))
+    proposed_.shard_bits = sessions.shard_bits();
+  if (needs_new_term || !matches(sessions) || !unwritten_crashes_.empty() ||
+      record_->shard_bits != proposed_.shard_bits) {
+    need_ = need::write;
+  } else {
+    is_failing_ = false;
+  }
+}
+
+lease_record group_state::write(wall_time now) {
+  proposed_.term = std::max(highest_term_ + 1, now < plausible_wall_time_max ? now : 0);
+  return {group_record_name, version_, encode(proposed_)};
+}
+
+void group_state::written(const std::string& version) {
+  is_failing_ = false;
+  need_ = version.empty() ? need::read : need::nothing;
+  if (version.empty()) return;
+  unwritten_crashes_.clear();
+  record_ = proposed_;
+  version_ = version;
+  highest_term_ = proposed_.term;
+}
+
+bool group_state::matches(const session_table& sessions) const {
+  return record_ && record_->digest == sessions.digest();
+}
+
+}  // namespace lifering::ownership_detail

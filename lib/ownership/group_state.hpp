@@ -1,0 +1,63 @@
+// Our copy of the group record, which is the one record that all members write, and our next write
+// to it. Every write raises the term, which is rule 3 of leases.hpp.
+#pragma once
+
+#include <cstdint>
+#include <lifering/ownership/lease_store.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/rng.hpp"
+#include "ownership/session_table.hpp"
+
+namespace lifering::ownership_detail {
+
+class group_state {
+ public:
+  /// The request that is needed next. The record is read after another member's write beat ours.
+  enum class need : std::uint8_t { nothing, write, read };
+
+  /// Takes the group record from the reply to a `list` or a `get`. If that shows that the store has
+  /// lost writes, returns the evidence as a text, and otherwise null.
+  const char* read(const std::vector<lease_record>& records);
+  /// Called after a listing. Adds the revoked sessions to the crash histories of their members. It
+  /// adds those of earlier calls again until they are stored, since no other member may have seen
+  /// them.
+  void note_crashes(const std::vector<session>& revoked, wall_time now);
+  /// Called after a listing. Decides whether the record must be written.
+  void plan(const session_table& sessions, bool needs_new_term, base::rng& random);
+  /// Drops the planned write or read.
+  void cancel() { need_ = need::nothing; }
+
+  /// Returns the write that plan() has prepared.
+  lease_record write(wall_time now);
+  /// Reports that the write has succeeded, or that it was refused if `version` is empty.
+  void written(const std::string& version);
+  /// Reports that the write has ended with an error.
+  void fail() { is_failing_ = true; }
+
+  need needs() const { return need_; }
+  /// The record as last read, plus the crashes seen since. Empty if it is absent or unreadable.
+  const std::optional<group_record>& record() const { return record_; }
+  bool is_unreadable() const { return !record_ && !version_.empty(); }
+  /// Whether we have read the record, and it has the digest of these sessions.
+  bool matches(const session_table& sessions) const;
+  /// Whether our last write has failed, and is still needed.
+  bool is_failing() const { return is_failing_; }
+  /// The highest term that we have ever read or written.
+  std::uint64_t highest_term() const { return highest_term_; }
+
+ private:
+  bool add_crash(const session& revoked, wall_time now);
+
+  std::optional<group_record> record_;
+  std::string version_;
+  group_record proposed_;
+  std::vector<session> unwritten_crashes_;
+  need need_ = need::nothing;
+  bool is_failing_ = false;
+  std::uint64_t highest_term_ = 0;
+};
+
+}  // namespace lifering::ownership_detail

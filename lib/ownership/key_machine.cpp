@@ -1,0 +1,936 @@
+#include "ownership/key_machine.hpp"
+
+#include <algorithm>
+#include <bit>
+#include <tuple>
+
+#include "base/check.hpp"
+#include "base/text.hpp"
+
+namespace lifering::ownership_detail {
+namespace {
+
+using namespace std::chrono_literals;
+
+constexpr duration start_pause_min = 50ms;
+constexpr duration start_pause_max = 2s;
+constexpr duration trouble_shown_for = 5s;
+
+/// A key whose `release` has failed is served for this long before the next attempt.
+constexpr duration served_pause_min = 1s;
+constexpr duration served_pause_max = 20s;
+/// During a leave such a key is not served, so its `release` is repeated quickly, to notice soon
+/// when the database is back.
+constexpr duration unserved_pause_min = 20ms;
+constexpr duration unserved_pause_max = 500ms;
+
+/// One failure of `release` must not defer the move of a whole shard, whose released keys would
+/// then be acquired again. So the call is made up to this many times, provided that it fails
+/// quickly or that other calls succeed.
+constexpr unsigned release_attempts_max = 3;
+constexpr duration quick_failure_max = 300ms;
+
+/// About how long the gate of a draining shard is closed the first time; see toggle_gate().
+constexpr duration first_gate_period = 80ms;
+
+/// Each hung handler may occupy a thread. So on average, even an urgent lane replaces at most one
+/// hung call in this time.
+constexpr duration time_per_hung_call = 1ms;
+constexpr duration first_hung_call_after = 1s;
+/// Clients choose the keys, and could cause any number of hung calls of `acquire`. Beyond this
+/// number, such calls still count against the limit of their lane.
+constexpr std::size_t hung_acquires_max = 1024;
+
+std::string name_of(handler_kind kind) {
+  return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
+}
+
+/// Nothing notifies us when a guard ends, so we poll. The interval grows with the time waited.
+time_point next_guard_poll(time_point waiting_since, time_point now) {
+  return now + std::clamp<duration>((now - waiting_since) / 8, 1ms, 50ms);
+}
+
+/// The earliest of the times that lie after `now`, or `never` if there is none.
+time_point earliest_after(time_point now, std::initializer_list<time_point> times) {
+  time_point earliest = base::never;
+  for (const time_point each : times) {
+    if (each > now) earliest = std::min(earliest, each);
+  }
+  return earliest;
+}
+
+/// The earliest time in a container of pairs that is ordered by time, or `never` if it is empty.
+time_point first_time_in(const auto& by_time) {
+  return by_time.empty() ? base::never : by_time.begin()->first;
+}
+
+}  // namespace
+
+key_machine::key_machine(const settings& given, leases& shards, base::rng random)
+    : settings_(given),
+      leases_(shards),
+      random_(random),
+      shards_(std::size_t{1} << given.shard_bits),
+      exhausted_shards_(given.shard_bits) {}
+
+void key_machine::backoff::note_failure(time_point now, duration least, duration most) {
+  ++failures;
+  pause = std::min(std::max(2 * pause, least), most);
+  until = now + pause;
+}
+
+// --- Inputs ---
+
+void key_machine::enter(request_id id, std::string_view key, time_point now, time_point deadline) {
+  follow_lease(now);
+  key_state& state = find_or_add(key);
+  state.requests.insert(id);
+  requests_.emplace(id, waiting_request{&state, now, deadline});
+  request_deadlines_.emplace(deadline, id);
+  advance_key(state, now);
+}
+
+void key_machine::refuse(request_id id, const result<>& reason, time_point now) {
+  const auto found = requests_.find(id);
+  if (found == requests_.end()) return;
+  key_state& key = *found->second.key;
+  answer(id, {reason, {}});
+  advance_key(key, now);
+}
+
+void key_machine::keep_active(std::string_view key, time_point now) {
+  key_state& state = find_or_add(key);
+  state.is_kept_active = true;
+  advance_key(state, now);
+}
+
+void key_machine::deactivate(std::string_view key, time_point now) {
+  key_state& state = find_or_add(key);
+  state.is_kept_active = false;
+  if (state.tenure && !std::exchange(state.tenure->is_deactivated, true))
+    state.tenure->release_backoff = {};
+  advance_key(state, now);
+}
+
+void key_machine::handler_finished(const tenure_data& data, const result<>& outcome,
+                                   time_point now) {
+  follow_lease(now);
+  key_state& key = find_or_add(data.key);
+  LIFERING_CHECK(key.tenure && key.tenure->data.get() == &data && handler_in(key.tenure->stage));
+  tenure_state& tenure = *key.tenure;
+  --running_calls_;
+  stuck_keys_.erase(data.key);
+  if (!outcome) {
+    ++counters_.failed;
+    out_.notices.push_back(
+        {notice::kind::handler_failed, "The handler " + name_of(*handler_in(tenure.stage)) +
+                                           " has failed for " + base::quoted(data.key) + ": " +
+                                           outcome.message});
+  }
+
+  switch (tenure.stage) {
+    case stage::acquiring:
+      if (!outcome) {
+        note_start_failure(key, outcome, now);
+        leave_lane(tenure, stage::paused, now);
+        end_tenure(key);
+        break;
+      }
+      if (tenure.status != tenure_status::lost && ++counters_.acquired == 1) trouble_ = {};
+      if (data.is_live) {
+        call_handler(key, stage::starting, now);
+      } else {
+        leave_lane(tenure, stage::paused, now);
+      }
+      break;
+    case stage::starting:
+      if (!outcome) {
+        note_start_failure(key, outcome, now);
+        call_handler(key, stage::stopping, now);
+        break;
+      }
+      leave_lane(tenure, stage::active, now);
+      tenure.used_at = now;
+      key.start_backoff = {};
+      // The requests that have waited for this start are admitted, even if the shard is draining by
+      // now.
+      if (data.is_live && shards_[key.shard].phase != shard_phase::closing) admit_all(key);
+      break;
+    case stage::releasing:
+      if (outcome) return release_succeeded(key, now);
+      release_failed(key, outcome, now);
+      break;
+    default:
+      if (tenure.lane == release_lane && data.is_live && needs_release(key, now)) {
+        call_handler(key, stage::releasing, now);
+      } else {
+        leave_lane(tenure, stage::paused, now);
+      }
+  }
+  advance_key(key, now);
+}
+
+time_point key_machine::advance(time_point now) {
+  follow_lease(now);
+  if (std::exchange(followed_revision_, leases_.revision()) != leases_.revision())
+    follow_shards(now);
+  if (now >= release_deadline()) abandon_unreleased_keys(now);
+  while (first_time_in(timers_) <= now)
+    advance_key(*timers_.begin()->second, now);
+  for (const lane_id id : all_lanes) {
+    for (lane& lane_state = lanes_[id]; now >= oldest_call_hung_at(id); ++lane_state.hung_count)
+      lane_state.running.extract(lane_state.running.begin())
+          .mapped()
+          ->tenure->running_entry.reset();
+  }
+  const shard_set shards_to_move = leases_.shards_to_release(now) | exhausted_shards_;
+  begin_moves(shards_to_move, now);
+
+  time_point next = base::never;
+  // The iterator moves on first, because advance_move() may erase the shard from the set.
+  for (auto each = moving_shards_.begin(); each != moving_shards_.end();)
+    next = earliest_after(now, {next, advance_move(*each++, shards_to_move, now)});
+  for (const lane_id id : all_lanes) {
+    start_queued_calls(id, now);
+    next = earliest_after(now, {next, oldest_call_hung_at(id)});
+  }
+  // Timeouts come last, so that even a request with a timeout of 0 starts `acquire`.
+  while (first_time_in(request_deadlines_) <= now) {
+    const request_id id = request_deadlines_.begin()->second;
+    refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
+  }
+
+  return earliest_after(
+      now, {next, has_lease_ ? valid_until() : base::never, first_time_in(timers_),
+            first_time_in(request_deadlines_), leases_.releases_all_at(), release_deadline()});
+}
+
+// --- The lease and the shards ---
+
+/// Calls `change` with each key of the shard that has a tenure, and advances every key.
+template <class Change>
+void key_machine::visit_keys(shard_state& shard, time_point now, Change change) {
+  for (auto each = shard.keys.begin(); each != shard.keys.end();) {
+    key_state& key = (each++)->second;  // advance_key() may erase the key.
+    if (key.tenure) static_cast<void>(change(key));
+    advance_key(key, now);
+  }
+}
+
+// Tenures become invalid a little before the lease ends, so that `stop` has time to run.
+time_point key_machine::valid_until() const {
+  return leases_.lease_end() - settings_.lease / 16;
+}
+
+void key_machine::follow_lease(time_point now) {
+  if (has_lease_ && validity_->extend(valid_until(), now)) return;
+  if (std::exchange(has_lease_, false)) {
+    followed_revision_.reset();  // The routes depend on whether we have a lease.
+    if (counters_.active > 0 && !leases_.held().empty()) {
+      out_.notices.push_back(
+          {notice::kind::lease_ran_out,
+           "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused."});
+    }
+    for (shard_state& shard : shards_) {
+      visit_keys(shard, now, [this](key_state& key) {
+        key.tenure->data->is_live = false;
+        request_stop(*key.tenure);
+      });
+    }
+  }
+  if (now >= valid_until()) return;
+  validity_->restart(valid_until());
+  has_lease_ = true;
+  followed_revision_.reset();
+  for (shard_state& shard : shards_) {
+    // Without a lease, no `release` could run.
+    if (shard.phase == shard_phase::closing) shard.since = now;
+    visit_keys(shard, now);
+  }
+}
+
+void key_machine::follow_shards(time_point now) {
+  for (shard_id id = 0; id < shards_.size(); ++id) {
+    shard_state& shard = shards_[id];
+    const route destination = leases_.route_of(id, has_lease_);
+    if (const auto holder = destination.needs_fresh_list ? nullptr : destination.to;
+        holder != shard.holder) {
+      const base::unique_lock lock(shard.mutex);
+      shard.holder = holder;
+    }
+    const std::uint64_t term = leases_.term(id);
+    if (std::exchange(shard.term, term) == term) continue;
+    shard.tenures_begun = 0;
+    exhausted_shards_.erase(id);
+    set_phase(id, term != 0 ? shard_phase::open : shard_phase::not_held, now);
+    visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
+  }
+  for (auto each = requests_.begin(); each != requests_.end();) {
+    const request_id id = each->first;
+    advance_key(*each->second.key, now);
+    each = requests_.upper_bound(id);
+  }
+}
+
+void key_machine::set_phase(shard_id id, shard_phase phase, time_point now) {
+  shard_state& shard = shards_[id];
+  shard.since = now;
+  shard.unreleased_key = nullptr;
+  if (phase == shard_phase::not_held || phase == shard_phase::open) {
+    moving_shards_.erase(id);
+    shard.slowest_release = {};
+  } else {
+    moving_shards_.insert(id);
+  }
+  const base::unique_lock lock(shard.mutex);
+  shard.phase = phase;
+  shard.is_gate_closed = phase == shard_phase::not_held || phase == shard_phase::closing;
+}
+
+// --- Moves ---
+
+// The time at which unreleased keys are abandoned. Besides a leave, a conflict with another store
+// sets this deadline, because our keys may then have a second holder.
+time_point key_machine::release_deadline() const {
+  const auto conflict_since = leases_.conflict_since();
+  return std::min(leases_.leave_deadline(),
+                  conflict_since ? *conflict_since + settings_.lease : base::never);
+}
+
+void key_machine::abandon_unreleased_keys(time_point now) {
+  const std::uint64_t lost_before = counters_.lost;
+  leases_.held().for_each([&](shard_id id) {
+    shard_state& shard = shards_[id];
+    if (shard.phase == shard_phase::closing && shard.tenures_held == 0) return;
+    set_phase(id, shard_phase::closing, now);
+    visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
+  });
+  if (counters_.lost == lost_before) return;
+  out_.notices.push_back({notice::kind::keys_abandoned,
+                          std::to_string(counters_.lost - lost_before) +
+                              " keys were not released before the deadline, so they are lost."});
+}
+
+// Only as many shards move at a time as are needed to keep the calls of `release` busy. The other
+// shards go on serving requests.
+void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
+  std::size_t draining = 0;  // The number of keys in shards that have just begun to drain.
+  const auto count = [&](const shard_state& shard) {
+    // A shard whose guards take long must not keep the others waiting.
+    if (shard.phase == shard_phase::draining && shard.gate_toggles <= 1)
+      draining += shard.tenures_held;
+  };
+  const lane& releases = lanes_[release_lane];
+  // Outside a leave, a database that hangs must not take one key after the other out of service.
+  const std::size_t hung_calls = has_release_deadline() ? 0 : releases.hung_count;
+  const std::size_t capacity = free_capacity(release_lane, now);
+  const std::size_t keys_max =
+      std::max(pace_.limit(now).keys, has_release_deadline() ? settings_.calls_max : 0);
+  const auto is_full = [&] {
+    const std::size_t waiting = releases.queues[with_requests].size() +
+                                releases.queues[without_requests].size() + hung_calls;
+    return !leases_.conflict_since() &&
+           (waiting >= capacity || releases.running.size() + waiting + draining >= keys_max);
+  };
+  for (const shard_id id : moving_shards_)
+    count(shards_[id]);
+  if (is_full()) return;
+
+  shards_to_move.for_each([&](shard_id id) {
+    const shard_state& shard = shards_[id];
+    const bool may_begin =
+        has_release_deadline() ? shard.is_served() : shard.phase == shard_phase::open;
+    if (!may_begin || (shard.tenures_held > 0 && (is_full() || !has_lease_))) return;
+    begin_move(id, now);
+    count(shard);
+  });
+}
+
+void key_machine::begin_move(shard_id id, time_point now) {
+  set_phase(id, shard_phase::draining, now);
+  shards_[id].next_gate_toggle_at = now;
+  shards_[id].gate_toggles = 0;
+  drain(id, now);
+}
+
+/// Does what is due for a moving shard, and returns when to call this function again.
+time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_move, time_point now) {
+  shard_state& shard = shards_[id];
+  if (shard.phase == shard_phase::deferred) {
+    if (!shards_to_move.contains(id)) set_phase(id, shard_phase::open, now);
+    return base::never;
+  }
+  if (shard.phase == shard_phase::draining) {
+    const time_point next = drain(id, now);
+    if (shard.phase == shard_phase::draining) return next;
+  }
+  if (shard.tenures_held == 0) {
+    if (now < shard.no_move_before) return shard.no_move_before;
+    set_phase(id, shard_phase::not_held, now);
+    shard.term = 0;
+    exhausted_shards_.erase(id);
+    leases_.released(id);
+    return base::never;
+  }
+  // note_tenure_gone() inserts the shard again after its last key.
+  if (leases_.is_leaving()) moving_shards_.erase(id);
+  if (has_release_deadline() || !has_lease_) return base::never;
+
+  // The timeout is extended by the slowest release, so even a shard with slow keys moves
+  // eventually.
+  const time_point deadline = shard.since + settings_.release_timeout + shard.slowest_release;
+  if (now < deadline) return deadline;
+  const auto oldest_call = std::ranges::min_element(shard.keys, {}, [](const auto& each) {
+    const auto& tenure = each.second.tenure;
+    if (!tenure || tenure->status == tenure_status::lost) return std::tuple(2, time_point{});
+    return std::tuple(handler_in(tenure->stage) ? 0 : 1, tenure->since);
+  });
+  defer_move(oldest_call->second, now);
+  return base::never;
+}
+
+// A guard gets at most half of the time that a leave has left, so that its key is still stored.
+duration key_machine::guard_wait_limit(time_point since) const {
+  if (leases_.conflict_since()) return {};
+  return std::min(settings_.release_timeout, (release_deadline() - since) / 2);
+}
+
+/// Begins the phase `closing` if no key of the shard has a guard, or if the guards have had their
+/// time. Otherwise returns when to check again.
+time_point key_machine::drain(shard_id id, time_point now) {
+  shard_state& shard = shards_[id];
+  const auto is_busy = [this](const auto& each) {
+    const auto& tenure = each.second.tenure;
+    if (!tenure || tenure->status == tenure_status::lost) return false;
+    if (tenure->stage <= stage::starting) return !is_stuck(each.second);
+    return tenure->data->has_valid_guards();
+  };
+  const auto has_late_guards = [](const auto& each) {
+    return each.second.tenure && each.second.tenure->data->late_guards > 0;
+  };
+  base::unique_lock lock(shard.mutex);
+  // New guards may be admitted during the first half of the wait, and they get the full wait too.
+  const duration wait_limit = guard_wait_limit(shard.since);
+  time_point deadline = shard.since + wait_limit;
+  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_guards))
+    deadline += wait_limit / 2;
+  const bool is_drained = now >= deadline || std::ranges::none_of(shard.keys, is_busy);
+  if (is_drained) shard.is_gate_closed = true;
+  lock.unlock();
+  if (!is_drained) {
+    if (now >= shard.next_gate_toggle_at) toggle_gate(shard, now);
+    return std::min({next_guard_poll(shard.since, now), shard.next_gate_toggle_at, deadline});
+  }
+
+  set_phase(id, shard_phase::closing, now);
+  visit_keys(shard, now, [&](key_state& key) {
+    key.tenure->release_backoff = {};
+    if (key.tenure->stage != stage::acquiring) return invalidate_guards(key);
+    mark_lost(key, now);  // A key that is still being acquired has no state to save.
+  });
+  return base::never;
+}
+
+// Two draining shards can deadlock, if a guard in each waits for a nested request to the other. We
+// can't tell nested requests from new ones. So a shard that doesn't drain closes and opens its gate
+// for random and growing periods, until it happens to be closed while the other is open. In the
+// second half of the wait the gate stays closed, so that long requests can end.
+void key_machine::toggle_gate(shard_state& shard, time_point now) {
+  const time_point half_time = shard.since + guard_wait_limit(shard.since) / 2;
+  const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
+  const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
+  shard.next_gate_toggle_at =
+      now >= half_time
+          ? base::never
+          : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
+  ++shard.gate_toggles;
+  base::unique_lock lock(shard.mutex);
+  shard.is_gate_closed = !shard.is_gate_closed || now >= half_time;
+  lock.unlock();
+  visit_keys(shard, now);
+}
+
+void key_machine::defer_move(key_state& unreleased_key, time_point now) {
+  out_.notices.push_back(
+      {notice::kind::move_is_deferred,
+       base::quoted(*unreleased_key.name) + " can't be released, so its move is deferred."});
+  shard_state& shard = shards_[unreleased_key.shard];
+  set_phase(unreleased_key.shard, shard_phase::deferred, now);
+  shard.unreleased_key = &unreleased_key;
+  visit_keys(shard, now);
+}
+
+// --- One key ---
+
+key_machine::key_state& key_machine::find_or_add(std::string_view key) {
+  const shard_id id = shard_of(key, settings_.shard_bits);
+  shard_state& shard = shards_[id];
+  if (const auto found = shard.keys.find(key); found != shard.keys.end()) return found->second;
+  const base::unique_lock lock(shard.mutex);
+  auto& [name, state] = *shard.keys.try_emplace(std::string(key)).first;
+  state.name = &name;
+  state.shard = id;
+  if (shard.lookup_cache.size() < 4 * shard.keys.size())
+    shard.lookup_cache.assign(std::bit_ceil(4 * shard.keys.size()), nullptr);
+  return state;
+}
+
+/// Does all that is due for the key, and sets its timer. Erases the key if it is no longer needed.
+void key_machine::advance_key(key_state& key, time_point now) {
+  shard_state& shard = shards_[key.shard];
+  if (key.tenure) advance_tenure(key, now);
+  answer_requests(key, now);
+  if (const auto due = due_queue(key, now)) {
+    const auto [id, rank] = *due;
+    if (!std::exchange(key.is_queued[id][rank], true)) lanes_[id].queues[rank].push_back(&key);
+  }
+
+  const time_point next = next_deadline_of(key, now);
+  if (key.timer && (*key.timer)->first == next) return;
+  if (key.timer) timers_.erase(*std::exchange(key.timer, std::nullopt));
+  if (next != base::never) {
+    key.timer = timers_.emplace(next, &key);
+  } else if (!key.tenure && !key.is_kept_active && key.requests.empty() &&
+             key.is_queued == decltype(key.is_queued){}) {
+    const base::unique_lock lock(shard.mutex);
+    shard.lookup_cache[hash_of(*key.name) & (shard.lookup_cache.size() - 1)] = nullptr;
+    shard.keys.erase(shard.keys.find(*key.name));
+    if (shard.keys.empty()) shard.lookup_cache = std::vector<key_state*>();
+  }
+}
+
+void key_machine::advance_tenure(key_state& key, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  const shard_state& shard = shards_[key.shard];
+  if (tenure.stage == stage::paused && tenure.status == tenure_status::lost) {
+    out_.dropped.push_back(tenure.data);
+    return end_tenure(key);
+  }
+  if (now >= handler_deadline(tenure)) mark_stuck(key, now);
+  note_use(key, now);
+
+  const bool is_active = tenure.stage == stage::active && tenure.data->is_live;
+  const bool is_draining = shard.phase == shard_phase::draining;
+  const bool is_deactivating = tenure.is_deactivated && tenure.release_backoff.failures == 0;
+  if (is_active && (is_deactivating || (is_draining && shard.is_gate_closed))) request_stop(tenure);
+  set_open(key, is_active && !is_deactivating &&
+                    (is_draining || (shard.is_served() && tenure.status == tenure_status::normal)));
+
+  if (tenure.stage != stage::draining) return;
+  if (tenure.data->has_valid_guards() && tenure.data->is_live &&
+      now < tenure.since + guard_wait_limit(tenure.since))
+    return request_stop(tenure);
+  invalidate_guards(key);
+  call_handler(key, stage::stopping, now);
+}
+
+void key_machine::note_use(key_state& key, time_point now) {
+  if (settings_.idle_timeout == duration{} || !key.tenure) return;
+  const base::unique_lock lock(shards_[key.shard].mutex);
+  // A guard that exists now may end just after this check, so it also counts as a use in the next.
+  const bool is_in_use = key.tenure->data->guards != 0 || !key.requests.empty();
+  if (std::exchange(key.was_used, is_in_use) || is_in_use) key.tenure->used_at = now;
+}
+
+bool key_machine::needs_release(const key_state& key, time_point now) const {
+  const tenure_state& tenure = *key.tenure;
+  const shard_state& shard = shards_[key.shard];
+  const bool is_idle = settings_.idle_timeout != duration{} && !key.is_kept_active &&
+                       now >= tenure.used_at + settings_.idle_timeout;
+  return now >= tenure.release_backoff.until &&
+         (shard.phase == shard_phase::closing || shard.unreleased_key == &key ||
+          tenure.is_deactivated || is_idle);
+}
+
+void key_machine::set_open(key_state& key, bool is_open) {
+  if (is_open == (key.open_tenure != nullptr)) return;
+  if (is_open) key.tenure->data->are_guards_valid = true;
+  const base::unique_lock lock(shards_[key.shard].mutex);
+  key.open_tenure = is_open ? key.tenure->data : nullptr;
+}
+
+void key_machine::request_stop(tenure_state& tenure) {
+  if (tenure.status != tenure_status::normal) return;
+  tenure.status = tenure_status::stop_requested;
+  out_.stops.push_back(tenure.data->stop());
+}
+
+/// Called when the key's guards have all ended, or when it has waited long enough for them.
+void key_machine::invalidate_guards(key_state& key) {
+  tenure_data& data = *key.tenure->data;
+  if (!data.are_guards_valid.exchange(false) || data.guards == 0) return;
+  request_stop(*key.tenure);
+  if (!data.is_live || leases_.conflict_since()) return;
+  out_.notices.push_back({notice::kind::guards_overdue,
+                          "A guard of " + base::quoted(*key.name) +
+                              " has outlasted release_timeout, and is now invalid. Let long "
+                              "requests watch tenure::stop_token()."});
+}
+
+void key_machine::mark_stuck(key_state& key, time_point now) {
+  if (!stuck_keys_.insert(*key.name).second) return;
+  request_stop(*key.tenure);
+  out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
+}
+
+std::string key_machine::describe_stuck(const key_state& key, time_point now) const {
+  const auto age = std::chrono::duration_cast<milliseconds>(now - key.tenure->since);
+  return "The key " + base::quoted(*key.name) + " is stuck: its handler " +
+         name_of(*handler_in(key.tenure->stage)) + " has been running for " +
+         std::to_string(age.count()) + " ms";
+}
+
+void key_machine::mark_lost(key_state& key, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  if (tenure.status == tenure_status::lost) return;
+  request_stop(tenure);
+  tenure.status = tenure_status::lost;
+  tenure.data->is_live = false;
+  note_tenure_gone(key.shard);
+  // The key's job gets as much time to stop as it would have had at the end of the lease.
+  if (tenure.stage != stage::paused) shards_[key.shard].no_move_before = now + settings_.lease / 8;
+  if (tenure.stage == stage::acquiring) return;
+  ++counters_.lost;
+  if (leases_.is_leaving()) ++counters_.lost_in_leave;
+}
+
+void key_machine::end_tenure(key_state& key) {
+  key.tenure->data->is_live = false;
+  request_stop(*key.tenure);
+  if (key.tenure->status != tenure_status::lost) note_tenure_gone(key.shard);
+  key.tenure.reset();
+  --counters_.active;
+}
+
+void key_machine::note_tenure_gone(shard_id id) {
+  if (--shards_[id].tenures_held == 0 && shards_[id].phase == shard_phase::closing)
+    moving_shards_.insert(id);
+}
+
+time_point key_machine::next_deadline_of(const key_state& key, time_point now) const {
+  const backoff& retry = key.start_backoff;
+  if (!key.tenure) {
+    // A key whose start has failed is remembered for a while, so that its next pause is longer.
+    const time_point forget_at =
+        retry.failures > 0 ? retry.until + 2 * start_pause_max : base::never;
+    return earliest_after(now, {retry.until, forget_at});
+  }
+  const tenure_state& tenure = *key.tenure;
+  const bool may_become_idle =
+      settings_.idle_timeout != duration{} && key.open_tenure && !key.is_kept_active;
+  return earliest_after(
+      now, {retry.until, handler_deadline(tenure), tenure.release_backoff.until,
+            tenure.stage == stage::draining ? next_guard_poll(tenure.since, now) : base::never,
+            may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
+}
+
+// --- The handlers of a key ---
+
+std::optional<handler_kind> key_machine::handler_in(stage current) {
+  using enum handler_kind;
+  constexpr std::array<std::optional<handler_kind>, 7> by_stage{
+      acquire, start, std::nullopt, std::nullopt, stop, release, std::nullopt};
+  return by_stage.at(static_cast<std::size_t>(current));
+}
+
+time_point key_machine::handler_deadline(const tenure_state& tenure) const {
+  if (tenure.stage == stage::releasing) return tenure.since + settings_.release_timeout;
+  return handler_in(tenure.stage) ? tenure.since + settings_.handler_timeout : base::never;
+}
+
+/// Enters a stage in which a handler runs.
+void key_machine::call_handler(key_state& key, stage next, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  const handler_kind kind = *handler_in(next);
+  if (kind == handler_kind::start && tenure.status == tenure_status::stop_requested) {
+    tenure.data->renew_stop();
+    tenure.status = tenure_status::normal;
+  }
+  if (kind == handler_kind::stop)
+    tenure.status = std::max(tenure.status, tenure_status::stop_requested);
+  tenure.stage = next;
+  tenure.since = now;
+  ++running_calls_;
+  out_.calls.emplace_back(kind, tenure.data);
+}
+
+/// Called when `acquire` or `start` has failed.
+void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
+  key.start_backoff.note_failure(now, start_pause_min, start_pause_max);
+  // If we have asked the handler to stop, that explains its error, so the requests keep waiting.
+  key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
+  // Once any `acquire` has succeeded, a failure may be caused by a bad key from a client. So it
+  // then counts as trouble only for keys that the application keeps active.
+  if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
+  const char* const prefix = counters_.acquired > 0
+                                 ? "the job doesn't start for "
+                                 : "acquire has never succeeded here, and fails for ";
+  trouble_ = {prefix + base::quoted(*key.name) + ": " + error.message, now + trouble_shown_for};
+}
+
+void key_machine::release_failed(key_state& key, const result<>& error, time_point now) {
+  tenure_state& tenure = *key.tenure;
+  backoff& retry = tenure.release_backoff;
+  const duration took = now - tenure.since;
+  leave_lane(tenure, stage::paused, now);
+  if (!tenure.data->is_live) return;  // The end of the lease may have caused the failure.
+  const shard_state& shard = shards_[key.shard];
+  const bool may_be_transient = retry.failures + 1 < release_attempts_max &&
+                                (took < quick_failure_max || pace_.succeeded_at() > now - took);
+  if (shard.phase == shard_phase::closing && (has_release_deadline() || may_be_transient))
+    return retry.note_failure(now, unserved_pause_min, unserved_pause_max);
+  retry.note_failure(now, std::max(took, served_pause_min), served_pause_max);
+  if (shard.phase == shard_phase::closing) defer_move(key, now);
+  if (shard.phase == shard_phase::open)
+    trouble_ = {"release fails for " + base::quoted(*key.name) + ": " + error.message,
+                retry.until + trouble_shown_for};
+}
+
+void key_machine::release_succeeded(key_state& key, time_point now) {
+  const shard_id id = key.shard;
+  shard_state& shard = shards_[id];
+  const duration took = now - key.tenure->entered_lane_at;
+  pace_.note_success(took, now);
+  if (key.tenure->status != tenure_status::lost) ++counters_.released;
+  if (shard.phase == shard_phase::closing) shard.since = now;
+  if (shard.phase != shard_phase::open)
+    shard.slowest_release = std::max(shard.slowest_release, took);
+  // A deferred move resumes at once, before a request can acquire this key again.
+  const bool resumes = shard.phase == shard_phase::deferred &&
+                       (shard.unreleased_key == &key || took >= settings_.release_timeout);
+  leave_lane(*key.tenure, stage::paused, now);
+  end_tenure(key);
+  advance_key(key, now);
+  if (resumes) begin_move(id, now);
+}
+
+// --- The lanes ---
+
+/// The queue in which the key should wait now, if any.
+auto key_machine::due_queue(const key_state& key, time_point now) const
+    -> std::optional<std::pair<lane_id, priority>> {
+  const shard_state& shard = shards_[key.shard];
+  const priority rank = key.requests.empty() ? without_requests : with_requests;
+  const bool may_start = has_lease_ && !shard.is_gate_closed && now >= key.start_backoff.until;
+  if (!key.tenure) {
+    const bool is_wanted = key.is_kept_active || !key.requests.empty();
+    if (is_wanted && may_start && !exhausted_shards_.contains(key.shard))
+      return {{acquire_lane, rank}};
+    return std::nullopt;
+  }
+  const tenure_state& tenure = *key.tenure;
+  if (tenure.stage != stage::active && tenure.stage != stage::paused) return std::nullopt;
+  const bool is_paused = tenure.stage == stage::paused;
+  if (is_paused && may_start) return {{restart_lane, rank}};
+  if (!is_paused && !tenure.data->is_live) return {{stop_lane, rank}};
+  if (has_lease_ && needs_release(key, now) && !(is_paused && tenure.data->has_valid_guards())) {
+    const bool goes_last =
+        tenure.release_backoff.failures > 0 && (has_release_deadline() || shard.is_served());
+    return {{release_lane, goes_last ? release_retry : rank}};
+  }
+  if (!is_paused && tenure.status != tenure_status::normal && shard.is_served())
+    return {{stop_lane, rank}};
+  return std::nullopt;
+}
+
+std::size_t key_machine::free_capacity(lane_id id, time_point now) {
+  std::size_t limit = settings_.calls_max;
+  if (id == release_lane && !has_release_deadline())
+    limit = std::min(limit, pace_.limit(now).calls);
+  std::size_t taken = lanes_[id].running.size();
+  if (id == acquire_lane)
+    taken += std::max(lanes_[id].hung_count, hung_acquires_max) - hung_acquires_max;
+  return limit - std::min(limit, taken);
+}
+
+/// When the oldest running call of the lane counts as hung, so that another call may start.
+time_point key_machine::oldest_call_hung_at(lane_id id) const {
+  if (lanes_[id].running.empty()) return base::never;
+  const time_point began_at = lanes_[id].running.begin()->first;
+  const duration urgent_limit = static_cast<int>(settings_.calls_max) * time_per_hung_call;
+  // `stop` is urgent, because another member may be about to start the same jobs.
+  if (id != release_lane)
+    return began_at + (id == stop_lane ? urgent_limit : settings_.handler_timeout);
+  // During a leave, `release` is urgent too. If other calls succeed much faster, then this call is
+  // not just queued in the database, but hangs. Only the first such call gets a longer time.
+  const duration limit_in_leave =
+      lanes_[id].hung_count > 0 ? urgent_limit : std::max(urgent_limit, first_hung_call_after);
+  const bool others_succeed =
+      has_release_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
+  return began_at +
+         std::max(3 * pace_.slowest(), others_succeed ? limit_in_leave : settings_.release_timeout);
+}
+
+void key_machine::start_queued_calls(lane_id id, time_point now) {
+  for (const priority rank : {with_requests, without_requests, release_retry}) {
+    // Retries may hang, so they must leave capacity for the keys whose guards haven't ended yet.
+    const std::size_t reserved =
+        rank == release_retry && has_release_deadline() ? settings_.calls_max / 4 : 0;
+    for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
+      key_state& key = *queue.front();
+      // The key's state may have changed while it was queued. A key whose requests have timed out
+      // leaves the queue even if no call can start, so that such keys don't pile up.
+      note_use(key, now);
+      const bool is_due = due_queue(key, now) == std::pair(id, rank);
+      if (is_due && free_capacity(id, now) <= reserved) break;
+      queue.pop_front();
+      key.is_queued[id][rank] = false;
+      if (is_due) enter_lane(key, id, now);
+      advance_key(key, now);
+    }
+  }
+}
+
+void key_machine::enter_lane(key_state& key, lane_id id, time_point now) {
+  if (id == acquire_lane) {
+    shard_state& shard = shards_[key.shard];
+    if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_shards_.insert(key.shard);
+    const std::uint64_t fencing_token = shard.term << tenure_bits | shard.tenures_begun;
+    key.tenure = {.data = std::make_shared<tenure_data>(*key.name, fencing_token, validity_),
+                  .used_at = now};
+    ++shard.tenures_held;
+    ++counters_.active;
+  }
+  tenure_state& tenure = *key.tenure;
+  if (id == release_lane && lanes_[id].running.empty()) pace_.note_no_calls_running();
+  tenure.lane = id;
+  tenure.entered_lane_at = now;
+  tenure.running_entry = lanes_[id].running.emplace(now, &key);
+
+  if (id == acquire_lane) return call_handler(key, stage::acquiring, now);
+  if (tenure.stage == stage::paused) {
+    tenure.data->is_live = true;
+    return call_handler(key, id == restart_lane ? stage::starting : stage::releasing, now);
+  }
+  if (id == stop_lane) return call_handler(key, stage::stopping, now);
+  tenure.stage = stage::draining;
+  tenure.since = now;
+}
+
+void key_machine::leave_lane(tenure_state& tenure, stage next, time_point now) {
+  if (tenure.running_entry) {
+    lanes_[tenure.lane].running.erase(*std::exchange(tenure.running_entry, std::nullopt));
+  } else {
+    --lanes_[tenure.lane].hung_count;
+  }
+  tenure.stage = next;
+  tenure.since = now;
+}
+
+bool key_machine::has_calls() const {
+  const auto has_queue = [](const lane& each) { return each.queues != decltype(each.queues){}; };
+  return running_calls_ > stuck_keys_.size() || std::ranges::any_of(lanes_, has_queue);
+}
+
+// --- Requests ---
+
+void key_machine::answer_requests(key_state& key, time_point now) {
+  if (key.requests.empty()) return;
+  const shard_state& shard = shards_[key.shard];
+  if (key.open_tenure && !shard.is_gate_closed) return admit_all(key);
+
+  const route destination = leases_.route_of(key.shard, has_lease_);
+  while (destination.to && !key.requests.empty()) {
+    const request_id oldest = *key.requests.begin();
+    if (destination.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at())
+      break;
+    answer(oldest, {{}, {.holder = destination.to}});
+  }
+  if (destination.needs_fresh_list && !key.requests.empty()) leases_.refresh();
+  if (leases_.has_left()) {
+    answer_all(key, {{errc::stopped, has_left_text}, {}});
+  } else if (shard.is_served() && is_stuck(key)) {
+    answer_all(key, {{errc::timed_out, describe_stuck(key, now)}, {}});
+  } else if (shard.is_served() && !key.start_error && now < key.start_backoff.until) {
+    answer_all(key, {key.start_error, {}});
+  }
+}
+
+void key_machine::answer(request_id id, result<enter_result> given) {
+  const waiting_request request = requests_.extract(id).mapped();
+  request.key->requests.erase(id);
+  request_deadlines_.erase({request.deadline, id});
+  out_.answers.emplace_back(id, std::move(given));
+}
+
+void key_machine::answer_all(key_state& key, const result<enter_result>& given) {
+  while (!key.requests.empty())
+    answer(*key.requests.begin(), given);
+}
+
+void key_machine::admit_all(key_state& key) {
+  if (key.requests.empty()) return;
+  {
+    const base::unique_lock lock(shards_[key.shard].mutex);
+    key.was_used = true;
+  }
+  const bool is_late = shards_[key.shard].phase == shard_phase::draining;
+  key.tenure->data->are_guards_valid = true;
+  key.tenure->data->add_guards(key.requests.size(), is_late);
+  answer_all(key, {{}, {.tenure = key.tenure->data, .is_late = is_late}});
+}
+
+result<> key_machine::reason_of_timeout(const key_state& key, time_point now) const {
+  const std::string trouble = leases_.trouble(now);
+  const std::string cause = trouble.empty() ? "" : "; " + trouble;
+  if (!has_lease_) return {errc::unreachable, "this member has no lease" + cause};
+  if (shards_[key.shard].is_served())
+    return {errc::timed_out, "the key is still being acquired or released"};
+  if (leases_.sessions().location_of(key.shard).target == nullptr)
+    return {errc::timed_out, "no member takes keys at the moment" + cause};
+  return {errc::timed_out, "the key is moving, or its holder doesn't answer"};
+}
+
+// --- For the operator ---
+
+std::vector<std::string> key_machine::unreleased_keys() const {
+  std::vector<std::string> keys;
+  for (const shard_id id : moving_shards_) {
+    if (const key_state* unreleased_key = shards_[id].unreleased_key)
+      keys.push_back(*unreleased_key->name);
+  }
+  return keys;
+}
+
+std::string key_machine::trouble(time_point now) const {
+  return now < trouble_.second ? trouble_.first : "";
+}
+
+std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) const {
+  std::vector<const key_state*> keys;
+  for (const shard_state& shard : shards_) {
+    for (const auto& [name, key] : shard.keys) {
+      if (key.tenure) keys.push_back(&key);
+    }
+  }
+  const auto is_active = [this](const key_state& key) {
+    return key.open_tenure && shards_[key.shard].is_served();
+  };
+  const auto is_unreleased = [this](const key_state& key) {
+    return shards_[key.shard].unreleased_key == &key ||
+           (key.tenure->is_deactivated && key.tenure->release_backoff.failures > 0);
+  };
+  const auto shown = keys.begin() + static_cast<std::ptrdiff_t>(std::min(limit, keys.size()));
+  std::ranges::partial_sort(keys, shown, {}, [&](const key_state* key) {
+    return std::tuple(!is_stuck(*key), !is_unreleased(*key), is_active(*key), key->tenure->since);
+  });
+  keys.erase(shown, keys.end());
+
+  constexpr std::array stage_names{"acquiring", "starting",  "active", "draining",
+                                   "stopping",  "releasing", "paused"};
+  std::vector<held_key> rows;
+  for (const key_state* key : keys) {
+    const tenure_state& tenure = *key->tenure;
+    const char* shown_as = stage_names.at(static_cast<std::size_t>(tenure.stage));
+    if (tenure.stage == stage::active && !is_active(*key)) shown_as = "draining";
+    if (tenure.stage == stage::active && is_unreleased(*key)) shown_as = "unreleased";
+    rows.push_back({.key = *key->name,
+                    .stage = shown_as,
+                    .age = std::chrono::duration_cast<milliseconds>(now - tenure.since),
+                    .guards = tenure.data->guards,
+                    .is_stuck = is_stuck(*key)});
+  }
+  return rows;
+}
+
+}  // namespace lifering::ownership_detail

@@ -1,0 +1,370 @@
+// The state machine of the keys. It decides when each key is acquired, started, stopped, released
+// and lost, and answers the requests for it. The class `leases` tells it which shards this member
+// holds. Neither of the two uses a socket, a clock or a thread.
+//
+// A tenure goes through these stages. A star marks the stages in which a handler runs.
+//
+//     acquiring* --> starting* --> active --> draining --> stopping* --> releasing* --> (ended)
+//                        ^                                     | may stay      | fails
+//                        +------------- paused <---------------+---------------+
+//
+// A key also goes to `stopping` if `start` fails, if the lease runs out, and if the key is lost. A
+// paused key goes directly to `releasing` when it has to be released, and ends if it is lost.
+//
+// Invariant: a tenure is valid only while `leases` holds its shard in the same term, and the lease
+// has not ended. This is true because a shard is reported as released only when none of its keys is
+// live, and because all tenures become invalid a little before the lease ends.
+//
+// The work of advance() is proportional to the number of keys that have changed or whose shard has
+// changed. try_enter() may be called on any thread. All other calls must be serialized.
+#pragma once
+
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <lifering/detail/extension.hpp>
+#include <lifering/error.hpp>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "base/threads/mutex.hpp"
+#include "ownership/leases.hpp"
+#include "ownership/release_pace.hpp"
+#include "ownership/tenure_data.hpp"
+
+namespace lifering::ownership_detail {
+
+enum class handler_kind : std::uint8_t { acquire, release, start, stop };
+
+using request_id = std::uint64_t;
+
+/// The answer to a request. Either `tenure` is set, and tenure_data::guards already counts a guard
+/// for the request, or `holder` names the member to forward it to.
+struct enter_result {
+  tenure_data_ptr tenure{};
+  std::shared_ptr<const member> holder{};
+  bool is_late = false;  ///< The guard began while its shard was draining.
+};
+
+class key_machine {
+ public:
+  /// A fencing token is a shard's term, followed by this many bits that count its tenures.
+  static constexpr unsigned tenure_bits = 20;
+
+  struct settings {
+    unsigned shard_bits = 0;
+    duration lease{};
+    duration release_timeout{};
+    duration handler_timeout{};
+    duration idle_timeout{};  ///< 0 means that idle keys are never released.
+    /// How many keys of one lane may run their handlers at once.
+    std::size_t calls_max = 0;
+    /// After this many tenures a shard is released and acquired again, which gives it a new term.
+    std::uint32_t tenures_per_term = (1U << tenure_bits) - 1;
+  };
+
+  /// The caller performs these actions after it has released its lock, and then clears them.
+  struct effects {
+    /// The handlers to call. Report the end of each to handler_finished(). Before calling `stop`,
+    /// request a stop from the tenure's stop source.
+    std::vector<std::pair<handler_kind, tenure_data_ptr>> calls;
+    std::vector<std::stop_source> stops;  ///< Call request_stop() on each.
+    /// Lost tenures. Destroy them on a thread that may run the application's destructors.
+    std::vector<tenure_data_ptr> dropped;
+    std::vector<std::pair<request_id, result<enter_result>>> answers;
+    std::vector<notice> notices;
+  };
+
+  struct counters {
+    std::size_t active = 0;
+    std::uint64_t acquired = 0;
+    std::uint64_t released = 0;
+    std::uint64_t lost = 0;
+    std::uint64_t lost_in_leave = 0;
+    std::uint64_t failed = 0;
+  };
+
+  key_machine(const settings& given, leases& shards, base::rng random);
+
+  /// Answers a request at once, if its key is active here, or if another member holds its shard and
+  /// that shard is not moving. Otherwise the result is empty. `now()` is called only if needed.
+  template <class Clock>
+  enter_result try_enter(std::string_view key, Clock now);
+
+  // Inputs. Call advance() after them.
+
+  /// Queues a request for the key. The answer appears in `effects::answers`.
+  void enter(request_id id, std::string_view key, time_point now, time_point deadline);
+  /// Answers the request with an error, unless it has been answered.
+  void refuse(request_id id, const result<>& reason, time_point now);
+  void keep_active(std::string_view key, time_point now);
+  void deactivate(std::string_view key, time_point now);
+  void handler_finished(const tenure_data& data, const result<>& outcome, time_point now);
+
+  /// Applies the current state of `leases`, and does what is due. Returns when to call it again.
+  time_point advance(time_point now);
+
+  // Outputs.
+
+  effects& out() { return out_; }
+  const counters& statistics() const { return counters_; }
+  /// Whether a handler is running or due, apart from those that are stuck.
+  bool has_calls() const;
+  /// The keys whose handlers are running past their deadlines.
+  const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_keys_; }
+  /// For each shard whose move is deferred, the key that could not be released.
+  std::vector<std::string> unreleased_keys() const;
+  /// Describes a handler that keeps failing outside a move, or is empty if there is none.
+  std::string trouble(time_point now) const;
+  /// Lists at most `limit` keys: first the stuck and the unreleased ones, then those that are
+  /// changing their stage, then the active ones. Within each kind the oldest comes first.
+  std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
+
+ private:
+  struct key_state;
+  using keys_by_time = std::multimap<time_point, key_state*>;
+
+  /// The top of this file shows the transitions. A `draining` key takes no requests, and waits for
+  /// its guards to end. A `paused` key has its state in memory, but its job is stopped.
+  enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
+
+  /// After a stop request, a key is served again only after the handlers `stop` and `start` have
+  /// run. It then has a new stop token.
+  enum class tenure_status : std::uint8_t { normal, stop_requested, lost };
+
+  /// A *lane* is a queue of keys that limits how many of them run their handlers at once. A key
+  /// leaves its lane when it becomes `active` or `paused`. Each lane has its own limit, so handlers
+  /// that hang in one lane don't delay the others.
+  enum lane_id : std::uint8_t {
+    stop_lane,     ///< Calls `stop` for a key that is not being released.
+    restart_lane,  ///< Calls `start` for a paused key.
+    release_lane,  ///< Waits for the guards, and calls `stop` and `release`.
+    acquire_lane,  ///< Calls `acquire` and `start`.
+  };
+  static constexpr std::array all_lanes{stop_lane, restart_lane, release_lane, acquire_lane};
+  /// The order within a lane. Keys with waiting requests go before the others, of which there may
+  /// be thousands. Keys whose `release` has failed before go last.
+  enum priority : std::uint8_t { with_requests, without_requests, release_retry, priority_count };
+  struct lane {
+    std::array<std::deque<key_state*>, priority_count> queues;
+    keys_by_time running;  ///< The keys whose handlers are running, by the time when they began.
+    /// The number of keys that were removed from `running` for taking too long.
+    std::size_t hung_count = 0;
+  };
+
+  /// The pauses between the calls of a handler that keeps failing.
+  struct backoff {
+    void note_failure(time_point now, duration least, duration most);
+
+    unsigned failures = 0;
+    duration pause{};
+    time_point until{};
+  };
+
+  /// The state of one tenure, from the start of `acquire` to the end of the last handler.
+  struct tenure_state {
+    tenure_data_ptr data;
+    key_machine::stage stage = key_machine::stage::acquiring;
+    tenure_status status = tenure_status::normal;
+    bool is_deactivated = false;
+    time_point since{};  ///< When the stage began.
+    time_point used_at{};
+    backoff release_backoff{};
+
+    // The lane in which the key has last run, since when, and its entry in lane::running.
+    lane_id lane = acquire_lane;
+    time_point entered_lane_at{};
+    std::optional<keys_by_time::iterator> running_entry{};
+  };
+
+  /// The state of a key, which can outlast its tenures. It is erased when no longer needed.
+  struct key_state {
+    /// Set while the key admits new guards. Guarded by the shard's mutex.
+    tenure_data_ptr open_tenure;
+    /// A request has come since the last check for idleness. Guarded by the shard's mutex.
+    bool was_used = false;
+
+    const std::string* name = nullptr;
+    shard_id shard = 0;
+    bool is_kept_active = false;
+    /// In which of the lanes' queues the key is, by lane and priority.
+    std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
+    std::set<request_id> requests;
+    std::optional<keys_by_time::iterator> timer;
+
+    backoff start_backoff;  ///< Delays the next attempt after `acquire` or `start` has failed.
+    /// The error that requests get during that delay. If there is none, they wait.
+    result<> start_error;
+    std::optional<tenure_state> tenure;
+  };
+
+  enum class shard_phase : std::uint8_t {
+    not_held,
+    open,
+    /// Its move has failed, so it is served until shard_state::unreleased_key is released.
+    deferred,
+    draining,  ///< It has to move, and waits until none of its keys has a guard.
+    closing,   ///< Its keys are being released.
+  };
+  struct shard_state {
+    bool is_served() const { return phase == shard_phase::open || phase == shard_phase::deferred; }
+
+    /// Must be held to write the next five fields, and key_state::open_tenure and was_used. Only
+    /// try_enter() also needs it for reading, because all other calls are serialized. Clang's
+    /// annotations can't express this rule.
+    base::mutex mutex;
+    std::map<std::string, key_state, std::less<>> keys;
+    /// Saves try_enter() most searches of `keys`, which is a tree so that no choice of keys can
+    /// make it slow. The index is the low bits of the key's hash, and the size is 0 or a power of
+    /// two.
+    std::vector<key_state*> lookup_cache;
+    /// Set if requests can be forwarded to that member at once.
+    std::shared_ptr<const member> holder;
+    bool is_gate_closed = true;  ///< While the gate is closed, the shard admits no new guards.
+    shard_phase phase = shard_phase::not_held;
+
+    unsigned gate_toggles = 0;
+    std::uint32_t tenures_begun = 0;  ///< The number of tenures that have begun in this term.
+    std::uint64_t term = 0;
+    std::size_t tenures_held = 0;  ///< The number of its current tenures that are not lost.
+    time_point since{};            ///< When its phase began, or when its move last made progress.
+    time_point next_gate_toggle_at{};
+    /// The shard stays until then, so that the jobs of lost keys have time to stop.
+    time_point no_move_before{};
+    duration slowest_release{};  ///< The slowest successful `release` in the current move.
+    /// Set while the move is deferred because this key can't be released.
+    key_state* unreleased_key = nullptr;
+  };
+
+  struct waiting_request {
+    key_state* key;
+    time_point arrived_at;
+    time_point deadline;
+  };
+
+  // The lease and the shards.
+  time_point valid_until() const;
+  /// Pauses all keys when our lease has run out, and resumes them when it is renewed.
+  void follow_lease(time_point now);
+  /// Opens the shards that we have acquired, and marks the keys of lost shards as lost.
+  void follow_shards(time_point now);
+  void set_phase(shard_id id, shard_phase phase, time_point now);
+  template <class Change = std::identity>
+  void visit_keys(shard_state& shard, time_point now, Change change = {});
+
+  // Moves.
+  time_point release_deadline() const;
+  /// Whether we must give our shards up at some time, even if their keys can't be released.
+  bool has_release_deadline() const { return release_deadline() != base::never; }
+  void abandon_unreleased_keys(time_point now);
+  void begin_moves(const shard_set& shards_to_move, time_point now);
+  void begin_move(shard_id id, time_point now);
+  time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
+  /// For how long a move that began at `since` waits for guards to end.
+  duration guard_wait_limit(time_point since) const;
+  time_point drain(shard_id id, time_point now);
+  /// Closes a draining shard to new guards, or opens it again.
+  void toggle_gate(shard_state& shard, time_point now);
+  void defer_move(key_state& unreleased_key, time_point now);
+
+  // One key.
+  key_state& find_or_add(std::string_view key);
+  void advance_key(key_state& key, time_point now);
+  void advance_tenure(key_state& key, time_point now);
+  /// Updates tenure_state::used_at, from which the idle timeout runs.
+  void note_use(key_state& key, time_point now);
+  bool needs_release(const key_state& key, time_point now) const;
+  void set_open(key_state& key, bool is_open);
+  void request_stop(tenure_state& tenure);
+  void invalidate_guards(key_state& key);
+  bool is_stuck(const key_state& key) const { return stuck_keys_.contains(*key.name); }
+  void mark_stuck(key_state& key, time_point now);
+  std::string describe_stuck(const key_state& key, time_point now) const;
+  void mark_lost(key_state& key, time_point now);
+  void end_tenure(key_state& key);
+  /// Counts one tenure less in shard_state::tenures_held.
+  void note_tenure_gone(shard_id id);
+  time_point next_deadline_of(const key_state& key, time_point now) const;
+
+  // The handlers of a key.
+  /// The handler that runs in this stage, if any.
+  static std::optional<handler_kind> handler_in(stage current);
+  time_point handler_deadline(const tenure_state& tenure) const;
+  void call_handler(key_state& key, stage next, time_point now);
+  void note_start_failure(key_state& key, const result<>& error, time_point now);
+  void release_failed(key_state& key, const result<>& error, time_point now);
+  void release_succeeded(key_state& key, time_point now);
+
+  // The lanes.
+  std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
+  /// How many more keys may start their handlers in this lane now.
+  std::size_t free_capacity(lane_id id, time_point now);
+  time_point oldest_call_hung_at(lane_id id) const;
+  void start_queued_calls(lane_id id, time_point now);
+  void enter_lane(key_state& key, lane_id id, time_point now);
+  void leave_lane(tenure_state& tenure, stage next, time_point now);
+
+  // Requests.
+  void answer_requests(key_state& key, time_point now);
+  void answer(request_id id, result<enter_result> given);
+  void answer_all(key_state& key, const result<enter_result>& given);
+  /// Gives a guard to each request that waits for the key.
+  void admit_all(key_state& key);
+  result<> reason_of_timeout(const key_state& key, time_point now) const;
+
+  const settings settings_;
+  leases& leases_;
+  base::rng random_;
+  effects out_;
+  counters counters_;
+
+  const std::shared_ptr<lease_validity> validity_ = std::make_shared<lease_validity>();
+  bool has_lease_ = false;
+  /// The value of leases::revision() that follow_shards() has last applied.
+  std::optional<std::uint64_t> followed_revision_;
+
+  std::vector<shard_state> shards_;
+  std::set<shard_id> moving_shards_;  ///< The shards that advance_move() has to look at.
+  shard_set exhausted_shards_;  ///< The shards that have used all fencing tokens of their term.
+
+  keys_by_time timers_;
+  std::array<lane, all_lanes.size()> lanes_;
+  release_pace pace_;
+  std::size_t running_calls_ = 0;
+  std::set<std::string, std::less<>> stuck_keys_;
+  /// The text for trouble(), and until when it is shown.
+  std::pair<std::string, time_point> trouble_;
+  std::map<request_id, waiting_request> requests_;
+  std::set<std::pair<time_point, request_id>> request_deadlines_;
+};
+
+template <class Clock>
+enter_result key_machine::try_enter(std::string_view key, Clock now) {
+  const std::uint32_t hash = hash_of(key);
+  shard_state& shard = shards_[hash >> (32 - settings_.shard_bits)];
+  const base::unique_lock lock(shard.mutex);
+  if (shard.is_gate_closed || shard.holder || shard.keys.empty()) return {.holder = shard.holder};
+  key_state*& cached = shard.lookup_cache[hash & (shard.lookup_cache.size() - 1)];
+  if (cached == nullptr || *cached->name != key) {
+    const auto found = shard.keys.find(key);
+    if (found == shard.keys.end()) return {};
+    cached = &found->second;
+  }
+  key_state& state = *cached;
+  if (!state.open_tenure || !state.open_tenure->is_valid(now())) return {};
+  state.was_used = true;
+  const bool is_late = shard.phase == shard_phase::draining;
+  state.open_tenure->add_guards(1, is_late);
+  return {.tenure = state.open_tenure, .is_late = is_late};
+}
+
+}  // namespace lifering::ownership_detail
