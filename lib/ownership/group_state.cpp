@@ -77,8 +77,4 @@ void group_state::written(const std::string& version) {
   highest_term_ = proposed_.term;
 }
 
-bool group_state::matches(const session_table& sessions) const {
-  return record_ && record_->digest == sessions.digest();
-}
-
 }  // namespace lifering::ownership_detail

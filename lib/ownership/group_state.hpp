@@ -42,7 +42,9 @@ class group_state {
   const std::optional<group_record>& record() const { return record_; }
   bool is_unreadable() const { return !record_ && !version_.empty(); }
   /// Whether we have read the record, and it has the digest of these sessions.
-  bool matches(const session_table& sessions) const;
+  bool matches(const session_table& sessions) const {
+    return record_ && record_->digest == sessions.digest();
+  }
   /// Whether our last write has failed, and is still needed.
   bool is_failing() const { return is_failing_; }
   /// The highest term that we have ever read or written.

@@ -71,7 +71,7 @@ key_machine::key_machine(const settings& given, leases& shards, base::rng random
       leases_(shards),
       random_(random),
       shards_(std::size_t{1} << given.shard_bits),
-      exhausted_shards_(given.shard_bits) {}
+      exhausted_(given.shard_bits) {}
 
 void key_machine::backoff::note_failure(time_point now, duration least, duration most) {
   ++failures;
@@ -122,10 +122,9 @@ void key_machine::handler_finished(const tenure_data& data, const result<>& outc
   stuck_keys_.erase(data.key);
   if (!outcome) {
     ++counters_.failed;
-    out_.notices.push_back(
-        {notice::kind::handler_failed, "The handler " + name_of(*handler_in(tenure.stage)) +
-                                           " has failed for " + base::quoted(data.key) + ": " +
-                                           outcome.message});
+    log(notice::kind::handler_failed, "The handler " + name_of(*handler_in(tenure.stage)) +
+                                          " has failed for " + base::quoted(data.key) + ": " +
+                                          outcome.message);
   }
 
   switch (tenure.stage) {
@@ -178,12 +177,11 @@ time_point key_machine::advance(time_point now) {
   while (first_time_in(timers_) <= now)
     advance_key(*timers_.begin()->second, now);
   for (const lane_id id : all_lanes) {
-    for (lane& lane_state = lanes_[id]; now >= oldest_call_hung_at(id); ++lane_state.hung_count)
-      lane_state.running.extract(lane_state.running.begin())
-          .mapped()
-          ->tenure->running_entry.reset();
+    for (auto& running = lanes_[id].running; now >= oldest_call_hung_at(id);
+         ++lanes_[id].hung_count)
+      running.extract(running.begin()).mapped()->tenure->running_entry.reset();
   }
-  const shard_set shards_to_move = leases_.shards_to_release(now) | exhausted_shards_;
+  const shard_set shards_to_move = leases_.shards_to_release(now) | exhausted_;
   begin_moves(shards_to_move, now);
 
   time_point next = base::never;
@@ -217,19 +215,13 @@ void key_machine::visit_keys(shard_state& shard, time_point now, Change change) 
   }
 }
 
-// Tenures become invalid a little before the lease ends, so that `stop` has time to run.
-time_point key_machine::valid_until() const {
-  return leases_.lease_end() - settings_.lease / 16;
-}
-
 void key_machine::follow_lease(time_point now) {
   if (has_lease_ && validity_->extend(valid_until(), now)) return;
   if (std::exchange(has_lease_, false)) {
     followed_revision_.reset();  // The routes depend on whether we have a lease.
     if (counters_.active > 0 && !leases_.held().empty()) {
-      out_.notices.push_back(
-          {notice::kind::lease_ran_out,
-           "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused."});
+      log(notice::kind::lease_ran_out,
+          "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused.");
     }
     for (shard_state& shard : shards_) {
       visit_keys(shard, now, [this](key_state& key) {
@@ -252,16 +244,15 @@ void key_machine::follow_lease(time_point now) {
 void key_machine::follow_shards(time_point now) {
   for (shard_id id = 0; id < shards_.size(); ++id) {
     shard_state& shard = shards_[id];
-    const route destination = leases_.route_of(id, has_lease_);
-    if (const auto holder = destination.needs_fresh_list ? nullptr : destination.to;
-        holder != shard.holder) {
+    const route path = leases_.route_of(id, has_lease_);
+    if (const auto holder = path.needs_fresh_list ? nullptr : path.to; holder != shard.holder) {
       const base::unique_lock lock(shard.mutex);
       shard.holder = holder;
     }
     const std::uint64_t term = leases_.term(id);
     if (std::exchange(shard.term, term) == term) continue;
     shard.tenures_begun = 0;
-    exhausted_shards_.erase(id);
+    exhausted_.erase(id);
     set_phase(id, term != 0 ? shard_phase::open : shard_phase::not_held, now);
     visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
   }
@@ -306,9 +297,9 @@ void key_machine::abandon_unreleased_keys(time_point now) {
     visit_keys(shard, now, [&](key_state& key) { mark_lost(key, now); });
   });
   if (counters_.lost == lost_before) return;
-  out_.notices.push_back({notice::kind::keys_abandoned,
-                          std::to_string(counters_.lost - lost_before) +
-                              " keys were not released before the deadline, so they are lost."});
+  log(notice::kind::keys_abandoned,
+      std::to_string(counters_.lost - lost_before) +
+          " keys were not released before the deadline, so they are lost.");
 }
 
 // Only as many shards move at a time as are needed to keep the calls of `release` busy. The other
@@ -322,10 +313,10 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   };
   const lane& releases = lanes_[release_lane];
   // Outside a leave, a database that hangs must not take one key after the other out of service.
-  const std::size_t hung_calls = has_release_deadline() ? 0 : releases.hung_count;
+  const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
   const std::size_t capacity = free_capacity(release_lane, now);
   const std::size_t keys_max =
-      std::max(pace_.limit(now).keys, has_release_deadline() ? settings_.calls_max : 0);
+      std::max(pace_.limit(now).keys, has_deadline() ? settings_.calls_max : 0);
   const auto is_full = [&] {
     const std::size_t waiting = releases.queues[with_requests].size() +
                                 releases.queues[without_requests].size() + hung_calls;
@@ -338,8 +329,7 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
 
   shards_to_move.for_each([&](shard_id id) {
     const shard_state& shard = shards_[id];
-    const bool may_begin =
-        has_release_deadline() ? shard.is_served() : shard.phase == shard_phase::open;
+    const bool may_begin = has_deadline() ? shard.is_served() : shard.phase == shard_phase::open;
     if (!may_begin || (shard.tenures_held > 0 && (is_full() || !has_lease_))) return;
     begin_move(id, now);
     count(shard);
@@ -348,7 +338,7 @@ void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
 
 void key_machine::begin_move(shard_id id, time_point now) {
   set_phase(id, shard_phase::draining, now);
-  shards_[id].next_gate_toggle_at = now;
+  shards_[id].gate_toggles_at = now;
   shards_[id].gate_toggles = 0;
   drain(id, now);
 }
@@ -368,13 +358,13 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
     if (now < shard.no_move_before) return shard.no_move_before;
     set_phase(id, shard_phase::not_held, now);
     shard.term = 0;
-    exhausted_shards_.erase(id);
+    exhausted_.erase(id);
     leases_.released(id);
     return base::never;
   }
   // note_tenure_gone() inserts the shard again after its last key.
   if (leases_.is_leaving()) moving_shards_.erase(id);
-  if (has_release_deadline() || !has_lease_) return base::never;
+  if (has_deadline() || !has_lease_) return base::never;
 
   // The timeout is extended by the slowest release, so even a shard with slow keys moves
   // eventually.
@@ -410,16 +400,15 @@ time_point key_machine::drain(shard_id id, time_point now) {
   };
   base::unique_lock lock(shard.mutex);
   // New guards may be admitted during the first half of the wait, and they get the full wait too.
-  const duration wait_limit = guard_wait_limit(shard.since);
-  time_point deadline = shard.since + wait_limit;
-  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_guards))
-    deadline += wait_limit / 2;
+  const duration limit = guard_wait_limit(shard.since);
+  time_point deadline = shard.since + limit;
+  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_guards)) deadline += limit / 2;
   const bool is_drained = now >= deadline || std::ranges::none_of(shard.keys, is_busy);
   if (is_drained) shard.is_gate_closed = true;
   lock.unlock();
   if (!is_drained) {
-    if (now >= shard.next_gate_toggle_at) toggle_gate(shard, now);
-    return std::min({next_guard_poll(shard.since, now), shard.next_gate_toggle_at, deadline});
+    if (now >= shard.gate_toggles_at) toggle_gate(shard, now);
+    return std::min({next_guard_poll(shard.since, now), shard.gate_toggles_at, deadline});
   }
 
   set_phase(id, shard_phase::closing, now);
@@ -439,7 +428,7 @@ void key_machine::toggle_gate(shard_state& shard, time_point now) {
   const time_point half_time = shard.since + guard_wait_limit(shard.since) / 2;
   const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
   const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
-  shard.next_gate_toggle_at =
+  shard.gate_toggles_at =
       now >= half_time
           ? base::never
           : std::min(half_time, now + period / 2 + duration(static_cast<std::int64_t>(spread)));
@@ -450,13 +439,12 @@ void key_machine::toggle_gate(shard_state& shard, time_point now) {
   visit_keys(shard, now);
 }
 
-void key_machine::defer_move(key_state& unreleased_key, time_point now) {
-  out_.notices.push_back(
-      {notice::kind::move_is_deferred,
-       base::quoted(*unreleased_key.name) + " can't be released, so its move is deferred."});
-  shard_state& shard = shards_[unreleased_key.shard];
-  set_phase(unreleased_key.shard, shard_phase::deferred, now);
-  shard.unreleased_key = &unreleased_key;
+void key_machine::defer_move(key_state& key, time_point now) {
+  log(notice::kind::move_is_deferred,
+      base::quoted(*key.name) + " can't be released, so its move is deferred.");
+  shard_state& shard = shards_[key.shard];
+  set_phase(key.shard, shard_phase::deferred, now);
+  shard.unreleased_key = &key;
   visit_keys(shard, now);
 }
 
@@ -561,16 +549,16 @@ void key_machine::invalidate_guards(key_state& key) {
   if (!data.are_guards_valid.exchange(false) || data.guards == 0) return;
   request_stop(*key.tenure);
   if (!data.is_live || leases_.conflict_since()) return;
-  out_.notices.push_back({notice::kind::guards_overdue,
-                          "A guard of " + base::quoted(*key.name) +
-                              " has outlasted release_timeout, and is now invalid. Let long "
-                              "requests watch tenure::stop_token()."});
+  log(notice::kind::guards_overdue,
+      "A guard of " + base::quoted(*key.name) +
+          " has outlasted release_timeout, and is now invalid. Let long "
+          "requests watch tenure::stop_token().");
 }
 
 void key_machine::mark_stuck(key_state& key, time_point now) {
   if (!stuck_keys_.insert(*key.name).second) return;
   request_stop(*key.tenure);
-  out_.notices.push_back({notice::kind::handler_is_stuck, describe_stuck(key, now) + '.'});
+  log(notice::kind::handler_is_stuck, describe_stuck(key, now) + '.');
 }
 
 std::string key_machine::describe_stuck(const key_state& key, time_point now) const {
@@ -677,7 +665,7 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   const shard_state& shard = shards_[key.shard];
   const bool may_be_transient = retry.failures + 1 < release_attempts_max &&
                                 (took < quick_failure_max || pace_.succeeded_at() > now - took);
-  if (shard.phase == shard_phase::closing && (has_release_deadline() || may_be_transient))
+  if (shard.phase == shard_phase::closing && (has_deadline() || may_be_transient))
     return retry.note_failure(now, unserved_pause_min, unserved_pause_max);
   retry.note_failure(now, std::max(took, served_pause_min), served_pause_max);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
@@ -714,8 +702,7 @@ auto key_machine::due_queue(const key_state& key, time_point now) const
   const bool may_start = has_lease_ && !shard.is_gate_closed && now >= key.start_backoff.until;
   if (!key.tenure) {
     const bool is_wanted = key.is_kept_active || !key.requests.empty();
-    if (is_wanted && may_start && !exhausted_shards_.contains(key.shard))
-      return {{acquire_lane, rank}};
+    if (is_wanted && may_start && !exhausted_.contains(key.shard)) return {{acquire_lane, rank}};
     return std::nullopt;
   }
   const tenure_state& tenure = *key.tenure;
@@ -725,7 +712,7 @@ auto key_machine::due_queue(const key_state& key, time_point now) const
   if (!is_paused && !tenure.data->is_live) return {{stop_lane, rank}};
   if (has_lease_ && needs_release(key, now) && !(is_paused && tenure.data->has_valid_guards())) {
     const bool goes_last =
-        tenure.release_backoff.failures > 0 && (has_release_deadline() || shard.is_served());
+        tenure.release_backoff.failures > 0 && (has_deadline() || shard.is_served());
     return {{release_lane, goes_last ? release_retry : rank}};
   }
   if (!is_paused && tenure.status != tenure_status::normal && shard.is_served())
@@ -735,8 +722,7 @@ auto key_machine::due_queue(const key_state& key, time_point now) const
 
 std::size_t key_machine::free_capacity(lane_id id, time_point now) {
   std::size_t limit = settings_.calls_max;
-  if (id == release_lane && !has_release_deadline())
-    limit = std::min(limit, pace_.limit(now).calls);
+  if (id == release_lane && !has_deadline()) limit = std::min(limit, pace_.limit(now).calls);
   std::size_t taken = lanes_[id].running.size();
   if (id == acquire_lane)
     taken += std::max(lanes_[id].hung_count, hung_acquires_max) - hung_acquires_max;
@@ -755,8 +741,7 @@ time_point key_machine::oldest_call_hung_at(lane_id id) const {
   // not just queued in the database, but hangs. Only the first such call gets a longer time.
   const duration limit_in_leave =
       lanes_[id].hung_count > 0 ? urgent_limit : std::max(urgent_limit, first_hung_call_after);
-  const bool others_succeed =
-      has_release_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
+  const bool others_succeed = has_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
   return began_at +
          std::max(3 * pace_.slowest(), others_succeed ? limit_in_leave : settings_.release_timeout);
 }
@@ -765,7 +750,7 @@ void key_machine::start_queued_calls(lane_id id, time_point now) {
   for (const priority rank : {with_requests, without_requests, release_retry}) {
     // Retries may hang, so they must leave capacity for the keys whose guards haven't ended yet.
     const std::size_t reserved =
-        rank == release_retry && has_release_deadline() ? settings_.calls_max / 4 : 0;
+        rank == release_retry && has_deadline() ? settings_.calls_max / 4 : 0;
     for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
       key_state& key = *queue.front();
       // The key's state may have changed while it was queued. A key whose requests have timed out
@@ -784,7 +769,7 @@ void key_machine::start_queued_calls(lane_id id, time_point now) {
 void key_machine::enter_lane(key_state& key, lane_id id, time_point now) {
   if (id == acquire_lane) {
     shard_state& shard = shards_[key.shard];
-    if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_shards_.insert(key.shard);
+    if (++shard.tenures_begun == settings_.tenures_per_term) exhausted_.insert(key.shard);
     const std::uint64_t fencing_token = shard.term << tenure_bits | shard.tenures_begun;
     key.tenure = {.data = std::make_shared<tenure_data>(*key.name, fencing_token, validity_),
                   .used_at = now};
@@ -829,14 +814,13 @@ void key_machine::answer_requests(key_state& key, time_point now) {
   const shard_state& shard = shards_[key.shard];
   if (key.open_tenure && !shard.is_gate_closed) return admit_all(key);
 
-  const route destination = leases_.route_of(key.shard, has_lease_);
-  while (destination.to && !key.requests.empty()) {
+  const route path = leases_.route_of(key.shard, has_lease_);
+  while (path.to && !key.requests.empty()) {
     const request_id oldest = *key.requests.begin();
-    if (destination.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at())
-      break;
-    answer(oldest, {{}, {.holder = destination.to}});
+    if (path.needs_fresh_list && requests_.at(oldest).arrived_at > leases_.listed_at()) break;
+    answer(oldest, {{}, {.holder = path.to}});
   }
-  if (destination.needs_fresh_list && !key.requests.empty()) leases_.refresh();
+  if (path.needs_fresh_list && !key.requests.empty()) leases_.refresh();
   if (leases_.has_left()) {
     answer_all(key, {{errc::stopped, has_left_text}, {}});
   } else if (shard.is_served() && is_stuck(key)) {
@@ -886,14 +870,9 @@ result<> key_machine::reason_of_timeout(const key_state& key, time_point now) co
 std::vector<std::string> key_machine::unreleased_keys() const {
   std::vector<std::string> keys;
   for (const shard_id id : moving_shards_) {
-    if (const key_state* unreleased_key = shards_[id].unreleased_key)
-      keys.push_back(*unreleased_key->name);
+    if (const key_state* key = shards_[id].unreleased_key) keys.push_back(*key->name);
   }
   return keys;
-}
-
-std::string key_machine::trouble(time_point now) const {
-  return now < trouble_.second ? trouble_.first : "";
 }
 
 std::vector<held_key> key_machine::list_keys(std::size_t limit, time_point now) const {

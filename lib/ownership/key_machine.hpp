@@ -124,7 +124,7 @@ class key_machine {
   /// For each shard whose move is deferred, the key that could not be released.
   std::vector<std::string> unreleased_keys() const;
   /// Describes a handler that keeps failing outside a move, or is empty if there is none.
-  std::string trouble(time_point now) const;
+  std::string trouble(time_point now) const { return now < trouble_.second ? trouble_.first : ""; }
   /// Lists at most `limit` keys: first the stuck and the unreleased ones, then those that are
   /// changing their stage, then the active ones. Within each kind the oldest comes first.
   std::vector<held_key> list_keys(std::size_t limit, time_point now) const;
@@ -237,7 +237,7 @@ class key_machine {
     std::uint64_t term = 0;
     std::size_t tenures_held = 0;  ///< The number of its current tenures that are not lost.
     time_point since{};            ///< When its phase began, or when its move last made progress.
-    time_point next_gate_toggle_at{};
+    time_point gate_toggles_at{};
     /// The shard stays until then, so that the jobs of lost keys have time to stop.
     time_point no_move_before{};
     duration slowest_release{};  ///< The slowest successful `release` in the current move.
@@ -251,8 +251,11 @@ class key_machine {
     time_point deadline;
   };
 
+  void log(notice::kind type, const std::string& text) { out_.notices.push_back({type, text}); }
+
   // The lease and the shards.
-  time_point valid_until() const;
+  /// Tenures become invalid a little before the lease ends, so that `stop` has time to run.
+  time_point valid_until() const { return leases_.lease_end() - settings_.lease / 16; }
   /// Pauses all keys when our lease has run out, and resumes them when it is renewed.
   void follow_lease(time_point now);
   /// Opens the shards that we have acquired, and marks the keys of lost shards as lost.
@@ -264,7 +267,7 @@ class key_machine {
   // Moves.
   time_point release_deadline() const;
   /// Whether we must give our shards up at some time, even if their keys can't be released.
-  bool has_release_deadline() const { return release_deadline() != base::never; }
+  bool has_deadline() const { return release_deadline() != base::never; }
   void abandon_unreleased_keys(time_point now);
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
@@ -274,7 +277,7 @@ class key_machine {
   time_point drain(shard_id id, time_point now);
   /// Closes a draining shard to new guards, or opens it again.
   void toggle_gate(shard_state& shard, time_point now);
-  void defer_move(key_state& unreleased_key, time_point now);
+  void defer_move(key_state& key, time_point now);
 
   // One key.
   key_state& find_or_add(std::string_view key);
@@ -334,7 +337,7 @@ class key_machine {
 
   std::vector<shard_state> shards_;
   std::set<shard_id> moving_shards_;  ///< The shards that advance_move() has to look at.
-  shard_set exhausted_shards_;  ///< The shards that have used all fencing tokens of their term.
+  shard_set exhausted_;  ///< The shards that have used all fencing tokens of their term.
 
   keys_by_time timers_;
   std::array<lane, all_lanes.size()> lanes_;

@@ -23,7 +23,7 @@ own_session::own_session(std::string member, std::uint64_t process, milliseconds
   acknowledged_.process = process;
   acknowledged_.lease = lease;
   acknowledged_.shard_bits = shard_bits;
-  acknowledged_.requested_shards = shard_set(shard_bits);
+  acknowledged_.requested = shard_set(shard_bits);
 }
 
 lease_record own_session::write(offer offered, shard_set requested, std::uint64_t reached_count,
@@ -40,8 +40,8 @@ lease_record own_session::write(offer offered, shard_set requested, std::uint64_
   sent_.age = std::chrono::duration_cast<milliseconds>(age(now));
   sent_.reached_count = reached_count;
   sent_.offered = std::move(offered);
-  sent_.requested_shards = std::move(requested);
-  is_last_write_acknowledged_ = false;
+  sent_.requested = std::move(requested);
+  is_acknowledged_ = false;
   return {key_, version_, encode(sent_)};
 }
 
@@ -49,7 +49,7 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
                               bool lists_fail) {
   acknowledged_ = sent_;
   version_ = version;
-  is_last_write_acknowledged_ = true;
+  is_acknowledged_ = true;
   was_refused_ = may_be_revoked_ = false;
   written_at_ = now;
   slowest_answer_ -= slowest_answer_ / 8;
@@ -80,14 +80,14 @@ bool own_session::note_failure(time_point now) {
 
 void own_session::adopt(const std::string& version) {
   version_ = version;
-  is_last_write_acknowledged_ = false;
+  is_acknowledged_ = false;
 }
 
 void own_session::end() {
   version_.clear();
   acknowledged_.offered = {};
-  acknowledged_.requested_shards.clear();
-  is_last_write_acknowledged_ = was_refused_ = is_version_unknown_ = false;
+  acknowledged_.requested.clear();
+  is_acknowledged_ = was_refused_ = is_version_unknown_ = false;
   lease_end_ = {};
 }
 

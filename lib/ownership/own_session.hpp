@@ -49,7 +49,7 @@ class own_session {
   const session_record& acknowledged() const { return acknowledged_; }
   const session_record& sent() const { return sent_; }
   /// Whether our last write was acknowledged, so that no earlier write can still take effect.
-  bool is_last_write_acknowledged() const { return is_last_write_acknowledged_; }
+  bool is_acknowledged() const { return is_acknowledged_; }
   /// Whether our requests have kept failing until well after the end of our lease.
   bool may_be_revoked() const { return may_be_revoked_; }
 
@@ -72,7 +72,7 @@ class own_session {
   std::string version_;
   session_record acknowledged_;
   session_record sent_;
-  bool is_last_write_acknowledged_ = false;
+  bool is_acknowledged_ = false;
   bool was_refused_ = false;
   bool is_version_unknown_ = false;
   bool may_be_revoked_ = false;

@@ -127,11 +127,11 @@ void session_table::collect_shard_requests(const std::string& own_key) {
   for (const auto& entry : sessions_) {
     const session& each = entry.second;
     if (!has_our_shard_bits(each)) {
-      are_all_requested |= each.record.shard_bits == 0 || !each.record.requested_shards.empty();
+      are_all_requested |= each.record.shard_bits == 0 || !each.record.requested.empty();
       continue;
     }
     const bool is_ours = each.key == own_key;
-    each.record.requested_shards.for_each([&](shard_id id) {
+    each.record.requested.for_each([&](shard_id id) {
       shard_location& location = locations_[id];
       if (!is_ours) requested_by_others_.insert(id);
       if (location.target == &each) {

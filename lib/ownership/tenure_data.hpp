@@ -21,7 +21,7 @@ class lease_validity {
  public:
   /// A thread that sees the validity expire sets its end to 0. So a concurrent extend() fails, and
   /// can't revive a tenure that the application has already seen as invalid.
-  bool is_valid_at(base::time_point now) noexcept {
+  bool covers(base::time_point now) noexcept {
     base::time_point end = end_;
     while (now >= end) {
       if (end_.compare_exchange_weak(end, {})) return false;
@@ -46,14 +46,11 @@ class lease_validity {
 };
 
 struct tenure_data {
-  tenure_data(std::string name, std::uint64_t fencing,
-              std::shared_ptr<lease_validity> shared_validity)
-      : key(std::move(name)), fencing_token(fencing), validity(std::move(shared_validity)) {}
+  tenure_data(std::string name, std::uint64_t number, std::shared_ptr<lease_validity> of_member)
+      : key(std::move(name)), fencing_token(number), validity(std::move(of_member)) {}
 
   /// `validity` must be read first, because `is_live` is cleared before restart() is called.
-  bool is_valid(base::time_point now) const noexcept {
-    return validity->is_valid_at(now) && is_live;
-  }
+  bool is_valid(base::time_point now) const noexcept { return validity->covers(now) && is_live; }
 
   bool has_valid_guards() const noexcept { return guards > 0 && are_guards_valid; }
   void add_guards(std::size_t count, bool are_late) noexcept {

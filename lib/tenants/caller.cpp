@@ -41,16 +41,15 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
     return number;
   }
 
-  queue& tenant_queue = queues_[asked.key];
+  queue& usage = queues_[asked.key];
   if (asked.type != operation::read) {
     const auto slot = static_cast<std::size_t>(
-        std::find(tenant_queue.slots.begin(), tenant_queue.slots.end(), false) -
-        tenant_queue.slots.begin());
-    if (slot == tenant_queue.slots.size()) tenant_queue.slots.emplace_back();
-    tenant_queue.slots[slot] = true;
+        std::find(usage.slots.begin(), usage.slots.end(), false) - usage.slots.begin());
+    if (slot == usage.slots.size()) usage.slots.emplace_back();
+    usage.slots[slot] = true;
     asked.slot = slot;
   }
-  tenant_queue.bytes += queued_size_of(asked);
+  usage.bytes += queued_size_of(asked);
   bytes_ += queued_size_of(asked);
   asked.caller = id_;
   asked.number = number;
@@ -128,12 +127,11 @@ void caller::end(std::uint64_t number, result<std::string> outcome) {
   if (!ended) return;
   const request& asked = ended.mapped().asked;
   due_.erase({ended.mapped().due, number});
-  queue& tenant_queue = queues_.at(asked.key);
-  if (asked.type != operation::read)
-    tenant_queue.slots[static_cast<std::size_t>(asked.slot)] = false;
-  tenant_queue.bytes -= queued_size_of(asked);
+  queue& usage = queues_.at(asked.key);
+  if (asked.type != operation::read) usage.slots[static_cast<std::size_t>(asked.slot)] = false;
+  usage.bytes -= queued_size_of(asked);
   bytes_ -= queued_size_of(asked);
-  if (tenant_queue.bytes == 0) queues_.erase(asked.key);
+  if (usage.bytes == 0) queues_.erase(asked.key);
   out_.results.emplace_back(number, std::move(outcome));
 }
 

@@ -20,8 +20,8 @@ TEST_CASE("recorded records are read, and written again in the same way") {
   REQUIRE(session);
   CHECK(session->member == "app \xc3\xbc");
   CHECK(session->offered.claims.pins.at("a:b") == 9);
-  CHECK((session->requested_shards.size() == 3 && session->requested_shards.contains(1) &&
-         session->requested_shards.contains(15)));
+  CHECK((session->requested.size() == 3 && session->requested.contains(1) &&
+         session->requested.contains(15)));
   CHECK(encode(*session) == recorded_session);
 
   const std::string head =
@@ -36,11 +36,11 @@ TEST_CASE("a record grows with the shards that it claims, and never beyond a bit
   session_record record = decode_session(recorded_session).value();
   record.shard_bits = shard_bits_max;
   const auto claims_of_every = [&](shard_id step) {
-    record.requested_shards = shard_set(shard_bits_max);
+    record.requested = shard_set(shard_bits_max);
     for (shard_id id = step - 1; id < 65536; id += step)
-      record.requested_shards.insert(id);
+      record.requested.insert(id);
     const std::string text = encode(record);
-    CHECK(decode_session(text).value().requested_shards == record.requested_shards);
+    CHECK(decode_session(text).value().requested == record.requested);
     return text.substr(text.find("claims=") + 7);
   };
   CHECK(claims_of_every(65536) == "YGD8");
