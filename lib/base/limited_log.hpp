@@ -14,42 +14,40 @@
 
 namespace lifering::base {
 
-/// Writes at most one line of each `Kind` per `pause`. The next line of that kind says how many
+/// Writes at most one line of each `Kind` per `interval`. The next line of that kind says how many
 /// were left out in between. `Kind` is an enumeration whose last value is `count_`. Not
 /// thread-safe.
 template <class Kind>
 class limited_log {
  public:
-  static constexpr duration pause = std::chrono::seconds(10);
+  static constexpr duration interval = std::chrono::seconds(10);
 
-  explicit limited_log(logger to) : to_(std::move(to)) {}
+  explicit limited_log(logger log) : log_(std::move(log)) {}
 
   /// `make_line` makes the text, and is called only if the line is written.
   template <class MakeLine>
   void operator()(Kind kind, log_level level, time_point now, MakeLine make_line) {
-    if (!to_.enabled(level)) return;
-    row& known = rows_[static_cast<std::size_t>(kind)];
-    if (known.was_written && now - known.last < pause) {
-      ++known.left_out;
+    if (!log_.enabled(level)) return;
+    auto& [quiet_until, suppressed] = kinds_[static_cast<std::size_t>(kind)];
+    if (now < quiet_until) {
+      ++suppressed;
       return;
     }
+    quiet_until = now + interval;
     std::string line = make_line();
-    if (known.left_out != 0) {
-      line += " (and " + std::to_string(known.left_out) + " such lines since the last one)";
-    }
-    known = {true, now, 0};
-    to_(level, line);
+    if (const auto count = std::exchange(suppressed, 0))
+      line += " (and " + std::to_string(count) + " such lines since the last one)";
+    log_(level, line);
   }
 
  private:
-  struct row {
-    bool was_written = false;
-    time_point last{};
-    std::uint64_t left_out = 0;
+  struct kind_state {
+    time_point quiet_until = time_point::min();
+    std::uint64_t suppressed = 0;  ///< Lines that were left out since the last written one.
   };
 
-  logger to_;
-  std::array<row, static_cast<std::size_t>(Kind::count_)> rows_{};
+  logger log_;
+  std::array<kind_state, static_cast<std::size_t>(Kind::count_)> kinds_{};
 };
 
 }  // namespace lifering::base

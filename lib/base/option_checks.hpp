@@ -9,6 +9,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 #include <utility>
 
 #include "base/text.hpp"
@@ -19,7 +20,8 @@ inline std::string to_text(std::chrono::milliseconds time) {
   return std::to_string(time.count()) + " ms";
 }
 
-inline std::string to_text(double number) {
+template <class Number>
+requires std::is_arithmetic_v<Number> std::string to_text(Number number) {
   char digits[32];
   return {digits, std::to_chars(digits, digits + sizeof digits, number).ptr};
 }
@@ -43,34 +45,22 @@ class option_checks {
   }
 
   void range(std::string_view what, milliseconds value, milliseconds min, milliseconds max) {
-    require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
-             to_text(max);
-    });
+    require_range(what, value, min, max);
   }
 
-  /// For a duration that may also be 0, which turns something off.
+  /// For a duration that may also be 0, which turns a feature off.
   void zero_or_range(std::string_view what, milliseconds value, milliseconds min,
                      milliseconds max) {
-    require(value.count() == 0 || (value >= min && value <= max), errc::invalid_option, [&] {
-      return std::string(what) + " is " + to_text(value) + "; it must be 0 (off) or " +
-             to_text(min) + " to " + to_text(max);
-    });
+    if (value.count() != 0) require_range(what, value, min, max, "0 (off) or ");
   }
 
   void range(std::string_view what, std::uint64_t value, std::uint64_t min, std::uint64_t max) {
-    require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + std::to_string(value) + "; it must be " +
-             std::to_string(min) + " to " + std::to_string(max);
-    });
+    require_range(what, value, min, max);
   }
 
-  /// For a number that need not be whole. NaN is refused.
+  /// For a floating-point option. NaN is refused.
   void real_range(std::string_view what, double value, double min, double max) {
-    require(value >= min && value <= max, errc::invalid_option, [&] {
-      return std::string(what) + " is " + to_text(value) + "; it must be " + to_text(min) + " to " +
-             to_text(max);
-    });
+    require_range(what, value, min, max);
   }
 
   /// Takes over the outcome of another validate() function.
@@ -81,6 +71,15 @@ class option_checks {
   const std::optional<problem>& result() const { return found_; }
 
  private:
+  template <class Value>
+  void require_range(std::string_view what, Value value, Value min, Value max,
+                     const char* alternative = "") {
+    require(value >= min && value <= max, errc::invalid_option, [&] {
+      return std::string(what) + " is " + to_text(value) + "; it must be " + alternative +
+             to_text(min) + " to " + to_text(max);
+    });
+  }
+
   std::optional<problem> found_;
 };
 

@@ -1,7 +1,7 @@
-# The shell: sockets, streams, resolver, and the driver that joins them to the machine.
+# The I/O driver of swim: sockets, streams, DNS, and the class that connects them to the state machine.
 
-set(carriers operations.cpp transport_carrier.cpp sockets/acceptor.cpp sockets/listening.cpp sockets/socket_carrier.cpp
-  sockets/tcp_connection.cpp sockets/udp_socket.cpp)
+set(carriers operations.cpp transport_carrier.cpp
+  sockets/socket_carrier.cpp sockets/tcp_connection.cpp sockets/udp_socket.cpp)
 
 lifering_layer(net
   SOURCES

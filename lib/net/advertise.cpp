@@ -10,14 +10,13 @@
 #include "net/dns/seed.hpp"
 
 namespace lifering::net {
+
 std::optional<advertise_option> advertise_option::parse(std::string_view text) {
-  advertise_option result;
-  if ((result.address = endpoint::parse(text))) return result;
+  if (const auto address = endpoint::parse(text)) return advertise_option{address, {}};
   const auto parsed = seed::parse(text);
   if (!parsed || parsed->is_service || parsed->address) return std::nullopt;
-  result.host = parsed->host;
-  if (text.find(':') != std::string_view::npos) result.port = parsed->port;
-  return result;
+  const bool has_port = text.find(':') != text.npos;
+  return advertise_option{std::nullopt, parsed->host, has_port ? parsed->port : std::uint16_t{0}};
 }
 
 std::optional<problem> resolve_advertised(const advertise_option& given, const endpoint& bind,
@@ -48,13 +47,10 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
 }
 
 const endpoint* best_advertised(std::span<const endpoint> of) {
-  const endpoint* best = nullptr;
-  for (const endpoint& each : of) {
-    if (!is_unicast(each)) continue;
-    if (!each.is_loopback()) return &each;
-    if (best == nullptr) best = &each;
-  }
-  return best;
+  auto best =
+      std::ranges::find_if(of, [](auto& at) { return is_unicast(at) && !at.is_loopback(); });
+  if (best == of.end()) best = std::ranges::find_if(of, is_unicast);
+  return best == of.end() ? nullptr : &*best;
 }
 
 }  // namespace lifering::net

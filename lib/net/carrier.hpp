@@ -76,7 +76,8 @@ class datagram_port {
   ~datagram_port() = default;
 };
 
-class carrier : public connector {
+/// Sends and receives datagrams, and opens and accepts connections, all on one port.
+class carrier {
  public:
   /// The objects that these fields refer to must outlive the carrier.
   struct settings {
@@ -97,7 +98,11 @@ class carrier : public connector {
 
   virtual datagram_port& datagrams() noexcept = 0;
 
-  /// Begins to receive and to accept.
+  /// Returns an outgoing connection that is not connected yet, or null and an error.
+  virtual std::unique_ptr<connection> make_connection(const endpoint& to,
+                                                      std::error_code& error) = 0;
+
+  /// Begins to receive datagrams and to accept connections.
   virtual void start() = 0;
 
   /// Stops receiving and accepting. The caller must have closed all connections before.
@@ -107,13 +112,11 @@ class carrier : public connector {
   virtual std::string describe() const = 0;
 };
 
-/// Creates the carrier that uses UDP and TCP on one port. After a problem nothing is left open.
-std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
-                                    std::unique_ptr<carrier>& out);
-
-/// The same for streams only. `option` names the setting of `bind`, for error messages.
-std::optional<problem> open_tcp(const endpoint& bind, std::string_view option,
-                                carrier::settings with, std::unique_ptr<carrier>& out);
+/// Creates the carrier that uses TCP and, unless `with.datagrams` is null, UDP on the same port.
+/// Port 0 chooses a port that is free for both. `option` names the setting that `bind` comes from,
+/// for error messages. After an error nothing is left open.
+std::optional<problem> open_sockets(const endpoint& bind, std::string_view option,
+                                    const carrier::settings& with, std::unique_ptr<carrier>& out);
 
 /// Creates the carrier that uses the application's transport. Throws the error of
 /// transport::open().

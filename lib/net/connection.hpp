@@ -3,7 +3,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <lifering/cluster/endpoint.hpp>
 #include <memory>
 #include <span>
 #include <system_error>
@@ -29,8 +28,8 @@ class connection {
  public:
   virtual ~connection() = default;
 
-  /// Starts to connect. Call it only on a connection that came from a connector, not on an accepted
-  /// one.
+  /// Starts to connect. Call it only on a connection that came from carrier::make_connection(), not
+  /// on an accepted one.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
 
   /// The memory of the span must belong to `user`, which is kept alive until the operation has
@@ -48,17 +47,6 @@ class connection {
   virtual void end_sending() = 0;
 
   virtual void close() = 0;
-};
-
-/// Creates outgoing connections.
-class connector {
- public:
-  /// Returns a connection that is not connected yet, or null and an error.
-  virtual std::unique_ptr<connection> make_connection(const endpoint& to,
-                                                      std::error_code& error) = 0;
-
- protected:
-  ~connector() = default;
 };
 
 }  // namespace lifering::net

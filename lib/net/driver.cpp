@@ -33,9 +33,10 @@ constexpr int rounds_per_turn = 8;
 /// real seed, because it contains blanks.
 constexpr const char* remembered_peers = "peers of the last run";
 
-address_families families_of(const endpoint& local) {
-  if (local.is_v4()) return address_families::v4;
-  return local.is_unspecified() ? address_families::both : address_families::v6;
+/// The address family that a socket with this local address can reach; AF_UNSPEC means both.
+int family_of(const endpoint& local) {
+  if (local.is_v4()) return AF_INET;
+  return local.is_unspecified() ? AF_UNSPEC : AF_INET6;
 }
 
 /// The effects that the driver carries out; all others are for the application.
@@ -93,7 +94,7 @@ std::optional<problem> driver::open() {
   const carrier::settings with{strand_, pending_, count_, this, accepted, accept_failed, read_max};
   auto found = options_.custom_transport
                    ? open_transport(options_.custom_transport, options_.bind, with, carrier_)
-                   : open_sockets(options_.bind, with, carrier_);
+                   : open_sockets(options_.bind, "options.bind (--bind)", with, carrier_);
   if (found) return found;
 
   pending_.keep(weak_from_this());
@@ -101,10 +102,9 @@ std::optional<problem> driver::open() {
                                     config.timing.stream_timeout};
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
                    count_);
-  const auto families =
-      options_.custom_transport ? address_families::both : families_of(local_address());
-  resolver_.emplace(strand_, families,
-                    lookup_settings{options_.name_server, config.timing.stream_timeout},
+  const int family = options_.custom_transport ? AF_UNSPEC : family_of(local_address());
+  resolver_.emplace(strand_,
+                    lookup_settings{options_.name_server, config.timing.stream_timeout, family},
                     std::bind_front(&driver::seed_resolved, this));
   own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_host_name);
   if (const auto hint = seed::parse(options_.first_seed); hint && hint->address) {

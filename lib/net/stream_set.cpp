@@ -1,7 +1,6 @@
 #include "net/stream_set.hpp"
 
 #include <asio/error.hpp>
-#include <lifering/error.hpp>
 #include <utility>
 
 #include "base/check.hpp"
@@ -9,11 +8,11 @@
 
 namespace lifering::net {
 
-stream_set::stream_set(io::executor executor, settings with, connector& connections,
+stream_set::stream_set(io::executor executor, settings with, carrier& network,
                        pending_operations& pending, stream_handler& handler, counters& count)
     : executor_(std::move(executor)),
       settings_(with),
-      connector_(connections),
+      carrier_(network),
       pending_(pending),
       handler_(handler),
       count_(count) {}
@@ -23,7 +22,7 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
   std::unique_ptr<connection> made;
   std::error_code error = asio::error::no_descriptors;
   if (streams_.size() < settings_.streams_max) {
-    made = connector_.make_connection(to, error);
+    made = carrier_.make_connection(to, error);
   } else {
     ++count_.streams_refused_limit;
   }
@@ -40,8 +39,9 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
 
 void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) {
   const auto source = source_of(from);
-  const bool is_full = accepted_ >= accepted_max() || streams_.size() >= settings_.streams_max;
-  if (is_full || (accepted_ >= unknown_senders_max() && !handler_.has_member_at(source))) {
+  const std::size_t max = settings_.streams_max;
+  const bool is_full = accepted_ >= max * 3 / 4 || streams_.size() >= max;
+  if (is_full || (accepted_ >= max * 5 / 8 && !handler_.has_member_at(source))) {
     ++count_.streams_refused_limit;
     return;
   }

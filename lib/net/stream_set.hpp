@@ -10,10 +10,7 @@
 #include <system_error>
 
 #include "base/time.hpp"
-#include "net/connection.hpp"
-#include "net/counters.hpp"
-#include "net/io.hpp"
-#include "net/operations.hpp"
+#include "net/carrier.hpp"
 #include "net/stream.hpp"
 #include "swim/values/input.hpp"
 #include "wire/decode_error.hpp"
@@ -56,8 +53,8 @@ class stream_set {
     base::duration accepted_deadline{};  ///< How long an accepted stream may stay open.
   };
 
-  stream_set(io::executor executor, settings with, connector& connections,
-             pending_operations& pending, stream_handler& handler, counters& count);
+  stream_set(io::executor executor, settings with, carrier& network, pending_operations& pending,
+             stream_handler& handler, counters& count);
 
   /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
@@ -86,12 +83,10 @@ class stream_set {
   friend class stream;
 
   void accepted_ended(const endpoint& from);
-  std::size_t accepted_max() const noexcept { return settings_.streams_max * 3 / 4; }
-  std::size_t unknown_senders_max() const noexcept { return settings_.streams_max * 5 / 8; }
 
   io::executor executor_;
   const settings settings_;
-  connector& connector_;
+  carrier& carrier_;
   pending_operations& pending_;
   stream_handler& handler_;
   counters& count_;

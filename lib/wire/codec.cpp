@@ -36,10 +36,8 @@ struct reusable_message {
 /// Whether the handshake numbers are of the right kind: odd on a stream, even in a datagram. Every
 /// encrypted frame has such a number, so an attacker can't replay a recorded frame as a datagram.
 bool suits(const handshake_numbers& numbers, bool is_stream) {
-  const auto is_right = [is_stream](std::uint64_t number) {
-    return number == 0 || challenger::is_for_stream(number) == is_stream;
-  };
-  return is_right(numbers.challenge) && is_right(numbers.echo);
+  return (numbers.challenge == 0 || challenger::is_for_stream(numbers.challenge) == is_stream) &&
+         (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
 }
 
 }  // namespace

@@ -70,17 +70,11 @@ void write_endpoint(const endpoint& from, pb::Endpoint& to) {
 decode_error read_endpoint(const pb::Endpoint& from, endpoint& to) {
   const std::string& address = from.address();
   if (from.port() > 0xffff) return decode_error::bad_field;
-  if (address.size() == v4_size) {
-    to = endpoint::v4({}, 0);
-    std::copy(address.begin(), address.end(), to.bytes.end() - v4_size);
-  } else if (address.size() == v6_size) {
-    std::copy(address.begin(), address.end(), to.bytes.begin());
-  } else {
-    return decode_error::bad_field;
-  }
+  if (address.size() != v4_size && address.size() != v6_size) return decode_error::bad_field;
+  to = endpoint::v4({}, static_cast<std::uint16_t>(from.port()));
+  std::copy_backward(address.begin(), address.end(), to.bytes.end());
   // An IPv4 address has no scope. Allowing one would give the same address several representations.
   if (from.scope() != 0 && to.is_v4()) return decode_error::bad_field;
-  to.port = static_cast<std::uint16_t>(from.port());
   to.scope = from.scope();
   return decode_error::none;
 }
@@ -98,9 +92,7 @@ void write_record(const swim::record& from, pb::Record& to) {
     if (!text.empty()) (to.*accessors_of(about.field).set)()->assign(text);
   }
   if (from.broadcasts != 0) to.set_broadcasts(from.broadcasts);
-  if (!from.unknown_fields().empty()) {
-    to.mutable_unknown_fields()->assign(from.unknown_fields());
-  }
+  if (!from.unknown_fields().empty()) to.mutable_unknown_fields()->assign(from.unknown_fields());
 }
 
 decode_error read_record(const pb::Record& from, swim::record_ptr& to) {

@@ -14,7 +14,6 @@
 
 #include "net/address.hpp"
 #include "net/peer.hpp"
-#include "net/sockets/listening.hpp"
 #include "support/catch.hpp"
 #include "support/log_memory.hpp"
 #include "support/skipped.hpp"
@@ -129,8 +128,8 @@ TEST_CASE("A member that only falls silent is failed too") {
   all[2].kill();
   all.members.pop_back();
   // The port stays open for both protocols, so that nothing but silence tells.
-  std::optional<listening_sockets> mute;
-  REQUIRE_FALSE(open_listening(asio::make_strand(all.context), address, mute));
+  const asio::ip::udp::socket mute_udp(all.context, to_asio<asio::ip::udp>(address, false));
+  const asio::ip::tcp::acceptor mute_tcp(all.context, to_asio<asio::ip::tcp>(address, false));
   CHECK(all[0].hears(event_kind::failed, "member-2"));
   CHECK(all[1].hears(event_kind::failed, "member-2"));
 }

@@ -1,79 +1,79 @@
-#include "net/sockets/listening.hpp"
-
+// How a member's UDP and TCP port is opened, and how a failure is explained.
 #include <asio/io_context.hpp>
 
+#include "base/system/port.hpp"
 #include "net/address.hpp"
+#include "net/carrier.hpp"
 #include "support/catch.hpp"
+#include "support/own_host.hpp"
 
 namespace lifering::net {
 namespace {
 
-std::optional<problem> try_open(asio::io_context& context, std::string_view bind,
-                                std::optional<listening_sockets>& out) {
-  return open_listening(asio::make_strand(context), *endpoint::parse(bind), out);
-}
+class port_opener final : datagram_handler {
+ public:
+  std::optional<problem> open(std::string_view bind, std::unique_ptr<carrier>& out) {
+    return open_sockets(*endpoint::parse(bind), "--bind",
+                        {strand_, pending_, count_, this, {}, {}, 1400}, out);
+  }
+
+  asio::io_context context;
+
+ private:
+  void datagram_received(const endpoint&, std::span<const std::uint8_t>) override {}
+  void datagram_refused(const endpoint&, std::optional<std::span<const std::uint8_t>>) override {}
+  void datagram_failed(const endpoint&, std::error_code) override {}
+  void batch_ended() override {}
+
+  io::executor strand_{context.get_executor()};
+  pending_operations pending_{strand_};
+  counters count_;
+};
 
 TEST_CASE("UDP and TCP share the port, also when the system chooses it") {
-  asio::io_context context;
+  port_opener ports;
   const auto* bind = GENERATE("127.0.0.1:0", "[::1]:0", "0.0.0.0:0", "[::]:0");
-  std::optional<listening_sockets> sockets;
-  REQUIRE_FALSE(try_open(context, bind, sockets));
-  CHECK(sockets->local.port != 0);
-  CHECK(sockets->udp.local_endpoint().port() == sockets->local.port);
-  CHECK(sockets->tcp.local_endpoint().port() == sockets->local.port);
+  std::unique_ptr<carrier> sockets;
+  REQUIRE_FALSE(ports.open(bind, sockets));
+  CHECK(sockets->local().port != 0);
+  CHECK(base::open_port({sockets->local(), SOCK_DGRAM, ""}).error == errc::address_in_use);
+  CHECK(base::open_port({sockets->local(), SOCK_STREAM, ""}).error == errc::address_in_use);
 }
 
-TEST_CASE("A port in use by either protocol is refused in one message that names it") {
-  asio::io_context context;
-  std::optional<listening_sockets> first;
-  REQUIRE_FALSE(try_open(context, "127.0.0.1:0", first));
-  const auto address = first->local.to_string();
-  std::string holder;
-  SECTION("UDP") {
-    first->tcp.close();
-    holder = "UDP";
-  }
-  SECTION("TCP") {
-    first->udp.close();
-    holder = "TCP";
-  }
-  std::optional<listening_sockets> second;
-  const auto found = try_open(context, address, second);
+TEST_CASE("A port in use by either protocol is refused by name, and nothing stays open") {
+  port_opener ports;
+  const bool is_tcp = GENERATE(false, true);
+  const auto address = *endpoint::parse(lifering_test::own_host() + ":7946");
+  const auto taken =
+      base::open_port({address, is_tcp ? SOCK_STREAM : SOCK_DGRAM, "", is_tcp ? 1 : 0});
+  REQUIRE_FALSE(taken.error);
+  std::unique_ptr<carrier> sockets;
+  const auto found = ports.open(address.to_string(), sockets);
+  ::close(taken.value.descriptor);
   REQUIRE(found);
   CHECK(found->code == errc::address_in_use);
-  CHECK(found->text == "the " + holder + " port of " + address +
-                           " is in use by another process; stop it, or choose another port with "
-                           "options.bind (--bind)");
-  CHECK_FALSE(second);
-}
-
-TEST_CASE("After a refusal nothing stays open") {
-  asio::io_context context;
-  std::optional<listening_sockets> first;
-  REQUIRE_FALSE(try_open(context, "127.0.0.1:0", first));
-  const auto address = first->local.to_string();
-  first->udp.close();  // Its TCP half still blocks the port.
-  std::optional<listening_sockets> second;
-  REQUIRE(try_open(context, address, second));
-  first->tcp.close();
-  CHECK_FALSE(try_open(context, address, second));
+  CHECK(found->text ==
+        (is_tcp ? "the TCP port of " : "the UDP port of ") + address.to_string() +
+            " is in use by another process; stop it, or choose another port with --bind");
+  CHECK(sockets == nullptr);
+  CHECK_FALSE(ports.open(address.to_string(), sockets));
 }
 
 TEST_CASE("An address that the host doesn't have, or that is no host's, is refused by name") {
-  asio::io_context context;
-  std::optional<listening_sockets> sockets;
-  const auto strange = try_open(context, "203.0.113.77:7946", sockets);
+  port_opener ports;
+  std::unique_ptr<carrier> sockets;
+  const auto strange = ports.open("203.0.113.77:7946", sockets);
   REQUIRE(strange);
   CHECK(strange->code == errc::invalid_address);
   CHECK_THAT(strange->text, Catch::Matchers::ContainsSubstring("203.0.113.77:7946") &&
                                 Catch::Matchers::ContainsSubstring("0.0.0.0"));
-  const auto multicast = try_open(context, "224.0.0.1:7946", sockets);
+  const auto multicast = ports.open("224.0.0.1:7946", sockets);
   REQUIRE(multicast);
   CHECK(multicast->code == errc::invalid_address);
   CHECK_THAT(multicast->text, Catch::Matchers::ContainsSubstring("224.0.0.1:7946"));
   // Without a number of an interface, and with one that no interface has.
   for (const std::string lost : {"[fe80::77]:7946", "[fe80::77%2147483647]:7946"}) {
-    const auto found = try_open(context, lost, sockets);
+    const auto found = ports.open(lost, sockets);
     REQUIRE(found);
     CHECK(found->code == errc::invalid_address);
     CHECK_THAT(found->text, Catch::Matchers::ContainsSubstring(lost) &&
@@ -82,20 +82,20 @@ TEST_CASE("An address that the host doesn't have, or that is no host's, is refus
 }
 
 TEST_CASE("The IPv6 wildcard takes IPv4 too, and an IPv6 address leaves the IPv4 port free") {
-  asio::io_context context;
-  std::optional<listening_sockets> both;
-  REQUIRE_FALSE(try_open(context, "[::]:0", both));
-  asio::ip::tcp::socket caller(context);
-  caller.connect(to_asio<asio::ip::tcp>(endpoint::v4({127, 0, 0, 1}, both->local.port), false));
+  port_opener ports;
+  std::unique_ptr<carrier> both;
+  REQUIRE_FALSE(ports.open("[::]:0", both));
+  asio::ip::tcp::socket caller(ports.context);
+  caller.connect(to_asio<asio::ip::tcp>(endpoint::v4({127, 0, 0, 1}, both->local().port), false));
   CHECK(caller.is_open());
 
   // Another process may hold the IPv4 port of the number that the system has chosen.
   bool was_free = false;
   for (int attempt = 0; attempt < 20 && !was_free; ++attempt) {
-    std::optional<listening_sockets> v6;
-    REQUIRE_FALSE(try_open(context, "[::1]:0", v6));
-    std::optional<listening_sockets> v4;
-    was_free = !try_open(context, "127.0.0.1:" + std::to_string(v6->local.port), v4);
+    std::unique_ptr<carrier> v6;
+    REQUIRE_FALSE(ports.open("[::1]:0", v6));
+    std::unique_ptr<carrier> v4;
+    was_free = !ports.open("127.0.0.1:" + std::to_string(v6->local().port), v4);
   }
   CHECK(was_free);
 }

@@ -40,9 +40,8 @@ struct seed_answer {
 
 /// A resolver that writes down its answers.
 struct asker {
-  explicit asker(const name_server& server, address_families families = address_families::both,
-                 base::duration timeout = 60s)
-      : names(asio::make_strand(context), families, {endpoint::parse(server.address()), timeout},
+  explicit asker(const name_server& server, int family = AF_UNSPEC, base::duration timeout = 60s)
+      : names(asio::make_strand(context), {endpoint::parse(server.address()), timeout, family},
               [this](const std::string& seed, std::vector<endpoint> found, std::error_code error) {
                 answers.push_back({seed, {}, error});
                 for (const auto& address : found)
@@ -103,12 +102,11 @@ TEST_CASE("A member of one family is given no addresses of the other", "[dns]") 
   server.add_v4("both.test", "10.0.0.1");
   server.add_v6("both.test", "2001:db8::1");
   server.add_v6("six.test", "2001:db8::1");
-  asker four(server, address_families::v4);
+  asker four(server, AF_INET);
   CHECK(four.ask("both.test").addresses == texts{"10.0.0.1:7946"});
   CHECK(four.ask("six.test").error == std::errc::address_family_not_supported);
   CHECK(four.ask("[::1]:80").error == std::errc::address_family_not_supported);
-  CHECK(asker(server, address_families::v6).ask("both.test").addresses ==
-        texts{"[2001:db8::1]:7946"});
+  CHECK(asker(server, AF_INET6).ask("both.test").addresses == texts{"[2001:db8::1]:7946"});
 }
 
 TEST_CASE("Of very many addresses each lookup takes the next ones, until all have come", "[dns]") {
@@ -182,7 +180,7 @@ TEST_CASE("A lookup without an answer ends at its timeout", "[dns]") {
   name_server server;
   server.be_mute(true);
   server.add_service("shop.test", 0, 0, 7001, "silent.test");
-  asker asks(server, address_families::both, 200ms);
+  asker asks(server, AF_UNSPEC, 200ms);
   for (const char* seed : {"silent.test", "srv:silent.test", "srv:shop.test"})
     CHECK(asks.ask(seed).error == errc::timed_out);
   CHECK(asks.names.waiting() == 0);

@@ -14,9 +14,6 @@
 #include <vector>
 
 #include "net/loop.hpp"
-#include "net/sockets/acceptor.hpp"
-#include "net/sockets/listening.hpp"
-#include "net/sockets/tcp_connection.hpp"
 #include "net/stream_set.hpp"
 #include "support/catch.hpp"
 #include "wire/envelope.hpp"
@@ -31,27 +28,27 @@ inline std::vector<std::uint8_t> frame_of(std::string_view text) {
 }
 
 /// Writes down what it is told.
-class stream_node final : public stream_handler {
+class stream_node final : public stream_handler, public datagram_handler {
  public:
   explicit stream_node(asio::io_context& context, std::size_t streams_max = 16,
                        base::duration accepted_deadline = std::chrono::seconds(20),
                        std::size_t per_source_max = 1000)
       : context_(context), pending_(asio::make_strand(context)) {
-    std::optional<listening_sockets> sockets;
-    REQUIRE_FALSE(
-        open_listening(asio::make_strand(context), *endpoint::parse("127.0.0.1:0"), sockets));
-    address = sockets->local;
-    connector_.emplace(asio::make_strand(context), address, pending_);
+    const carrier::settings with{asio::make_strand(context),
+                                 pending_,
+                                 count,
+                                 this,
+                                 [this](std::unique_ptr<connection> made, const endpoint& from) {
+                                   streams->accept(std::move(made), from);
+                                 },
+                                 [this](std::error_code error) { accept_failed = error; },
+                                 1400};
+    REQUIRE_FALSE(open_sockets(*endpoint::parse("127.0.0.1:0"), "bind", with, carrier_));
+    address = carrier_->local();
     streams.emplace(asio::make_strand(context),
-                    stream_set::settings{streams_max, per_source_max, accepted_deadline},
-                    *connector_, pending_, *this, count);
-    acceptor_.emplace(
-        std::move(sockets->tcp), pending_, count,
-        [this](std::unique_ptr<connection> made, const endpoint& from) {
-          streams->accept(std::move(made), from);
-        },
-        [this](std::error_code error) { accept_failed = error; });
-    acceptor_->start();
+                    stream_set::settings{streams_max, per_source_max, accepted_deadline}, *carrier_,
+                    pending_, *this, count);
+    carrier_->start();
   }
 
   ~stream_node() {
@@ -60,7 +57,7 @@ class stream_node final : public stream_handler {
   }
 
   void stop() {
-    acceptor_->close();
+    carrier_->close();
     streams->stop();
   }
 
@@ -89,6 +86,9 @@ class stream_node final : public stream_handler {
   }
   bool has_member_at(const endpoint&) override { return callers_are_members; }
   void batch_ended() override {}
+  void datagram_received(const endpoint&, wire::bytes_view) override {}
+  void datagram_refused(const endpoint&, std::optional<wire::bytes_view>) override {}
+  void datagram_failed(const endpoint&, std::error_code) override {}
 
   counters count;
   endpoint address;
@@ -106,8 +106,7 @@ class stream_node final : public stream_handler {
  private:
   asio::io_context& context_;
   pending_operations pending_;
-  std::optional<tcp_connector> connector_;
-  std::optional<acceptor> acceptor_;
+  std::unique_ptr<carrier> carrier_;
 };
 
 }  // namespace lifering::net::test

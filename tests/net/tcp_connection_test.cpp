@@ -59,6 +59,15 @@ class caller final : public connection_user {
   std::unique_ptr<connection> made;
 };
 
+void connect_to(std::uint16_t port, asio::io_context& context, pending_operations& pending,
+                const std::shared_ptr<caller>& user) {
+  const auto address = endpoint::v4({127, 0, 0, 1}, port);
+  std::error_code error;
+  user->made = tcp_connection::open(asio::make_strand(context), address, address, pending, error);
+  REQUIRE_FALSE(error);
+  user->made->connect(user);
+}
+
 struct bench {
   bench() : pending(asio::make_strand(context)) {}
   ~bench() {
@@ -66,16 +75,10 @@ struct bench {
     run_until(context, [this] { return pending.count() == 0; });
   }
 
-  void connect(std::uint16_t port) {
-    std::error_code error;
-    user->made = connector.make_connection(endpoint::v4({127, 0, 0, 1}, port), error);
-    REQUIRE_FALSE(error);
-    user->made->connect(user);
-  }
+  void connect(std::uint16_t port) { connect_to(port, context, pending, user); }
 
   asio::io_context context;
   pending_operations pending;
-  tcp_connector connector{asio::make_strand(context), endpoint::v4({127, 0, 0, 1}, 0), pending};
   std::shared_ptr<caller> user = std::make_shared<caller>();
 };
 
@@ -129,13 +132,8 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   deaf_listener peer(listens);
   ending_context on;
   pending_operations pending(asio::make_strand(on));
-  const endpoint loopback = endpoint::v4({127, 0, 0, 1}, 0);
-  tcp_connector connector(asio::make_strand(on), loopback, pending);
   auto user = std::make_shared<caller>();
-  std::error_code error;
-  user->made = connector.make_connection(endpoint::v4({127, 0, 0, 1}, peer.port()), error);
-  REQUIRE_FALSE(error);
-  user->made->connect(user);
+  connect_to(peer.port(), on, pending, user);
   REQUIRE(run_until(on, [&] { return open_attempts() == 3; }));
   const std::weak_ptr<caller> last = user;
   user.reset();  // The pending attempts keep the user alive.
@@ -156,11 +154,7 @@ TEST_CASE("A loop that stood still attempts nothing again that has come through 
   std::vector<std::shared_ptr<caller>> callers;
   for (std::size_t i = 0; i < count; ++i) {
     callers.push_back(std::make_shared<caller>());
-    std::error_code error;
-    callers.back()->made = on.connector.make_connection(
-        endpoint::v4({127, 0, 0, 1}, listening.local_endpoint().port()), error);
-    REQUIRE_FALSE(error);
-    callers.back()->made->connect(callers.back());
+    connect_to(listening.local_endpoint().port(), on.context, on.pending, callers.back());
   }
   const auto until = std::chrono::steady_clock::now() + 2 * tcp_connection::attempt_delay;
   std::this_thread::sleep_until(until);

@@ -23,12 +23,11 @@ class listener final : public datagram_handler {
  public:
   listener(asio::io_context& context, const std::string& bind, std::size_t datagram_max = 1400)
       : context_(context), pending_(asio::make_strand(context)) {
-    std::optional<listening_sockets> sockets;
-    const auto found = open_listening(asio::make_strand(context), *endpoint::parse(bind), sockets);
+    io::udp_socket bound(asio::make_strand(context));
+    const auto found = net::open_port({*endpoint::parse(bind), SOCK_DGRAM, "bind"}, bound, address);
     INFO((found ? found->text : std::string()));
     REQUIRE_FALSE(found);
-    address = sockets->local;
-    socket.emplace(std::move(sockets->udp), datagram_max, pending_, *this, count);
+    socket.emplace(std::move(bound), datagram_max, pending_, *this, count);
     socket->start();
   }
 

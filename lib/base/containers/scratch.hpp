@@ -19,10 +19,23 @@ namespace lifering::base {
 template <class T>
 class scratch {
  public:
-  scratch() : object_(take()) {}
+  scratch() {
+    base::unique_lock lock(pool_.mutex);
+    if (pool_.idle.empty()) {
+      lock.unlock();
+      object_ = std::make_unique_for_overwrite<T>();
+    } else {
+      object_ = std::move(pool_.idle.back());
+      pool_.idle.pop_back();
+    }
+  }
   scratch(const scratch&) = delete;
   scratch& operator=(const scratch&) = delete;
-  ~scratch() { give_back(); }
+  ~scratch() {
+    if constexpr (requires(T & object) { object.clear(); }) object_->clear();
+    const base::unique_lock lock(pool_.mutex);
+    if (pool_.idle.size() < idle_max) pool_.idle.push_back(std::move(object_));
+  }
 
   T& operator*() const noexcept { return *object_; }
   T* operator->() const noexcept { return object_.get(); }
@@ -40,30 +53,11 @@ class scratch {
   /// The pool is never destroyed, because the application may have a static cluster object that
   /// still uses it while the program exits.
   static pool& shared_pool() {
-    static auto* const one = new pool;
-    return *one;
+    static auto* const shared = new pool;
+    return *shared;
   }
 
-  static std::unique_ptr<T> take() {
-    auto& from = shared_pool();
-    {
-      const base::unique_lock lock(from.mutex);
-      if (!from.idle.empty()) {
-        auto found = std::move(from.idle.back());
-        from.idle.pop_back();
-        return found;
-      }
-    }
-    return std::make_unique_for_overwrite<T>();
-  }
-
-  void give_back() noexcept {
-    if constexpr (requires(T & object) { object.clear(); }) object_->clear();
-    auto& to = shared_pool();
-    const base::unique_lock lock(to.mutex);
-    if (to.idle.size() < idle_max) to.idle.push_back(std::move(object_));
-  }
-
+  pool& pool_ = shared_pool();
   std::unique_ptr<T> object_;
 };
 

@@ -24,9 +24,7 @@ bool split_port(std::string_view& host, std::uint16_t& port) {
     return rest.empty() || (rest.front() == ':' && parse_number(rest.substr(1), port));
   }
   const auto colon = host.find(':');
-  if (colon == std::string_view::npos || host.find(':', colon + 1) != std::string_view::npos) {
-    return true;
-  }
+  if (colon == std::string_view::npos || colon != host.rfind(':')) return true;
   const auto digits = host.substr(colon + 1);
   host = host.substr(0, colon);
   return parse_number(digits, port);
@@ -42,16 +40,12 @@ std::optional<endpoint> endpoint::parse(std::string_view text, std::uint16_t def
     if (!parse_number(text.substr(percent + 1), result.scope)) return std::nullopt;
     text = text.substr(0, percent);
   }
-  char buffer[INET6_ADDRSTRLEN] = {};
-  if (text.empty() || text.size() >= sizeof buffer) return std::nullopt;
-  text.copy(buffer, text.size());
   if (text.find('\0') != std::string_view::npos) return std::nullopt;
-  if (inet_pton(AF_INET, buffer, result.bytes.data() + v4_prefix.size()) == 1) {
-    if (result.scope != 0) return std::nullopt;
-    std::copy(v4_prefix.begin(), v4_prefix.end(), result.bytes.begin());
-    return result;
-  }
-  if (inet_pton(AF_INET6, buffer, result.bytes.data()) != 1) return std::nullopt;
+  const std::string host(text);
+  std::ranges::copy(v4_prefix, result.bytes.begin());
+  if (inet_pton(AF_INET, host.c_str(), result.bytes.data() + v4_prefix.size()) != 1 &&
+      inet_pton(AF_INET6, host.c_str(), result.bytes.data()) != 1)
+    return std::nullopt;
   // Only a link-local address may have a scope. Otherwise one address could be written in several
   // ways that compare unequal.
   const bool link_local = result.bytes[0] == 0xfe && (result.bytes[1] & 0xc0) == 0x80;

@@ -32,42 +32,35 @@ class thread_pool {
   ~thread_pool() { finish(0, std::chrono::years{10}); }
 
   /// After finish() has been called, the task is dropped.
-  void post(std::function<void()> task) { state_->post(std::move(task)); }
+  void post(std::function<void()> task) {
+    const unique_lock lock(state_->mutex_);
+    if (state_->is_finishing_) return;
+    state_->tasks_.push_back(std::move(task));
+    state_->find_thread();
+  }
 
   /// Runs the remaining tasks, and ends the threads. It stops waiting when at most `hung_tasks` are
   /// still running, or after `patience`. Those tasks go on by themselves, so they must own what
   /// they use.
   void finish(std::size_t hung_tasks, std::chrono::milliseconds patience) {
-    state_->finish(hung_tasks, patience);
+    state& pool = *state_;
+    std::jthread last_ended;  // Declared before the lock, so that it is joined without the lock.
+    unique_lock lock(pool.mutex_);
+    if (std::exchange(pool.is_finishing_, true)) return;
+    pool.has_task_.notify_all();
+    pool.has_ended_.wait_for(lock, patience, [&]() LIFERING_REQUIRES(pool.mutex_) {
+      return pool.tasks_.empty() && pool.idle_ == 0 && pool.threads_.size() <= hung_tasks;
+    });
+    for (std::jthread& thread : pool.threads_)
+      thread.detach();
+    last_ended = std::move(pool.ended_);
   }
 
  private:
-  class state : public std::enable_shared_from_this<state> {
-   public:
+  /// The threads share the ownership of this state, because a hung task may outlive the pool.
+  struct state : std::enable_shared_from_this<state> {
     explicit state(std::string name) : name_(std::move(name)) {}
 
-    void post(std::function<void()> task) {
-      const unique_lock lock(mutex_);
-      if (is_finishing_) return;
-      tasks_.push_back(std::move(task));
-      find_thread();
-    }
-
-    void finish(std::size_t hung_tasks, std::chrono::milliseconds patience) {
-      unique_lock lock(mutex_);
-      if (std::exchange(is_finishing_, true)) return;
-      has_task_.notify_all();
-      has_ended_.wait_for(lock, patience, [&]() LIFERING_REQUIRES(mutex_) {
-        return tasks_.empty() && idle_ == 0 && threads_.size() <= hung_tasks;
-      });
-      for (std::jthread& each : threads_)
-        each.detach();
-      const std::jthread last = std::move(ended_);
-      lock.unlock();
-    }
-
-   private:
-    friend class thread_pool;
     static constexpr std::chrono::seconds idle_time_max{10};
 
     void add_thread() LIFERING_REQUIRES(mutex_) {

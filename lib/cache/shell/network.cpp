@@ -134,11 +134,12 @@ network::network(asio::io_context& io, const lifering::options& member, const en
       strand_,       pending_, unreported_, nullptr, std::bind_front(&network::on_accepted, this),
       accept_failed, 0};
   const auto custom = member.transport ? member.transport->another_port() : nullptr;
-  throw_if(custom ? net::open_transport(custom, bind, with, port_)
-                  : net::open_tcp(bind,
-                                  "cache_node_options::bind (--peers), whose default is the gossip "
-                                  "port plus 1000",
-                                  with, port_));
+  throw_if(
+      custom ? net::open_transport(custom, bind, with, port_)
+             : net::open_sockets(bind,
+                                 "cache_node_options::bind (--peers), whose default is the gossip "
+                                 "port plus 1000",
+                                 with, port_));
 }
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {

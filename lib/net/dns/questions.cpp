@@ -26,14 +26,14 @@ class dns_channel {
     ares_options options{};
     options.sock_state_cb = socket_changed;
     options.sock_state_cb_data = this;
-    options.timeout =
-        1000;  // Milliseconds until a question is repeated; later repeats wait longer.
+    // The milliseconds until a query is first repeated. Later repeats wait longer.
+    options.timeout = 1000;
     int given = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
     char dns_only[] = "b";  // In the notation of c-ares, "f" would add /etc/hosts.
     if (settings.server) {
       options.lookups = dns_only;
-      options.flags =
-          ARES_FLAG_NOSEARCH;  // Some versions ignore it, so the domains are emptied too.
+      // Some versions of c-ares ignore this flag, so the list of search domains is emptied too.
+      options.flags = ARES_FLAG_NOSEARCH;
       given |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
     }
     ares_channel made = nullptr;
@@ -119,12 +119,6 @@ void service_answered(void* to, int status, int, unsigned char* reply, int size)
   ares_free_data(first);
 }
 
-base::resolved_host ask_system(const std::string& host, std::uint16_t port,
-                               address_families wanted) {
-  if (wanted == address_families::both) return base::resolve_host(host, port, AF_UNSPEC);
-  return base::resolve_host(host, port, wanted == address_families::v4 ? AF_INET : AF_INET6);
-}
-
 lookup_result result_of(const base::resolved_host& found) {
   if (!found.addresses.empty()) return {found.addresses};
   const bool is_definite = found.status == 0 || found.status == EAI_NONAME ||
@@ -137,7 +131,7 @@ lookup_result result_of(const base::resolved_host& found) {
 
 lookup_result ask_for_host(const std::string& host, std::uint16_t port,
                            const lookup_settings& settings, const std::atomic<bool>& canceled) {
-  if (!settings.server) return result_of(ask_system(host, port, settings.families));
+  if (!settings.server) return result_of(base::resolve_host(host, port, settings.family));
   dns_answer<endpoint> answer;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
@@ -155,7 +149,7 @@ lookup_result ask_for_target(const service_target& target, const lookup_settings
   if (absolute.error != asio::error::host_not_found || settings.server || canceled) return absolute;
   // /etc/hosts lists its names without the final dot. An answer about a longer name comes from a
   // search domain.
-  const auto listed = ask_system(target.host, target.port, settings.families);
+  const auto listed = base::resolve_host(target.host, target.port, settings.family);
   return listed.canonical_name == target.host ? result_of(listed) : absolute;
 }
 

@@ -5,6 +5,8 @@
 // reads SRV records, and asks a name server that the application has chosen.
 #pragma once
 
+#include <sys/socket.h>
+
 #include <atomic>
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
@@ -17,15 +19,13 @@
 
 namespace lifering::net {
 
-/// Which addresses the member's sockets can reach.
-enum class address_families : std::uint8_t { v4, v6, both };
-
 struct lookup_settings {
   /// If given, only this name server is asked, and for exactly the name, without search domains.
   std::optional<endpoint> server{};
   /// For each question of c-ares. The system's resolver has its own limits, in /etc/resolv.conf.
   base::duration timeout = std::chrono::seconds(10);
-  address_families families = address_families::both;  ///< What the system's resolver is asked for.
+  /// The addresses that the member's sockets can reach: AF_INET, AF_INET6, or AF_UNSPEC for both.
+  int family = AF_UNSPEC;
 };
 
 struct lookup_result {

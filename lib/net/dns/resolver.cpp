@@ -3,14 +3,11 @@
 #include <lifering/error.hpp>
 #include <utility>
 
-#include "net/dns/seed.hpp"
-
 namespace lifering::net {
 
-resolver::resolver(io::executor executor, address_families families,
-                   const lookup_settings& settings, handler resolved)
+resolver::resolver(io::executor executor, const lookup_settings& settings, handler resolved)
     : executor_(std::move(executor)),
-      settings_{settings.server, settings.timeout, families},
+      settings_(settings),
       resolved_(std::make_shared<handler>(std::move(resolved))) {}
 
 void resolver::close() {
@@ -22,24 +19,20 @@ void resolver::close() {
 void resolver::resolve(const std::string& seed_text) {
   if (!resolved_ || !waiting_.insert(seed_text).second) return;
   const auto parsed = seed::parse(seed_text);
-  const auto answer = answer_for(seed_text);
+  // Any thread may call this function. It passes the result to the executor.
+  const auto answer = [this, weak = std::weak_ptr(resolved_), seed_text](lookup_result found) {
+    io::post(executor_, [this, weak, seed_text, found = std::move(found)] {
+      if (const auto is_open = weak.lock()) deliver(seed_text, found);
+    });
+  };
   if (!parsed) return answer({.error = errc::invalid_seed});
   if (parsed->address) return answer({{*parsed->address}});
   lookups_.try_emplace(seed_text, *parsed, settings_, answer).first->second.begin();
 }
 
-/// A function that any thread can call to pass a result to the executor.
-name_lookup::handler resolver::answer_for(const std::string& seed_text) {
-  return [this, weak = std::weak_ptr(resolved_), seed_text](lookup_result found) {
-    io::post(executor_, [this, weak, seed_text, found = std::move(found)] {
-      if (const auto is_open = weak.lock()) deliver(seed_text, found);
-    });
-  };
-}
-
 void resolver::deliver(const std::string& seed_text, lookup_result found) {
   const auto unreachable = std::erase_if(found.addresses, [this](const endpoint& each) {
-    return settings_.families == (each.is_v4() ? address_families::v6 : address_families::v4);
+    return settings_.family == (each.is_v4() ? AF_INET6 : AF_INET);
   });
   if (unreachable > 0 && found.addresses.empty())
     found.error = make_error_code(std::errc::address_family_not_supported);

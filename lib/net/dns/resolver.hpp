@@ -23,8 +23,7 @@ class resolver {
   using handler = std::function<void(const std::string& seed, std::vector<endpoint> addresses,
                                      std::error_code error)>;
 
-  resolver(io::executor executor, address_families families, const lookup_settings& settings,
-           handler resolved);
+  resolver(io::executor executor, const lookup_settings& settings, handler resolved);
 
   /// Calls the handler on the executor, with addresses or an error, after this has returned. If the
   /// seed is being looked up already, the one answer of that lookup serves both calls.
@@ -37,7 +36,6 @@ class resolver {
   std::size_t waiting() const noexcept { return waiting_.size(); }
 
  private:
-  name_lookup::handler answer_for(const std::string& seed_text);
   void deliver(const std::string& seed_text, lookup_result found);
 
   const io::executor executor_;

@@ -1,4 +1,4 @@
-// Opens the two sockets that make up a member's address: UDP and TCP on one port.
+// Opens a listening port for a socket of Asio.
 #pragma once
 
 #include <lifering/cluster/endpoint.hpp>
@@ -7,7 +7,6 @@
 
 #include "base/system/port.hpp"
 #include "base/system/sockets.hpp"
-#include "net/io.hpp"
 
 namespace lifering::net {
 
@@ -22,16 +21,5 @@ std::optional<problem> open_port(const base::port_request& wanted, Socket& into,
   if (error) return problem{errc::invalid_address, local.to_string() + ": " + error.message()};
   return std::nullopt;
 }
-
-struct listening_sockets {
-  io::udp_socket udp;
-  io::tcp_acceptor tcp;
-  endpoint local;  ///< The bound address, with the actual port.
-};
-
-/// Binds both sockets to `bind`. Port 0 chooses a port that is free for both protocols. After a
-/// problem nothing is left open.
-std::optional<problem> open_listening(const io::executor& executor, const endpoint& bind,
-                                      std::optional<listening_sockets>& out);
 
 }  // namespace lifering::net

@@ -1,8 +1,8 @@
 // The default carrier: one UDP socket, and TCP on the same port.
 #include <utility>
 
+#include "net/address.hpp"
 #include "net/carrier.hpp"
-#include "net/sockets/acceptor.hpp"
 #include "net/sockets/listening.hpp"
 #include "net/sockets/tcp_connection.hpp"
 #include "net/sockets/udp_socket.hpp"
@@ -12,32 +12,40 @@ namespace {
 
 class socket_carrier final : public carrier {
  public:
-  socket_carrier(listening_sockets sockets, settings with)
-      : local_(sockets.local),
-        acceptor_(std::move(sockets.tcp), with.pending, with.count, std::move(with.accepted),
-                  std::move(with.accept_failed)),
-        // Streams come from the same address as datagrams. Without those, the system chooses.
-        connector_(std::move(with.executor), with.datagrams ? local_ : endpoint{}, with.pending) {
-    if (with.datagrams == nullptr) return;
-    udp_.emplace(std::move(sockets.udp), with.datagram_max, with.pending, *with.datagrams,
-                 with.count);
+  explicit socket_carrier(const settings& with) : with_(with) {}
+
+  std::optional<problem> open(const endpoint& bind, std::string_view option) {
+    if (with_.datagrams == nullptr)
+      return net::open_port({bind, SOCK_STREAM, option, SOMAXCONN}, acceptor_, local_);
+    io::udp_socket socket(with_.executor);
+    if (auto found = net::open_port({bind, SOCK_DGRAM, option}, socket, local_)) return found;
+    udp_.emplace(std::move(socket), with_.datagram_max, with_.pending, *with_.datagrams,
+                 with_.count);
+    constexpr int backlog = 128;
+    return net::open_port({local_, SOCK_STREAM, option, backlog}, acceptor_, local_);
   }
 
   endpoint local() const override { return local_; }
   datagram_port& datagrams() noexcept override { return *udp_; }
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
-    return connector_.make_connection(to, error);
+    // Streams come from the same address as datagrams. Without datagrams, the system chooses.
+    return tcp_connection::open(with_.executor, udp_ ? local_ : endpoint{}, to, with_.pending,
+                                error);
   }
 
   void start() override {
     if (udp_) udp_->start();
-    acceptor_.start();
+    std::error_code ignored;
+    acceptor_.non_blocking(true, ignored);
+    wait_for_connections();
   }
 
   void close() override {
     if (udp_) udp_->close();
-    acceptor_.close();
+    std::error_code ignored;
+    acceptor_.close(ignored);
+    retry_timer_.cancel();
   }
 
   std::string describe() const override {
@@ -46,28 +54,58 @@ class socket_carrier final : public carrier {
   }
 
  private:
-  const endpoint local_;
+  void wait_for_connections() {
+    if (!acceptor_.is_open()) return;
+    acceptor_.async_wait(
+        io::tcp_acceptor::wait_read,
+        [this, guard = with_.pending.begin()](std::error_code error) { accept_batch(error); });
+  }
+
+  void accept_batch(std::error_code error) {
+    // Accepting only one connection per loop iteration would be too slow if the loop is busy.
+    constexpr int batch_size = 64;
+    for (int i = 0; i < batch_size && !error && acceptor_.is_open(); ++i)
+      error = accept_one();
+    if (!acceptor_.is_open()) return;
+    if (!error || error == std::errc::operation_would_block) return wait_for_connections();
+    // The process lacks descriptors or memory. The connection is still in the kernel's queue, so
+    // retrying at once would be a busy loop.
+    ++with_.count.accept_errors;
+    with_.accept_failed(error);
+    retry_timer_.expires_after(std::chrono::milliseconds(100));
+    with_.pending.wait(retry_timer_, [this] { wait_for_connections(); });
+  }
+
+  std::error_code accept_one() {
+    io::tcp_socket socket(with_.executor);
+    asio::ip::tcp::endpoint from;
+    std::error_code error = base::accept_socket(acceptor_, socket, from);
+    if (error == std::errc::connection_aborted) return {};
+    if (error) return error;
+    if (socket.remote_endpoint(error); error) return {};  // The peer has closed already.
+    with_.accepted(std::make_unique<tcp_connection>(std::move(socket), with_.pending),
+                   from_asio(from));
+    return {};
+  }
+
+  const settings with_;
+  endpoint local_;
   std::optional<udp_socket> udp_;
-  acceptor acceptor_;
-  tcp_connector connector_;
+  io::tcp_acceptor acceptor_{with_.executor};
+  io::timer retry_timer_{with_.executor};
 };
 
 }  // namespace
 
-std::optional<problem> open_sockets(const endpoint& bind, carrier::settings with,
-                                    std::unique_ptr<carrier>& out) {
-  std::optional<listening_sockets> sockets;
-  if (auto found = open_listening(with.executor, bind, sockets)) return found;
-  out = std::make_unique<socket_carrier>(std::move(*sockets), std::move(with));
-  return std::nullopt;
-}
-
-std::optional<problem> open_tcp(const endpoint& bind, std::string_view option,
-                                carrier::settings with, std::unique_ptr<carrier>& out) {
-  listening_sockets opened{io::udp_socket(with.executor), io::tcp_acceptor(with.executor), bind};
-  auto found = net::open_port({bind, SOCK_STREAM, option, SOMAXCONN}, opened.tcp, opened.local);
-  if (!found) out = std::make_unique<socket_carrier>(std::move(opened), std::move(with));
-  return found;
+std::optional<problem> open_sockets(const endpoint& bind, std::string_view option,
+                                    const carrier::settings& with, std::unique_ptr<carrier>& out) {
+  // With port 0 the system chooses a free UDP port, but the same TCP port may be in use.
+  for (int tries_left = bind.port == 0 ? 32 : 1;;) {
+    auto made = std::make_unique<socket_carrier>(with);
+    auto found = made->open(bind, option);
+    if (!found) out = std::move(made);
+    if (!found || found->code != errc::address_in_use || --tries_left == 0) return found;
+  }
 }
 
 }  // namespace lifering::net

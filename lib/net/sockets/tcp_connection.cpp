@@ -5,7 +5,6 @@
 
 #include <array>
 #include <asio/buffer.hpp>
-#include <asio/error.hpp>
 #include <asio/write.hpp>
 #include <optional>
 #include <utility>
@@ -16,6 +15,22 @@
 namespace lifering::net {
 namespace {
 
+/// Opens a socket that can connect to `to`, and binds it to the source address `from`.
+std::error_code open_client_socket(io::tcp_socket& socket, endpoint from,
+                                   const asio::ip::tcp::endpoint& to) {
+  std::error_code error = base::open_socket(socket, to.protocol());
+  if (error || from.is_unspecified()) return error;
+  if (from.is_v4() != to.address().is_v4()) return asio::error::address_family_not_supported;
+  // With this option, connect() chooses the source port instead of bind(). The port then has to be
+  // unique only per destination, so we don't run out of ports.
+  const int on = 1;
+  ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
+  // Connect from the address that we listen on, since allow lists and firewalls expect that one.
+  from.port = 0;
+  socket.bind(to_asio<asio::ip::tcp>(from, false), error);
+  return error;
+}
+
 /// Turns Nagle's algorithm off. A stream carries few frames and the peer waits for each, so
 /// delaying them gains nothing.
 void send_without_delay(io::tcp_socket& socket) {
@@ -25,28 +40,31 @@ void send_without_delay(io::tcp_socket& socket) {
 
 }  // namespace
 
-/// The parallel attempts to connect to one address.
+/// The parallel attempts to connect to one address. The first one uses `socket_`.
 struct tcp_connection::race {
-  race(const asio::ip::tcp::endpoint& target, const tcp_connector& made_by, io::timer timer)
-      : to(target), maker(made_by), next(std::move(timer)) {}
-
+  const endpoint from;
   const asio::ip::tcp::endpoint to;
-  const tcp_connector& maker;
-  io::timer next;
-  std::array<std::optional<io::tcp_socket>, attempts_max - 1> further;
+  io::timer next;  ///< Expires when the next attempt is due.
+  std::array<std::optional<io::tcp_socket>, attempts_max - 1> further{};
   std::size_t begun = 0;  ///< How many entries of `further` have been used.
 };
+
+std::unique_ptr<connection> tcp_connection::open(const io::executor& executor, const endpoint& from,
+                                                 const endpoint& to, pending_operations& pending,
+                                                 std::error_code& error) {
+  const auto target = to_asio<asio::ip::tcp>(to, false);
+  io::tcp_socket socket(executor);
+  error = open_client_socket(socket, from, target);
+  if (error) return nullptr;
+  auto made = std::make_unique<tcp_connection>(std::move(socket), pending);
+  made->race_.reset(new race{from, target, io::timer(executor)});
+  return made;
+}
 
 tcp_connection::tcp_connection(io::tcp_socket socket, pending_operations& pending)
     : socket_(std::move(socket)), pending_(pending) {
   send_without_delay(socket_);
 }
-
-tcp_connection::tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
-                               const tcp_connector& maker, pending_operations& pending)
-    : socket_(std::move(socket)),
-      race_(std::make_unique<race>(to, maker, io::timer(socket_.get_executor()))),
-      pending_(pending) {}
 
 tcp_connection::~tcp_connection() = default;
 
@@ -67,9 +85,17 @@ void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connec
   // An additional attempt may fail for a local reason, such as a lack of ports. The other attempts
   // then continue.
   if (error && !is_first && error != asio::error::connection_refused) return;
-  if (!is_first) socket_ = std::move(by);
+  if (!is_first) {
+    socket_ = std::move(by);
+    send_without_delay(socket_);
+  }
   race_.reset();  // This closes the sockets of the other attempts.
-  user.connected(error ? error : finish_connecting());
+  // When we connect to a closed port on our own host, the system may pick that very port as the
+  // source. TCP then connects the socket to itself, although nobody listens there.
+  std::error_code ignored;
+  if (!error && socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored))
+    error = asio::error::connection_refused;
+  user.connected(error);
 }
 
 void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user) {
@@ -80,24 +106,12 @@ void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user)
     // meantime. Wait once more instead of opening a needless connection.
     const bool is_late = io::timer::clock_type::now() - race_->next.expiry() > attempt_delay / 5;
     if (is_late) return attempt_later(user);
-    std::error_code failed;
     io::tcp_socket socket(socket_.get_executor());
-    race_->maker.prepare(socket, race_->to, failed);
+    const auto error = open_client_socket(socket, race_->from, race_->to);
     auto& slot = race_->further[race_->begun++];
-    if (!failed) attempt(slot.emplace(std::move(socket)), user);
+    if (!error) attempt(slot.emplace(std::move(socket)), user);
     if (race_->begun < race_->further.size()) attempt_later(user);
   });
-}
-
-std::error_code tcp_connection::finish_connecting() {
-  std::error_code ignored;
-  // When we connect to a closed port on our own host, the system may pick that very port as the
-  // source. TCP then connects the socket to itself, although nobody listens there.
-  if (socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored)) {
-    return asio::error::connection_refused;
-  }
-  send_without_delay(socket_);
-  return {};
 }
 
 void tcp_connection::read_some(std::span<std::uint8_t> into,
@@ -135,38 +149,6 @@ void tcp_connection::close() {
   race_.reset();
   std::error_code ignored;
   socket_.close(ignored);
-}
-
-tcp_connector::tcp_connector(io::executor executor, const endpoint& local,
-                             pending_operations& pending)
-    : executor_(std::move(executor)), local_(local), pending_(pending) {}
-
-std::unique_ptr<connection> tcp_connector::make_connection(const endpoint& to,
-                                                           std::error_code& error) {
-  const auto target = to_asio<asio::ip::tcp>(to, false);
-  io::tcp_socket socket(executor_);
-  prepare(socket, target, error);
-  if (error) return nullptr;
-  return std::make_unique<tcp_connection>(std::move(socket), target, *this, pending_);
-}
-
-void tcp_connector::prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoint& to,
-                            std::error_code& error) const {
-  error = base::open_socket(socket, to.protocol());
-  if (error) return;
-  if (local_.is_unspecified()) return;
-  // With this option, connect() chooses the source port instead of bind(). The port then has to be
-  // unique only per destination, so we don't run out of ports.
-  const int on = 1;
-  ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
-  // Connect from the address that we listen on, since allow lists and firewalls expect that one.
-  endpoint from = local_;
-  from.port = 0;
-  if (from.is_v4() != to.address().is_v4()) {
-    error = asio::error::address_family_not_supported;
-    return;
-  }
-  socket.bind(to_asio<asio::ip::tcp>(from, false), error);
 }
 
 }  // namespace lifering::net

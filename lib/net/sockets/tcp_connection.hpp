@@ -3,6 +3,7 @@
 
 #include <chrono>
 #include <cstddef>
+#include <lifering/cluster/endpoint.hpp>
 #include <memory>
 
 #include "net/connection.hpp"
@@ -10,8 +11,6 @@
 #include "net/operations.hpp"
 
 namespace lifering::net {
-
-class tcp_connector;
 
 class tcp_connection final : public connection {
  public:
@@ -21,12 +20,14 @@ class tcp_connection final : public connection {
   static constexpr std::chrono::milliseconds attempt_delay{250};
   static constexpr std::size_t attempts_max = 4;
 
-  /// The first constructor takes an accepted socket. The second takes an open socket, which
-  /// connect() will connect to `to`; `maker` opens the sockets for further attempts.
-  tcp_connection(io::tcp_socket socket, pending_operations& pending);
-  tcp_connection(io::tcp_socket socket, const asio::ip::tcp::endpoint& to,
-                 const tcp_connector& maker, pending_operations& pending);
+  /// Returns a connection that connect() will connect to `to`, or null and an error. `from` is its
+  /// source address; if that is 0.0.0.0 or [::], the system chooses.
+  static std::unique_ptr<connection> open(const io::executor& executor, const endpoint& from,
+                                          const endpoint& to, pending_operations& pending,
+                                          std::error_code& error);
 
+  /// Takes an open socket, such as an accepted one.
+  tcp_connection(io::tcp_socket socket, pending_operations& pending);
   ~tcp_connection() override;
 
   void connect(std::shared_ptr<connection_user> user) override;
@@ -42,27 +43,9 @@ class tcp_connection final : public connection {
   void attempt(io::tcp_socket& by, const std::shared_ptr<connection_user>& user);
   void attempted(io::tcp_socket& by, std::error_code error, connection_user& user);
   void attempt_later(const std::shared_ptr<connection_user>& user);
-  std::error_code finish_connecting();
 
   io::tcp_socket socket_;
   std::unique_ptr<race> race_;  // Set while connecting.
-  pending_operations& pending_;
-};
-
-class tcp_connector final : public connector {
- public:
-  /// Connections use `local` as their source address. If it is 0.0.0.0 or [::], the system chooses.
-  tcp_connector(io::executor executor, const endpoint& local, pending_operations& pending);
-
-  std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override;
-
-  /// Opens a socket and binds it to the source address.
-  void prepare(io::tcp_socket& socket, const asio::ip::tcp::endpoint& to,
-               std::error_code& error) const;
-
- private:
-  io::executor executor_;
-  const endpoint local_;
   pending_operations& pending_;
 };
 

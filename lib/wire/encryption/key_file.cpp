@@ -37,9 +37,8 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
       return wrong(path, "has no key " + where + ": 44 characters of base64 or 64 hexadecimal " +
                              "digits are one");
     }
-    const bool is_known = std::any_of(keys.begin(), keys.end(),
-                                      [&](const key_ptr& k) { return k->id() == key->id(); });
-    if (is_known) return wrong(path, "repeats the key " + key->id() + " " + where);
+    if (std::ranges::count(keys, key->id(), &secret_key::id) > 0)
+      return wrong(path, "repeats the key " + key->id() + " " + where);
     if (keys.size() == keyring::keys_max) {
       return wrong(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
     }

@@ -1,6 +1,7 @@
 #include "wire/encryption/replay_guard.hpp"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.hpp"
 #include "swim/values/record.hpp"
@@ -32,11 +33,9 @@ bool replay_window::accept(std::uint64_t number) noexcept {
 
 void replay_window::advance(std::uint64_t number) noexcept {
   const std::uint64_t new_floor = std::max(floor(), number > width ? number - width : 0);
-  std::uint8_t left = 0;
-  for (std::uint8_t i = 0; i < count_; ++i) {
-    if (full(kept_[i]) > new_floor) kept_[left++] = kept_[i];
-  }
-  count_ = left;
+  const auto kept_end = std::remove_if(kept_.begin(), kept_.begin() + count_,
+                                       [&](std::uint16_t low) { return full(low) <= new_floor; });
+  count_ = static_cast<std::uint8_t>(kept_end - kept_.begin());
   highest_ = number;
   span_ = static_cast<std::uint16_t>(number - new_floor);
 }
@@ -81,7 +80,7 @@ replay_guard::slot replay_guard::add(std::uint64_t id) {
     added = static_cast<slot>(instances_.size());
     instances_.emplace_back();
   } else {
-    added = (unverified_.back() != none ? unverified_ : verified_).back();
+    added = (unverified_.oldest != none ? unverified_ : verified_).oldest;
     unlink(added);
     index_.erase(added, id_in);
   }
@@ -92,34 +91,39 @@ replay_guard::slot replay_guard::add(std::uint64_t id) {
   return added;
 }
 
+/// Makes the sender the newest of its list.
 void replay_guard::link(slot which) {
-  list_of(instances_[which]).push_front(which, links_by_slot());
+  instance& sender = instances_[which];
+  lru_list& list = sender.verified ? verified_ : unverified_;
+  sender.newer = none;
+  sender.older = std::exchange(list.newest, which);
+  (sender.older == none ? list.oldest : instances_[sender.older].newer) = which;
 }
 
 void replay_guard::unlink(slot which) {
-  list_of(instances_[which]).erase(which, links_by_slot());
+  const instance& sender = instances_[which];
+  lru_list& list = sender.verified ? verified_ : unverified_;
+  (sender.newer == none ? list.newest : instances_[sender.newer].older) = sender.older;
+  (sender.older == none ? list.oldest : instances_[sender.older].newer) = sender.newer;
 }
 
 void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
   const auto id = swim::hash_name_and_epoch(name, epoch);
-  const slot known = find(id);
-  mark_verified(known != none ? known : add(id), number);
+  slot which = find(id);
+  if (which == none) which = add(id);
+  instance& sender = instances_[which];
+  if (sender.verified) return;
+  sender.window.begin_after(number);
+  unlink(which);
+  sender.verified = true;
+  link(which);
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  const auto id = swim::hash_name_and_epoch(name, epoch);
-  const slot known = find(id);
-  if (known == none && instances_.size() == instances_max_ && unverified_.back() == none) return;
-  mark_verified(known != none ? known : add(id), number);
-}
-
-void replay_guard::mark_verified(slot which, std::uint64_t number) {
-  instance& subject = instances_[which];
-  if (subject.verified) return;
-  subject.window.begin_after(number);
-  unlink(which);
-  subject.verified = true;
-  link(which);
+  // If all entries are verified, the sender is either verified already or would evict another one.
+  const bool is_full_of_verified =
+      instances_.size() == instances_max_ && unverified_.oldest == none;
+  if (!is_full_of_verified) mark_verified(name, epoch, number);
 }
 
 bool replay_guard::is_verified(std::string_view name, std::uint64_t epoch) const {

@@ -8,7 +8,6 @@
 #include <string_view>
 
 #include "base/containers/slot_index.hpp"
-#include "base/containers/slot_list.hpp"
 
 namespace lifering::wire {
 
@@ -80,28 +79,26 @@ class replay_guard {
 
  private:
   using slot = std::uint16_t;
-  using list = base::slot_list<slot>;  ///< The most recently heard instance comes first.
-  static constexpr slot none = list::none;
+  static constexpr slot none = UINT16_MAX;
+
+  /// The ends of a doubly linked list of senders, ordered by the time of their last packet. The
+  /// links are positions in `senders_`, which take less memory than pointers.
+  struct lru_list {
+    slot newest = none;
+    slot oldest = none;
+  };
 
   struct instance {
     std::uint64_t id = 0;
     [[no_unique_address]] replay_window window;  // The next fields fit into its padding.
     bool verified = false;
-    base::slot_links<slot> links;
+    slot newer = none;  ///< The neighbours in `verified_` or `unverified_`.
+    slot older = none;
   };
   static_assert(sizeof(instance) <= 56, "every member holds one for every other");
 
   slot find(std::uint64_t id) const;
   slot add(std::uint64_t id);
-  void mark_verified(slot which, std::uint64_t number);
-  list& list_of(const instance& subject) noexcept {
-    return subject.verified ? verified_ : unverified_;
-  }
-  auto links_by_slot() noexcept {
-    return [this](slot which) -> auto& {
-      return instances_[which].links;
-    };
-  }
   void link(slot which);
   void unlink(slot which);
 
@@ -109,8 +106,8 @@ class replay_guard {
   // A deque, because a vector would waste a quarter of its memory on average.
   std::deque<instance> instances_;
   base::slot_index index_;
-  list verified_;
-  list unverified_;
+  lru_list verified_;
+  lru_list unverified_;
 };
 
 }  // namespace lifering::wire

@@ -58,8 +58,7 @@ void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> nu
   if (numbers.empty()) return;
   std::size_t next = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
-    const auto number = next < numbers.size() ? numbers[next] : 0;
-    ++next;
+    const auto number = next < numbers.size() ? numbers[next++] : 0;
     if (is_present && number != 0) ours.vouch(subject.name(), subject.epoch, number);
   });
 }
