@@ -73,7 +73,7 @@ set(rules
   "lib/tenants                   : std public base tenants"
   "lib/testing                   : std impure public base"
   "lib/wire                      : std value base swim wire protobuf sodium"
-  "lib/net/dns/questions.cpp     : std impure system value base net asio ares"
+  "lib/net/dns/queries.cpp       : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "lib/programs/cache            : std impure system public base net cache asio local programs"

@@ -24,7 +24,8 @@ auto masked(const endpoint& address, unsigned prefix) noexcept {
 std::optional<allow_list::network> allow_list::network::parse(std::string_view text) {
   const auto slash = text.find('/');
   const std::string host(text.substr(0, slash));
-  // With brackets around every text that has a colon, no port can be written.
+  // An IPv6 address is put in brackets for endpoint::parse(), so that the text cannot contain a
+  // port.
   const bool is_written_as_v6 = host.find(':') != host.npos;
   const auto first = endpoint::parse(is_written_as_v6 ? '[' + host + ']' : host);
   if (!first || host.find_first_of("[]%") != host.npos) return std::nullopt;
@@ -43,11 +44,12 @@ bool allow_list::network::contains(const endpoint& address) const noexcept {
 }
 
 std::optional<problem> allow_list::validate(const std::vector<std::string>& texts) {
-  const auto wrong = std::ranges::find_if(texts, [](auto& text) { return !network::parse(text); });
-  if (wrong == texts.end()) return std::nullopt;
+  const auto invalid =
+      std::ranges::find_if(texts, [](auto& text) { return !network::parse(text); });
+  if (invalid == texts.end()) return std::nullopt;
   return problem{errc::invalid_address,
-                 base::quoted(*wrong) +
-                     " is no network; 10.0.0.0/8, 2001:db8::/32 or an address alone "
+                 base::quoted(*invalid) +
+                     " is not a network; 10.0.0.0/8, 2001:db8::/32 or an address alone "
                      "would be right, with no bit set beyond the prefix"};
 }
 
@@ -59,7 +61,7 @@ allow_list::allow_list(const std::vector<std::string>& texts) {
 
 bool allow_list::allows(const endpoint& address) const noexcept {
   return networks_.empty() ||
-         std::ranges::any_of(networks_, [&](auto& each) { return each.contains(address); });
+         std::ranges::any_of(networks_, [&](auto& allowed) { return allowed.contains(address); });
 }
 
 }  // namespace lifering::base

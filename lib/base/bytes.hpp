@@ -21,7 +21,7 @@ constexpr void append_little_endian(Bytes& to, std::uint64_t number, std::size_t
     to.push_back(static_cast<typename Bytes::value_type>(number >> (8 * i)));
 }
 
-/// The number that all of these bytes make, the most significant first.
+/// Reads all the bytes as one number, the most significant byte first.
 template <class Bytes>
 constexpr std::uint64_t read_big_endian(const Bytes& bytes) noexcept {
   std::uint64_t number = 0;
@@ -30,7 +30,7 @@ constexpr std::uint64_t read_big_endian(const Bytes& bytes) noexcept {
   return number;
 }
 
-/// The number that all of these bytes make, the least significant first.
+/// Reads all the bytes as one number, the least significant byte first.
 template <class Bytes>
 constexpr std::uint64_t read_little_endian(const Bytes& bytes) noexcept {
   std::uint64_t number = 0;

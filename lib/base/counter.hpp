@@ -14,7 +14,8 @@
 
 namespace lifering::base {
 
-/// A number that only grows. The texts become the fields of the same names in lifering::metric.
+/// A number that only grows. `name`, `help` and `reason` are copied into the lifering::metric that
+/// reports it.
 struct counter {
   const char* name;
   const char* help;

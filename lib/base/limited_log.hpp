@@ -24,7 +24,7 @@ class limited_log {
 
   explicit limited_log(logger log) : log_(std::move(log)) {}
 
-  /// `make_line` makes the text, and is called only if the line is written.
+  /// `make_line` returns the text, and is called only if the line is written.
   template <class MakeLine>
   void operator()(Kind kind, log_level level, time_point now, MakeLine make_line) {
     if (!log_.enabled(level)) return;

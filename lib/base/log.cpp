@@ -10,7 +10,7 @@ namespace lifering::base {
 void write_to_stderr(std::chrono::system_clock::time_point time, log_level level,
                      std::string_view name, std::string_view line) {
   constexpr std::array levels{spdlog::level::debug, spdlog::level::info, spdlog::level::warn,
-                              spdlog::level::err, spdlog::level::off};  // In the order of ours.
+                              spdlog::level::err, spdlog::level::off};  // Indexed by log_level.
   const auto named_level = levels.at(static_cast<std::size_t>(level));
   spdlog::pattern_formatter format("%Y-%m-%dT%H:%M:%S.%eZ %l %n: %v",
                                    spdlog::pattern_time_type::utc);

@@ -1,4 +1,5 @@
-// A logger that is passed down explicitly. swim, wire and ring don't log.
+// The logger. There is no global one: it is passed to the code that logs. The folders swim, wire
+// and ring never log.
 #pragma once
 
 #include <atomic>
@@ -28,7 +29,7 @@ class logger {
 
   bool enabled(log_level level) const noexcept { return sink_ && level >= *threshold_; }
 
-  /// Safe from any thread.
+  /// May be called from any thread.
   void set_threshold(log_level level) const noexcept {
     if (threshold_) *threshold_ = level;
   }

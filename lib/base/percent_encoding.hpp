@@ -1,4 +1,4 @@
-// Any bytes as a part of a URL, or as a token of an HTTP header.
+// Percent-encoding, which makes arbitrary bytes safe to use in a URL or an HTTP header.
 #pragma once
 
 #include <string>
@@ -6,7 +6,7 @@
 
 namespace lifering::base {
 
-/// These need no encoding (RFC 3986, section 2.3).
+/// The characters that need no encoding in a URL (RFC 3986, section 2.3).
 inline constexpr std::string_view unreserved_characters =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~";
 
@@ -14,7 +14,7 @@ inline bool is_unreserved(char byte) {
   return unreserved_characters.find(byte) != std::string_view::npos;
 }
 
-/// The text with each byte that is not kept written as %HH.
+/// Returns the text with every byte written as %HH, except those for which `is_kept` is true.
 inline std::string percent_encoded(std::string_view text, bool (*is_kept)(char) = is_unreserved) {
   constexpr std::string_view digits = "0123456789ABCDEF";
   std::string encoded;

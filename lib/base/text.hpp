@@ -8,14 +8,16 @@
 
 namespace lifering::base {
 
-/// The text with each byte written as \xHH that is not printable ASCII or is one of `also`.
+/// Returns the text with \xHH in place of every byte that is not printable ASCII or occurs in
+/// `also`.
 std::string escaped(std::string_view text, std::string_view also);
 
 /// The text, escaped and in double quotes. A text of more than 64 bytes is cut there, and its full
 /// length follows in parentheses.
 std::string quoted(std::string_view text);
 
-/// As quoted(), for the name of a file. A key that was given in its place is not shown.
+/// Like quoted(), for a file path. If the user has passed an encryption key instead of a path by
+/// mistake, the key is hidden.
 std::string quoted_path(std::string_view path);
 
 /// As quoted(), but without the length after a text that was cut.

@@ -24,8 +24,8 @@ inline constexpr time_point never = time_point::max();
 
 /// Rounds `time` up to a multiple of `step`.
 constexpr time_point round_up(time_point time, duration step) noexcept {
-  const duration beyond = time.time_since_epoch() % step;
-  return beyond == duration::zero() ? time : time + (step - beyond);
+  const duration remainder = time.time_since_epoch() % step;
+  return remainder == duration::zero() ? time : time + (step - remainder);
 }
 
 }  // namespace lifering::base

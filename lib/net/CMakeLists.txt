@@ -6,7 +6,7 @@ set(carriers operations.cpp transport_carrier.cpp
 lifering_layer(net
   SOURCES
     ${carriers} advertise.cpp driver.cpp own_address.cpp stream.cpp stream_set.cpp
-    dns/name_lookup.cpp dns/questions.cpp dns/resolver.cpp dns/seed.cpp
+    dns/name_lookup.cpp dns/queries.cpp dns/resolver.cpp dns/seed.cpp
   USES base swim wire
   LINKS lifering::cares Threads::Threads)
 

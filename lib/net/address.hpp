@@ -16,7 +16,7 @@ inline bool is_broadcast(const endpoint& address) {
   return address.bytes == endpoint::v4({255, 255, 255, 255}, 0).bytes;
 }
 
-/// Whether a member can have this address: it is not unspecified, multicast or broadcast.
+/// Whether the address is that of one host, that is, not unspecified, multicast or broadcast.
 inline bool is_unicast(const endpoint& address) {
   return !address.is_unspecified() && !address.is_multicast() && !is_broadcast(address);
 }
@@ -24,7 +24,7 @@ inline bool is_unicast(const endpoint& address) {
 /// The part of an address that identifies a host, for limits that apply per host. That is the whole
 /// of an IPv4 address, but only the /64 network of an IPv6 address, because one host can use any
 /// address in its /64 (RFC 4291). The port is set to 0.
-inline endpoint source_of(endpoint address) {
+inline endpoint host_of(endpoint address) {
   address.port = 0;
   if (!address.is_v4()) std::fill(address.bytes.begin() + 8, address.bytes.end(), std::uint8_t{0});
   return address;

@@ -26,11 +26,12 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
     out = *given.address;
     return std::nullopt;
   }
-  constexpr std::chrono::seconds time_max{60};  // Enough for a search past dead name servers.
+  // The timeout leaves enough time to get past name servers that don't answer.
+  constexpr std::chrono::seconds timeout{60};
   name_lookup lookup({.host = given.host, .port = given.port}, {name_server});
   lookup.begin();
-  auto [found, error] = lookup.wait(time_max).value_or(lookup_result{.error = errc::timed_out});
-  const std::string why = error ? error.message() : "it has no address that others could use";
+  auto [found, error] = lookup.wait(timeout).value_or(lookup_result{.error = errc::timed_out});
+  const std::string reason = error ? error.message() : "it has no address that others could use";
   std::erase_if(found, [&bind](const endpoint& each) {
     return each.is_v4() ? !bind.is_v4() && !bind.is_unspecified() : bind.is_v4();
   });
@@ -39,18 +40,18 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
   const auto* usable = best_advertised(found);
   if (usable == nullptr) {
     return problem{errc::invalid_address,
-                   "others can't reach us at " + base::quoted(given.host) + ": " + why +
+                   "others can't reach us at " + base::quoted(given.host) + ": " + reason +
                        "; a name that resolves on this host would be right, or IP:PORT"};
   }
   out = *usable;
   return std::nullopt;
 }
 
-const endpoint* best_advertised(std::span<const endpoint> of) {
-  auto best =
-      std::ranges::find_if(of, [](auto& at) { return is_unicast(at) && !at.is_loopback(); });
-  if (best == of.end()) best = std::ranges::find_if(of, is_unicast);
-  return best == of.end() ? nullptr : &*best;
+const endpoint* best_advertised(std::span<const endpoint> candidates) {
+  auto best = std::ranges::find_if(candidates,
+                                   [](auto& at) { return is_unicast(at) && !at.is_loopback(); });
+  if (best == candidates.end()) best = std::ranges::find_if(candidates, is_unicast);
+  return best == candidates.end() ? nullptr : &*best;
 }
 
 }  // namespace lifering::net

@@ -27,8 +27,8 @@ std::optional<problem> resolve_advertised(const advertise_option& given, const e
                                           const std::optional<endpoint>& name_server,
                                           endpoint& out);
 
-/// Chooses the first address that a member can have; null if there is none. A loopback address is
-/// chosen only if there is no other, because Debian resolves a host's own name to 127.0.1.1.
-const endpoint* best_advertised(std::span<const endpoint> of);
+/// Chooses the first unicast address; null if there is none. A loopback address is chosen only if
+/// there is no other, because Debian resolves a host's own name to 127.0.1.1.
+const endpoint* best_advertised(std::span<const endpoint> candidates);
 
 }  // namespace lifering::net

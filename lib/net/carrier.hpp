@@ -1,7 +1,7 @@
 // The interface between the driver and the network. A carrier sends and receives a member's
 // datagrams and streams, without looking at their content. There are two: one on UDP and TCP
-// sockets, and one on a lifering::transport of the application. The cache's nodes use a carrier
-// for streams only.
+// sockets, and one on a lifering::transport of the application. Cache nodes use a carrier for
+// streams only.
 #pragma once
 
 #include <cstddef>
@@ -30,16 +30,17 @@ class datagram_handler {
  public:
   virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
-  /// Somebody reports that nothing listens at `peer`. An ICMP error, which may be forged, comes
-  /// with the start of the datagram that it quotes. The application's transport gives no quote.
+  /// The network reports that nothing listens at `peer`. If the report is an ICMP error, which may
+  /// be forged, `quote` is the start of the datagram that caused it. The application's transport
+  /// gives no quote.
   virtual void datagram_refused(const endpoint& peer,
                                 std::optional<std::span<const std::uint8_t>> quote) = 0;
 
-  /// A datagram could not be sent, for a reason for which is_local_fault() is true. This is called
+  /// A datagram could not be sent, for a reason for which is_local_error() is true. This is called
   /// from within send() or flush(), so it must not call them.
   virtual void datagram_failed(const endpoint& to, std::error_code error) = 0;
 
-  /// Called after a batch of the callbacks above. The handler should flush() its replies now.
+  /// Called after each batch of the callbacks above. The handler should flush() its replies now.
   virtual void batch_ended() = 0;
 
  protected:
@@ -48,7 +49,7 @@ class datagram_handler {
 
 /// Whether a send error means that our own host has a problem, such as no route or no buffers.
 /// Other errors concern only that datagram or its destination.
-inline bool is_local_fault(const std::error_code& error) {
+inline bool is_local_error(const std::error_code& error) {
   return error == std::errc::no_buffer_space || error == std::errc::not_enough_memory ||
          error == std::errc::network_unreachable || error == std::errc::network_down ||
          error == std::errc::host_unreachable || error == std::errc::operation_not_permitted ||
@@ -62,8 +63,8 @@ class datagram_port {
   virtual void send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
   virtual void flush() = 0;
 
-  /// Passes the datagrams that have already arrived to the handler now, instead of in a later turn
-  /// of the event loop.
+  /// Passes the datagrams that have already arrived to the handler now, instead of in a later
+  /// iteration of the event loop.
   virtual void receive_pending() = 0;
 
   /// Whether the send buffer is filling up. The driver then sends only to members.
@@ -85,6 +86,7 @@ class carrier {
     pending_operations& pending;
     counters& count;
     datagram_handler* datagrams;  ///< Null for a carrier of streams only.
+    /// Receives each incoming connection.
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
@@ -93,7 +95,7 @@ class carrier {
 
   virtual ~carrier() = default;
 
-  /// The bound address.
+  /// The address that the carrier is bound to.
   virtual endpoint local() const = 0;
 
   virtual datagram_port& datagrams() noexcept = 0;

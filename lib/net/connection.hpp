@@ -38,8 +38,9 @@ class connection {
   virtual void write(std::span<const std::uint8_t> bytes,
                      std::shared_ptr<connection_user> user) = 0;
 
-  /// Writes what can be written without waiting, and returns its size. That saves a callback. No
-  /// write may be pending. After an error it returns 0, and write() then reports the error.
+  /// Writes what can be written without waiting, and returns its size. This avoids an asynchronous
+  /// operation. No write may be pending. After an error it returns 0, and write() then reports the
+  /// error.
   virtual std::size_t try_write(std::span<const std::uint8_t>) { return 0; }
 
   /// Closes our direction only. The peer reads the bytes written so far, and then the end of the

@@ -51,8 +51,8 @@ struct counters {
 /// Current sizes of the driver's queues.
 struct gauges {
   std::uint64_t streams_open = 0;
-  std::uint64_t stream_bytes_queued = 0;    ///< Of all streams, not yet taken by the system.
-  std::uint64_t datagram_bytes_queued = 0;  ///< Of datagrams, not yet taken by the system.
+  std::uint64_t stream_bytes_queued = 0;    ///< Bytes of streams that are waiting to be sent.
+  std::uint64_t datagram_bytes_queued = 0;  ///< Bytes of datagrams that are waiting to be sent.
   std::uint64_t lookups_waiting = 0;        ///< Seeds whose names are being looked up.
 };
 

@@ -16,22 +16,22 @@ namespace {
 
 /// We read datagrams up to the size of a jumbo frame even if `limits.datagram` is lower. So an
 /// operator can raise that limit on one member after the other.
-constexpr std::size_t datagram_read_min = 9216;
+constexpr std::size_t receive_size_min = 9216;
 
 /// If the timer fires at least this late, our thread was probably not running for a while.
 constexpr base::duration noticeable_delay = std::chrono::milliseconds(2);
 
 /// If the next deadline moves back by less than this, the timer stays as it is. Waking up early
 /// once is cheaper than setting the timer after every packet.
-constexpr base::duration postponement_min = std::chrono::milliseconds(10);
+constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
 
 /// A deferred input can cause further ones. After this many rounds we return to the event loop, so
 /// that other handlers get to run.
-constexpr int rounds_per_turn = 8;
+constexpr int deferred_rounds_max = 8;
 
 /// The name of the pseudo-seed that resolves to `driver_options::peers`. It can't collide with a
 /// real seed, because it contains blanks.
-constexpr const char* remembered_peers = "peers of the last run";
+constexpr const char* last_run_seed = "peers of the last run";
 
 /// The address family that a socket with this local address can reach; AF_UNSPEC means both.
 int family_of(const endpoint& local) {
@@ -46,7 +46,7 @@ constexpr bool is_for_network =
     std::is_same_v<Effect, swim::send_frame> || std::is_same_v<Effect, swim::close_stream> ||
     std::is_same_v<Effect, swim::resolve_seed>;
 
-bool says_superseded(const swim::effect& each) {
+bool is_superseded_event(const swim::effect& each) {
   const auto* changed = std::get_if<swim::member_changed>(&each);
   return changed != nullptr && changed->kind == event_kind::superseded;
 }
@@ -81,23 +81,25 @@ std::optional<problem> driver::open() {
                        ", since this one has only IPv6 addresses; bind to [::] instead (--bind)"};
   }
   const auto& config = options_.protocol;
-  const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
-    if (check_allowed(from)) streams_->accept(std::move(made), from);
+  const auto accepted = [this](std::unique_ptr<connection> accepted_connection,
+                               const endpoint& from) {
+    if (check_allowed(from)) streams_->accept(std::move(accepted_connection), from);
   };
   const auto accept_failed = [this](std::error_code error) {
-    limited_log_(topic::accept, log_level::warning, now(), [&] {
+    limited_log_(log_topic::accept, log_level::warning, now(), [&] {
       return "Can't accept connections, by which members join and send reliably: " +
              error.message();
     });
   };
-  const auto read_max = std::max(config.limits.datagram, datagram_read_min);
-  const carrier::settings with{strand_, pending_, count_, this, accepted, accept_failed, read_max};
+  const auto receive_size = std::max(config.limits.datagram, receive_size_min);
+  const carrier::settings with{strand_,  pending_,      count_,      this,
+                               accepted, accept_failed, receive_size};
   auto found = options_.custom_transport
                    ? open_transport(options_.custom_transport, options_.bind, with, carrier_)
                    : open_sockets(options_.bind, "options.bind (--bind)", with, carrier_);
   if (found) return found;
 
-  pending_.keep(weak_from_this());
+  pending_.set_owner(weak_from_this());
   const stream_set::settings limits{config.limits.streams, config.limits.streams_per_source,
                                     config.timing.stream_timeout};
   streams_.emplace(strand_, limits, *carrier_, pending_, static_cast<stream_handler&>(*this),
@@ -108,11 +110,11 @@ std::optional<problem> driver::open() {
                     std::bind_front(&driver::seed_resolved, this));
   own_address_.emplace(local_address(), options_.advertise, options_.advertise_is_host_name);
   if (const auto hint = seed::parse(options_.first_seed); hint && hint->address) {
-    own_address_->note_seed({&*hint->address, 1}, now());
+    own_address_->remember_seed({&*hint->address, 1}, now());
     own_address_->refresh(nullptr, now());
   }
   options_.self.address = own_address_->get();
-  machine_.emplace(config, std::move(options_.self), base::rng(options_.seed), now());
+  protocol_.emplace(config, std::move(options_.self), base::rng(options_.seed), now());
   state_ = state::open;
 
   const auto advertised = own_address_->get().to_string();
@@ -152,13 +154,13 @@ void driver::stop(std::function<void()> done) {
     deferred_.clear();
   }
   state_ = state::stopped;
-  pending_.when_none(std::move(done));
+  pending_.when_idle(std::move(done));
 }
 
 void driver::command(swim::any_input input) {
   if (state_ != state::running) return;
   auto* const join = std::get_if<swim::join_command>(&input);
-  if (join != nullptr && !options_.peers.empty()) join->seeds.emplace_back(remembered_peers);
+  if (join != nullptr && !options_.peers.empty()) join->seeds.emplace_back(last_run_seed);
   deferred_.push_back(std::move(input));
   batch_ended();
 }
@@ -196,7 +198,7 @@ void driver::carry_out_effects() {
   if (concerns_application) {
     carrier_->datagrams().flush();
     on_batch_(list);
-    if (std::ranges::any_of(list, says_superseded)) stop({});
+    if (std::ranges::any_of(list, is_superseded_event)) stop({});
   }
   effects_.reset();
 }
@@ -206,16 +208,17 @@ void driver::carry_out_effects() {
 void driver::batch_ended() {
   for (int round = 0; !effects_ && state_ == state::running; ++round) {
     carrier_->datagrams().flush();
-    if (deferred_.empty() || round == rounds_per_turn) return arm_timer();
+    if (deferred_.empty() || round == deferred_rounds_max) return arm_timer();
     for (const auto& each : std::exchange(deferred_, {}))
       apply(each);
   }
 }
 
 void driver::arm_timer() {
-  const auto due = deferred_.empty() ? machine_->next_deadline() : std::min(now(), armed_for_);
-  if (due >= armed_for_ && due - armed_for_ < postponement_min) return;
-  armed_for_ = due;
+  const auto due =
+      deferred_.empty() ? protocol_->next_deadline() : std::min(now(), timer_deadline_);
+  if (due >= timer_deadline_ && due - timer_deadline_ < timer_postponement_min) return;
+  timer_deadline_ = due;
   timer_.expires_at(io::timer::time_point(due.time_since_epoch()));
   pending_.wait(timer_, [this] { timer_expired(); });
 }
@@ -224,11 +227,11 @@ void driver::timer_expired() {
   if (state_ != state::running) return;
   // If we are late, acks that arrived in time may still be waiting in the socket. Read them before
   // handling timeouts, so that we don't suspect a healthy member.
-  if (now() - std::exchange(armed_for_, base::never) >= noticeable_delay) {
+  if (now() - std::exchange(timer_deadline_, base::never) >= noticeable_delay) {
     carrier_->datagrams().receive_pending();
   }
-  if (const auto time = now(); time >= machine_->next_deadline() && begin_input()) {
-    machine_->advance(time, **effects_);
+  if (const auto time = now(); time >= protocol_->next_deadline() && begin_input()) {
+    protocol_->advance(time, **effects_);
     carry_out_effects();
   }
   refresh_address();
@@ -236,8 +239,8 @@ void driver::timer_expired() {
 }
 
 void driver::refresh_address() {
-  if (state_ != state::running || !own_address_->refresh(&*machine_, now())) return;
-  limited_log_(topic::moved, log_level::info, now(), [&] {
+  if (state_ != state::running || !own_address_->refresh(&*protocol_, now())) return;
+  limited_log_(log_topic::moved, log_level::info, now(), [&] {
     return "advertised as " + own_address_->get().to_string() + " from now on (" +
            std::string(own_address_->origin()) + ')';
   });
@@ -247,8 +250,8 @@ void driver::refresh_address() {
 }
 
 void driver::carry_out(const swim::resolve_seed& effect) {
-  if (effect.seed == remembered_peers) {
-    pending_.post([this] { seed_resolved(remembered_peers, options_.peers, {}); });
+  if (effect.seed == last_run_seed) {
+    pending_.post([this] { seed_resolved(last_run_seed, options_.peers, {}); });
   } else {
     resolver_->resolve(effect.seed);
   }
@@ -257,15 +260,15 @@ void driver::carry_out(const swim::resolve_seed& effect) {
 void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
                            std::error_code error) {
   if (!error) {
-    unresolved_.erase(seed);
-  } else if (unresolved_.insert(seed).second) {
+    unresolved_seeds_.erase(seed);
+  } else if (unresolved_seeds_.insert(seed).second) {
     options_.log(log_level::warning,
                  "seed " + seed + " has no address that we can use: " + error.message());
   }
-  const bool is_remembered = seed == remembered_peers;
-  own_address_->note_seed(found, now(), is_remembered);
+  const bool is_from_last_run = seed == last_run_seed;
+  own_address_->remember_seed(found, now(), is_from_last_run);
   refresh_address();
-  apply(swim::seed_resolved{seed, std::move(found), error, is_remembered});
+  apply(swim::seed_resolved{seed, std::move(found), error, is_from_last_run});
   batch_ended();
 }
 
@@ -273,7 +276,7 @@ void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
 bool driver::check_allowed(const endpoint& peer) {
   if (options_.allow.allows(peer)) return true;
   ++count_.dropped_not_allowed;
-  limited_log_(topic::not_allowed, log_level::warning, now(), [&] {
+  limited_log_(log_topic::not_allowed, log_level::warning, now(), [&] {
     return peer.to_string() + " lies outside of the allowed networks; traffic with it is dropped";
   });
   return false;
@@ -281,12 +284,12 @@ bool driver::check_allowed(const endpoint& peer) {
 
 /// Counts a packet that the codec has refused. If the reason is that the sender is configured
 /// differently, also logs it. Returns the error to report if the packet came on a stream.
-/// `listens_there` is true if the port of `from` is the one at which the sender listens.
+/// `is_listening_port` is true if the port of `from` is the one at which the sender listens.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
-                                       const endpoint& from, bool listens_there) {
-  const auto mismatch = [&](base::counter& counter, topic kind, errc code) {
+                                       const endpoint& from, bool is_listening_port) {
+  const auto mismatch = [&](base::counter& counter, log_topic kind, errc code) {
     ++counter;
-    rejections_.add(code, from, listens_there);
+    rejections_.add(code, from, is_listening_port);
     limited_log_(kind, log_level::warning, now(), [&] {
       return "Dropped a packet from " + from.to_string() + ": " + codec_.explain(error, bytes);
     });
@@ -294,13 +297,13 @@ std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_vie
   };
   switch (error) {
     case wire::decode_error::wrong_cluster:
-      return mismatch(count_.dropped_wrong_cluster, topic::cluster, errc::wrong_cluster);
+      return mismatch(count_.dropped_wrong_cluster, log_topic::cluster, errc::wrong_cluster);
     case wire::decode_error::wrong_version:
-      return mismatch(count_.dropped_wrong_version, topic::version, errc::wrong_version);
+      return mismatch(count_.dropped_wrong_version, log_topic::version, errc::wrong_version);
     case wire::decode_error::not_encrypted:
-      return mismatch(count_.dropped_not_encrypted, topic::not_encrypted, errc::wrong_key);
+      return mismatch(count_.dropped_not_encrypted, log_topic::not_encrypted, errc::wrong_key);
     case wire::decode_error::cannot_decrypt:
-      return mismatch(count_.dropped_cannot_decrypt, topic::key, errc::wrong_key);
+      return mismatch(count_.dropped_cannot_decrypt, log_topic::key, errc::wrong_key);
     case wire::decode_error::not_ours:
       ++count_.dropped_not_ours;
       return errc::not_a_member;
@@ -328,14 +331,15 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   }
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
   if (is_dropped) ++count_.dropped_unverified;
-  const bool is_member = !reply.empty() && machine_->is_member_at(packet->from.name, from);
+  const bool is_member = !reply.empty() && protocol_->is_member_at(packet->from.name, from);
   if (is_member || (!reply.empty() && has_room_for_unknown_sender(from))) {
     const base::scratch<base::byte_buffer> out;
-    // The name and the address alone could be those of another installation's process.
+    // Compare the epoch too, because a process of another cluster could have the same name and
+    // address.
     swim::view_row known;
-    const bool is_known = is_member && machine_->find_member(packet->from.name, known) &&
+    const bool is_known = is_member && protocol_->find_member(packet->from.name, known) &&
                           swim::salt_of(known.subject->epoch) == swim::salt_of(packet->from.epoch);
-    if (handshake_.encode_reply(reply, from, is_known, bytes.size(), *machine_, now(),
+    if (handshake_.encode_reply(reply, from, is_known, bytes.size(), *protocol_, now(),
                                 out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
       send_datagram(from, out->bytes);
@@ -350,32 +354,34 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
 }
 
 void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) {
-  if (!quote || sent_.contains(peer, *quote)) {
+  if (!quote || sent_datagrams_.contains(peer, *quote)) {
     deferred_.emplace_back(swim::peer_refused{peer});
     return;
   }
   ++count_.dropped_unknown_icmp;
-  if (!sent_.can_check(*quote)) probe_on_hint(peer);
+  if (!sent_datagrams_.can_check(*quote)) probe_after_unchecked_icmp(peer);
 }
 
-/// An ICMP error that we can't check only makes us probe the member at that address now. We do so
-/// once per probe interval, so that forged errors can at most double the number of probes.
-void driver::probe_on_hint(const endpoint& peer) {
-  if (now() < next_hint_) return;
-  next_hint_ = now() + options_.protocol.timing.probe_interval;
-  machine_->for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
-    if (state == member_state::alive && of->address == peer)
-      deferred_.emplace_back(swim::probe_command{std::string(of->name())});
-  });
+/// Handles an ICMP error that quotes too few bytes to be checked. It is not taken as evidence of a
+/// crash; we only probe the member at that address now. We do so once per probe interval, so that
+/// forged errors can at most double the number of probes.
+void driver::probe_after_unchecked_icmp(const endpoint& peer) {
+  if (now() < next_icmp_probe_) return;
+  next_icmp_probe_ = now() + options_.protocol.timing.probe_interval;
+  protocol_->for_each_member(
+      [&](const swim::record_ptr& record, std::uint64_t, member_state state) {
+        if (state == member_state::alive && record->address == peer)
+          deferred_.emplace_back(swim::probe_command{std::string(record->name())});
+      });
 }
 
 void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
-  sent_.add(to, bytes);
+  sent_datagrams_.add(to, bytes);
   carrier_->datagrams().send(to, bytes);
 }
 
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
-  limited_log_(topic::send, log_level::warning, now(),
+  limited_log_(log_topic::send, log_level::warning, now(),
                [&] { return "Can't send to " + to.to_string() + ": " + error.message(); });
   // A missing route normally shows that our own host has a problem. That is not so if the
   // destination is of the other IP version, which this host may simply not have.
@@ -424,7 +430,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
 /// is not forged.
 bool driver::has_room_for_unknown_sender(const endpoint& to) {
   const bool has_room =
-      !carrier_->datagrams().is_congested() || streams_->has_accepted_from(source_of(to));
+      !carrier_->datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
   if (!has_room) ++count_.replies_withheld;
   return has_room;
 }
@@ -446,62 +452,69 @@ void driver::stream_ended(swim::stream_id id, std::error_code error) {
 
 bool driver::has_member_at(const endpoint& source) {
   bool found = false;
-  machine_->for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
-    const bool is_present = state == member_state::alive || state == member_state::suspect;
-    found = found || (is_present && source_of(of->address) == source);
-  });
+  protocol_->for_each_member(
+      [&](const swim::record_ptr& record, std::uint64_t, member_state state) {
+        const bool is_present = state == member_state::alive || state == member_state::suspect;
+        found = found || (is_present && host_of(record->address) == source);
+      });
   return found;
 }
 
-/// Without this limit, anybody could make us buffer a megabyte per stream by never finishing a
-/// frame.
-std::size_t driver::frame_max(stream& on) {
-  const bool is_trusted = on.handshake().has_proved_key() || !codec_.requires_encryption();
+/// Until a peer has proved that it has our key, it may send only small frames. Otherwise anybody
+/// could make us buffer a megabyte per stream by never finishing a frame.
+std::size_t driver::frame_max(stream& peer_stream) {
+  const bool is_trusted = peer_stream.handshake().has_proved_key() || !codec_.requires_encryption();
   return is_trusted ? wire::packet_max : wire::handshake_frame_max;
 }
 
-void driver::frame_received(stream& on, wire::bytes_view frame) {
+void driver::frame_received(stream& peer_stream, wire::bytes_view frame) {
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
-  if (error != wire::decode_error::none) return frame_refused(on, error, frame);
+  if (error != wire::decode_error::none) return frame_refused(peer_stream, error, frame);
   using step = wire::stream_handshake::step;
-  switch (on.handshake().receive(codec_, *packet)) {
+  switch (peer_stream.handshake().receive(codec_, *packet)) {
     case step::deliver:
-      return apply(swim::stream_received{on.id(), *packet});
+      return apply(swim::stream_received{peer_stream.id(), *packet});
     case step::ignore:
       return;
     case step::answer:
       ++count_.challenges_sent;
-      return send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().challenge());
+      return send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
+                        peer_stream.handshake().challenge());
     case step::established:
-      // The acceptor takes large frames only after our echo, so that goes first, in an empty frame.
-      send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().echo());
-      return on.send_held([&](const auto& held) { send_frame(on, held, on.handshake().echo()); });
+      // The peer accepts large frames only after it has our echo, so send the echo first, in an
+      // empty frame.
+      send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
+                 peer_stream.handshake().echo());
+      return peer_stream.send_held(
+          [&](const auto& held) { send_frame(peer_stream, held, peer_stream.handshake().echo()); });
     case step::retry:  // If a stream ends early without an error, the protocol tries again.
-      apply(swim::stream_ended{on.id(), {}});
+      apply(swim::stream_ended{peer_stream.id(), {}});
       break;
     case step::refuse:
-      apply(swim::stream_ended{on.id(), errc::wrong_key,
+      apply(swim::stream_ended{peer_stream.id(), errc::wrong_key,
                                "it lacks our key, or requires encryption that we don't apply; " +
                                    codec_.describe_keys()});
       break;
   }
   ++count_.dropped_unverified;
   ++count_.streams_failed;
-  on.drop();
+  peer_stream.drop();
 }
 
-void driver::frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) {
+void driver::frame_refused(stream& peer_stream, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
-  const auto code = report_dropped(error, bytes, on.peer(), !swim::is_accepted(on.id()));
-  if (code == errc::wrong_key && swim::is_accepted(on.id())) {
-    send_frame(on, wire::empty_packet(*machine_->self()), wire::stream_handshake::key_mismatch());
-    on.close();
+  const auto code =
+      report_dropped(error, bytes, peer_stream.peer(), !swim::is_accepted(peer_stream.id()));
+  if (code == errc::wrong_key && swim::is_accepted(peer_stream.id())) {
+    send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
+               wire::stream_handshake::key_mismatch());
+    peer_stream.close();
   }
   // The protocol may react by sending a refusal and closing the stream. drop() then does nothing,
   // so that the refusal is still sent.
-  apply(swim::stream_ended{on.id(), code, codec_.explain(error, bytes)});
-  on.drop();
+  apply(swim::stream_ended{peer_stream.id(), code, codec_.explain(error, bytes)});
+  peer_stream.drop();
 }
 
 void driver::carry_out(const swim::open_stream& effect) {
@@ -509,28 +522,29 @@ void driver::carry_out(const swim::open_stream& effect) {
     deferred_.emplace_back(swim::stream_ended{effect.stream, errc::invalid_address});
     return;
   }
-  stream& on = streams_->open(effect.stream, effect.to, effect.deadline);
+  stream& peer_stream = streams_->open(effect.stream, effect.to, effect.deadline);
   if (codec_.encrypts())
-    send_frame(on, wire::empty_packet(*machine_->self()), on.handshake().begin());
+    send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
+               peer_stream.handshake().begin());
 }
 
 void driver::carry_out(const swim::send_frame& effect) {
-  const auto on = streams_->find(effect.stream);
-  if (!on) return;
+  const auto peer_stream = streams_->find(effect.stream);
+  if (!peer_stream) return;
   const auto& packet = (*effects_)->packet_at(effect.packet);
-  if (on->handshake().is_waiting()) return on->hold(packet);
-  send_frame(*on, packet, on->handshake().echo());
+  if (peer_stream->handshake().is_waiting()) return peer_stream->hold(packet);
+  send_frame(*peer_stream, packet, peer_stream->handshake().echo());
 }
 
 void driver::carry_out(const swim::close_stream& effect) {
-  if (const auto on = streams_->find(effect.stream)) on->close();
+  if (const auto peer_stream = streams_->find(effect.stream)) peer_stream->close();
 }
 
-void driver::send_frame(stream& on, const swim::packet& frame,
-                        const wire::handshake_numbers& with) {
+void driver::send_frame(stream& peer_stream, const swim::packet& frame,
+                        const wire::handshake_numbers& numbers) {
   const base::scratch<base::byte_buffer> out;
-  codec_.encode_frame(frame, out->bytes, with);
-  on.send(out->bytes);
+  codec_.encode_frame(frame, out->bytes, numbers);
+  peer_stream.send(out->bytes);
 }
 
 }  // namespace lifering::net

@@ -35,12 +35,13 @@ namespace lifering::net {
 
 struct driver_options {
   std::string cluster;
-  endpoint bind;  ///< For UDP and TCP alike. Port 0: the system chooses.
+  endpoint bind;  ///< The address for UDP and TCP. With port 0, the system chooses a port.
   std::shared_ptr<transport> custom_transport;  ///< If set, it is used instead of sockets.
-  std::optional<endpoint> name_server;  ///< If set, it is asked instead of the system's; IPv4.
+  /// If set, this IPv4 DNS server is used instead of the system's resolver.
+  std::optional<endpoint> name_server;
 
-  /// The address to tell others. If it is not set, own_address chooses one. Port 0 means the bound
-  /// port.
+  /// The address at which peers should reach us. If it is not set, own_address chooses one. Port 0
+  /// means the bound port.
   std::optional<endpoint> advertise;
   bool advertise_is_host_name = false;  ///< `advertise` was looked up from a host name.
 
@@ -55,14 +56,14 @@ struct driver_options {
   /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
   swim::config protocol;
 
-  std::shared_ptr<const keyring> keys;  ///< Null: nothing is encrypted or decrypted.
+  std::shared_ptr<const keyring> keys;  ///< If null, nothing is encrypted or decrypted.
   base::allow_list allow;               ///< Traffic from and to other networks is dropped.
-  swim::record_fields self;             ///< The driver fills in the address.
-  std::uint64_t seed = 0;               ///< The seed of the protocol's random generator.
+  swim::record_fields self;  ///< This member's own record. The driver fills in its address.
+  std::uint64_t seed = 0;    ///< The seed of the protocol's random generator.
   base::logger log;
 };
 
-/// One member on a real network.
+/// The I/O driver of one member: it connects swim::protocol to the network and to a timer.
 ///
 /// Create it with std::make_shared. Its pending operations keep it alive, so it ends only after
 /// stop(). Except for the constructor, call its functions on the strand, or before anything runs on
@@ -97,9 +98,9 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// last pending operation has ended. May be called in any state, and more than once.
   void stop(std::function<void()> done);
 
-  // These two are valid after open(), and stay so after stop().
+  // The next two functions may be called after open(), and also after stop().
   endpoint local_address() const { return carrier_->local(); }
-  swim::protocol& protocol() { return machine_.value(); }
+  swim::protocol& protocol() { return protocol_.value(); }
 
   const counters& count() const noexcept { return count_; }
   net::gauges gauges() const;
@@ -109,7 +110,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   enum class state : std::uint8_t { closed, open, running, stopped };
 
   /// The kinds of rate-limited log lines. Each kind has its own limit.
-  enum class topic {
+  enum class log_topic {
     not_allowed,
     cluster,
     version,
@@ -125,11 +126,11 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// recursively; inputs that arise in the meantime go into `deferred_`.
   void apply(const swim::any_input& input) {
     if (!begin_input()) return;
-    machine_->handle(now(), input, **effects_);
+    protocol_->handle(now(), input, **effects_);
     carry_out_effects();
   }
 
-  // The loop around the protocol.
+  // Passing inputs to the protocol, and carrying out its effects.
   static base::time_point now();
   bool begin_input();
   void carry_out_effects();
@@ -141,14 +142,14 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
   bool check_allowed(const endpoint& peer);
   std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
-                                 const endpoint& from, bool listens_there);
+                                 const endpoint& from, bool is_listening_port);
 
   // Datagrams.
   void datagram_received(const endpoint& from, wire::bytes_view bytes) override;
   void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
   void carry_out(const swim::send_datagram& effect);
-  void probe_on_hint(const endpoint& peer);
+  void probe_after_unchecked_icmp(const endpoint& peer);
   void send_datagram(const endpoint& to, wire::bytes_view bytes);
   void send_reply(const endpoint& to, const swim::packet& reply);
   bool has_room_for_unknown_sender(const endpoint& to);
@@ -156,46 +157,48 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   // Streams.
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
-  std::size_t frame_max(stream& on) override;
-  void frame_received(stream& on, wire::bytes_view frame) override;
-  void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) override;
+  std::size_t frame_max(stream& peer_stream) override;
+  void frame_received(stream& peer_stream, wire::bytes_view frame) override;
+  void frame_refused(stream& peer_stream, wire::decode_error error,
+                     wire::bytes_view bytes) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;
   bool has_member_at(const endpoint& source) override;
   void carry_out(const swim::open_stream& effect);
   void carry_out(const swim::send_frame& effect);
   void carry_out(const swim::close_stream& effect);
-  void send_frame(stream& on, const swim::packet& frame, const wire::handshake_numbers& with);
+  void send_frame(stream& peer_stream, const swim::packet& frame,
+                  const wire::handshake_numbers& numbers);
 
   strand strand_;
   pending_operations pending_;
   driver_options options_;
   batch_handler on_batch_;
-  base::limited_log<topic> limited_log_;
+  base::limited_log<log_topic> limited_log_;
   counters count_;
   rejection_log rejections_;
   state state_ = state::closed;
 
   wire::codec codec_;
   wire::datagram_handshake handshake_;
-  sent_datagrams sent_{wire::envelope_prefix_size + options_.cluster.size()};
-  base::time_point next_hint_{};  // Until then, probe_on_hint() does nothing.
+  sent_datagrams sent_datagrams_{wire::envelope_prefix_size + options_.cluster.size()};
+  base::time_point next_icmp_probe_{};  // Until then, probe_after_unchecked_icmp() does nothing.
   // How many more bytes we may send in reply to the datagram that is being handled; see
   // send_reply().
   std::size_t reply_budget_ = 0;
 
-  std::optional<swim::protocol> machine_;
+  std::optional<swim::protocol> protocol_;
   std::optional<base::scratch<swim::effects>> effects_;  // Set while an input is being handled.
   std::vector<swim::any_input> deferred_;
 
   io::timer timer_;
-  base::time_point armed_for_ = base::never;
+  base::time_point timer_deadline_ = base::never;
 
   std::unique_ptr<carrier> carrier_;
   std::optional<stream_set> streams_;
   std::optional<resolver> resolver_;
   std::optional<own_address> own_address_;
   // Seeds whose lookup has failed. We log that only once, until the lookup succeeds again.
-  std::set<std::string> unresolved_;
+  std::set<std::string> unresolved_seeds_;
 };
 
 }  // namespace lifering::net

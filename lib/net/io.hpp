@@ -21,7 +21,7 @@ using tcp_acceptor = asio::basic_socket_acceptor<asio::ip::tcp, executor>;
 using timer = asio::basic_waitable_timer<std::chrono::steady_clock,
                                          asio::wait_traits<std::chrono::steady_clock>, executor>;
 
-/// The same as asio::post(). As a plain function it is compiled only once.
+/// The same as asio::post(). This wrapper is not a template, which saves compile time.
 void post(const executor& on, std::function<void()> work);
 
 /// Converts an error of Asio's system category to std::system_category, so that it can be compared

@@ -12,16 +12,16 @@
 
 namespace lifering::net {
 
-/// Make this a data member of the owner, and use it only on the owner's strand.
+/// Make this object a data member of the owner, and use it only on the owner's strand.
 class pending_operations {
-  struct ender {
-    void operator()(pending_operations* of) const { of->end(); }
+  struct end_operation {
+    void operator()(pending_operations* operations) const { operations->end(); }
   };
 
  public:
   /// Represents one pending operation. Capture it in the operation's handler. The operation counts
   /// as ended when the handler is destroyed, whether or not the handler has run.
-  using token = std::unique_ptr<pending_operations, ender>;
+  using work_guard = std::unique_ptr<pending_operations, end_operation>;
 
   explicit pending_operations(io::executor executor) : executor_(std::move(executor)) {}
   pending_operations(const pending_operations&) = delete;
@@ -29,9 +29,10 @@ class pending_operations {
   ~pending_operations() { LIFERING_CHECK(count_ == 0); }
 
   /// Sets the owner, which is kept alive while any operation is pending.
-  void keep(std::weak_ptr<void> owner) { owner_ = std::move(owner); }
+  void set_owner(std::weak_ptr<void> owner) { owner_ = std::move(owner); }
 
-  token begin();
+  /// Counts one more pending operation, until the returned guard is destroyed.
+  work_guard begin();
   std::size_t count() const noexcept { return count_; }
 
   /// Posts `work` to the strand, and counts it as a pending operation until it has run.
@@ -42,16 +43,16 @@ class pending_operations {
   void wait(io::timer& timer, std::function<void()> work);
 
   /// Posts `done` to the strand as soon as nothing is pending.
-  void when_none(std::function<void()> done);
+  void when_idle(std::function<void()> done);
 
  private:
   void end();
 
   io::executor executor_;
   std::weak_ptr<void> owner_;
-  std::shared_ptr<void> kept_;
+  std::shared_ptr<void> owner_kept_alive_;
   std::size_t count_ = 0;
-  std::vector<std::function<void()>> waiting_;
+  std::vector<std::function<void()>> idle_callbacks_;
 };
 
 }  // namespace lifering::net

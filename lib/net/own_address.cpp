@@ -51,19 +51,20 @@ bool host_has_only_ipv6() {
   return !first_interface(AF_INET) && first_interface(AF_INET6);
 }
 
-own_address::own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_named)
+own_address::own_address(const endpoint& bound, const std::optional<endpoint>& given,
+                         bool is_host_name)
     : is_v4_only_(bound.is_v4()),
       address_(given.value_or(bound)),
       origin_(given ? "given" : "the bound address") {
   if (address_.port == 0) address_.port = bound.port;
-  if (!bound.is_unspecified() || (given && !is_named)) return;
+  if (!bound.is_unspecified() || (given && !is_host_name)) return;
   // Debian resolves a host's own name to 127.0.1.1, which is of no use to other hosts.
   if (!given || given->is_loopback()) {
-    take(endpoint::v4({127, 0, 0, 1}, 0), basis::guess,
-         "loopback, since there is no other interface yet");
+    adopt(endpoint::v4({127, 0, 0, 1}, 0), chosen_by::guess,
+          "loopback, since there is no other interface yet");
     guess();
   } else if (is_on_this_host()) {
-    basis_ = basis::host_name;
+    chosen_by_ = chosen_by::host_name;
   }
 }
 
@@ -71,41 +72,43 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
 /// system choose it, without sending a packet.
 std::optional<endpoint> own_address::source_towards(const endpoint& target) const {
   if (target.is_loopback() || (is_v4_only_ && !target.is_v4())) return std::nullopt;
-  auto end = to_asio<asio::ip::udp>(target, false);
-  auto size = static_cast<socklen_t>(end.size());
-  const int probe = ::socket(end.protocol().family(), SOCK_DGRAM | SOCK_CLOEXEC, 0);
-  if (probe < 0) return std::nullopt;
-  const bool has_route =
-      ::connect(probe, end.data(), size) == 0 && ::getsockname(probe, end.data(), &size) == 0;
-  ::close(probe);
-  end.port(address_.port);
-  if (!has_route || !is_global(from_asio(end))) return std::nullopt;
-  return from_asio(end);
+  auto route_end = to_asio<asio::ip::udp>(target, false);
+  auto size = static_cast<socklen_t>(route_end.size());
+  const int descriptor = ::socket(route_end.protocol().family(), SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (descriptor < 0) return std::nullopt;
+  const bool has_route = ::connect(descriptor, route_end.data(), size) == 0 &&
+                         ::getsockname(descriptor, route_end.data(), &size) == 0;
+  ::close(descriptor);
+  route_end.port(address_.port);
+  if (!has_route || !is_global(from_asio(route_end))) return std::nullopt;
+  return from_asio(route_end);
 }
 
-bool own_address::take(const std::optional<endpoint>& found, basis by, std::string_view origin) {
+bool own_address::adopt(const std::optional<endpoint>& found, chosen_by method,
+                        std::string_view origin) {
   if (!found) return false;
   address_.bytes = found->bytes;
-  basis_ = by;
+  chosen_by_ = method;
   origin_ = origin;
   return true;
 }
 
-bool own_address::follow(const endpoint& target, std::string_view origin) {
-  if (!take(source_towards(target), basis::route, origin)) return false;
-  followed_ = target;
+bool own_address::adopt_route_to(const endpoint& target, std::string_view origin) {
+  if (!adopt(source_towards(target), chosen_by::route, origin)) return false;
+  route_destination_ = target;
   return true;
 }
 
-bool own_address::follow_members(const swim::protocol& machine, member_state in_state) {
+bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_state in_state) {
   bool found = false;
   int tries = 0;
-  machine.for_each_member([&](const swim::record_ptr& of, std::uint64_t, member_state state) {
+  protocol.for_each_member([&](const swim::record_ptr& record, std::uint64_t, member_state state) {
     if (state == member_state::suspect) state = member_state::alive;
     // A member on loopback or at our own address says nothing about how other hosts reach us.
-    const bool is_elsewhere = !of->address.is_loopback() && of->address.bytes != address_.bytes;
-    if (!found && state == in_state && is_elsewhere && tries++ < routes_tried_max) {
-      found = follow(of->address, "the route to the members");
+    const bool is_on_other_host =
+        !record->address.is_loopback() && record->address.bytes != address_.bytes;
+    if (!found && state == in_state && is_on_other_host && tries++ < routes_tried_max) {
+      found = adopt_route_to(record->address, "the route to the members");
     }
   });
   return found;
@@ -113,43 +116,47 @@ bool own_address::follow_members(const swim::protocol& machine, member_state in_
 
 /// Takes the source address of the default route, or else the address of the first interface. IPv4
 /// is preferred, because members that are bound to 0.0.0.0 can't reach IPv6. If the host has no
-/// address at all, ours stays as it is.
+/// address at all, our address stays unchanged.
 void own_address::guess() {
   // These addresses are reserved for documentation, so only a default route leads there.
   for (const char* outside : {"203.0.113.1:9", "[2001:db8::1]:9"}) {
-    if (take(source_towards(*endpoint::parse(outside)), basis::guess, "the default route")) return;
+    if (adopt(source_towards(*endpoint::parse(outside)), chosen_by::guess, "the default route"))
+      return;
   }
   auto found = first_interface(AF_INET);
   if (!found && !is_v4_only_) found = first_interface(AF_INET6);
-  take(found, basis::guess, "the first interface");
+  adopt(found, chosen_by::guess, "the first interface");
 }
 
-void own_address::note_seed(std::span<const endpoint> addresses, base::time_point now,
-                            bool is_remembered) {
-  if (basis_ == basis::fixed || now < next_seed_ || (is_remembered && seed_)) return;
-  // IPv4 comes first, as in guess().
+void own_address::remember_seed(std::span<const endpoint> addresses, base::time_point now,
+                                bool is_from_last_run) {
+  if (chosen_by_ == chosen_by::fixed || now < next_seed_change_ || (is_from_last_run && seed_))
+    return;
+  // Prefer IPv4, because members that are bound to 0.0.0.0 cannot reach an IPv6 address.
   std::vector<endpoint> ordered(addresses.begin(), addresses.end());
   std::stable_partition(ordered.begin(), ordered.end(), std::mem_fn(&endpoint::is_v4));
   for (const endpoint& each : ordered) {
     if (!source_towards(each)) continue;
     seed_ = each;
-    if (!is_remembered) next_seed_ = now + refresh_interval;
+    if (!is_from_last_run) next_seed_change_ = now + refresh_interval;
     next_refresh_ = now;
     return;
   }
 }
 
-bool own_address::refresh(const swim::protocol* machine, base::time_point now) {
-  if (basis_ == basis::fixed || now < next_refresh_) return false;
+bool own_address::refresh(const swim::protocol* protocol, base::time_point now) {
+  if (chosen_by_ == chosen_by::fixed || now < next_refresh_) return false;
   next_refresh_ = now + refresh_interval;
-  const bool is_joined = machine != nullptr && machine->connectivity() == connectivity::joined;
-  if (basis_ == basis::route && is_joined && source_towards(followed_) == address_) return false;
+  const bool is_joined = protocol != nullptr && protocol->connectivity() == connectivity::joined;
+  if (chosen_by_ == chosen_by::route && is_joined && source_towards(route_destination_) == address_)
+    return false;
   const bool is_valid = is_on_this_host();
-  if (basis_ == basis::host_name && is_valid) return false;
+  if (chosen_by_ == chosen_by::host_name && is_valid) return false;
   const endpoint before = address_;
-  const bool has_route = (machine != nullptr && follow_members(*machine, member_state::alive)) ||
-                         (seed_ && follow(*seed_, "the route to a seed")) ||
-                         (machine != nullptr && follow_members(*machine, member_state::failed));
+  const bool has_route =
+      (protocol != nullptr && adopt_route_to_members(*protocol, member_state::alive)) ||
+      (seed_ && adopt_route_to(*seed_, "the route to a seed")) ||
+      (protocol != nullptr && adopt_route_to_members(*protocol, member_state::failed));
   if (!has_route && !is_valid) guess();
   return address_ != before;
 }

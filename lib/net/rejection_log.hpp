@@ -1,5 +1,5 @@
-// Remembers the latest senders that we turned away because their configuration differs from ours,
-// so that an operator can find out why a process doesn't become a member.
+// Remembers the latest senders that we rejected because their configuration differs from ours, so
+// that an operator can find out why a process doesn't become a member.
 #pragma once
 
 #include <cstddef>
@@ -14,10 +14,11 @@ class rejection_log {
   static constexpr std::size_t entries_max = 32;
 
   /// Adds an entry. It replaces an earlier one with the same sender and reason, or the oldest one
-  /// if the log is full. `listens_there` is false if `address` is the source of a TCP connection;
-  /// its port is then arbitrary, and is not kept.
-  void add(std::error_code reason, endpoint address, bool listens_there, std::string name = {}) {
-    if (!listens_there) address.port = 0;
+  /// if the log is full. `is_listening_port` is false if `address` is the source of a TCP
+  /// connection; its port is then arbitrary, and is not kept.
+  void add(std::error_code reason, endpoint address, bool is_listening_port,
+           std::string name = {}) {
+    if (!is_listening_port) address.port = 0;
     rejection latest{reason, address, std::chrono::steady_clock::now(), std::move(name)};
     std::erase_if(entries_, [&latest](const rejection& each) {
       return each.address == latest.address && each.reason == latest.reason &&

@@ -18,14 +18,15 @@ namespace lifering::net {
 /// Remembers the destination and the first payload bytes of the datagrams that we sent last.
 class sent_datagrams {
  public:
-  /// How many datagrams are remembered. If an error comes later than that, it is ignored, and the
-  /// crash is noticed by the next probe.
+  /// How many datagrams are remembered. If an ICMP error refers to an older datagram, it is
+  /// ignored, and the crash is noticed by the next probe.
   static constexpr std::size_t capacity = 128;
 
   /// `header_size`: the bytes before the payload, which are the same in all our datagrams.
   explicit sent_datagrams(std::size_t header_size) : header_size_(header_size) {}
 
-  /// Whether the quote is long enough to be checked. RFC 792 allows quoting only the UDP header.
+  /// Whether the part of our datagram that an ICMP error quotes is long enough to be checked. RFC
+  /// 792 allows quoting only the UDP header.
   bool can_check(std::span<const std::uint8_t> quote) const {
     return quote.size() >= header_size_ + sizeof(entry::start);
   }
@@ -47,9 +48,9 @@ class sent_datagrams {
   };
 
   entry entry_for(const endpoint& to, std::span<const std::uint8_t> datagram) const {
-    entry made{to};
-    std::copy_n(datagram.subspan(header_size_).begin(), made.start.size(), made.start.begin());
-    return made;
+    entry result{to};
+    std::copy_n(datagram.subspan(header_size_).begin(), result.start.size(), result.start.begin());
+    return result;
   }
 
   const std::size_t header_size_;

@@ -27,7 +27,7 @@ class stream_set;
 /// "The handler" below is the set's stream_handler.
 class stream final : public connection_user, public std::enable_shared_from_this<stream> {
  public:
-  stream(stream_set& owner, swim::stream_id id, std::unique_ptr<connection> by,
+  stream(stream_set& set, swim::stream_id id, std::unique_ptr<connection> underlying,
          const endpoint& peer);
 
   swim::stream_id id() const noexcept { return id_; }
@@ -42,8 +42,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   /// Begins to read and write on an established connection.
   void start();
 
-  /// Makes the stream fail in a later turn of the event loop, so that the handler is not called
-  /// from within the caller.
+  /// Makes the stream fail in a later iteration of the event loop, so that the handler is not
+  /// called from within the caller.
   void fail_later(std::error_code error);
 
   /// Queues a frame. The stream fails if all streams together have too much queued.
@@ -71,35 +71,37 @@ class stream final : public connection_user, public std::enable_shared_from_this
   void abort();
 
  private:
-  enum class phase : std::uint8_t { connecting, open, over };
+  enum class phase : std::uint8_t { connecting, open, ended };
 
   void connected(std::error_code error) override;
   void read_completed(std::error_code error, std::size_t size) override;
   void deliver_frames(std::size_t size);
   void write_completed(std::error_code error, std::size_t size) override;
-  bool reserve(std::size_t bytes);
+  bool reserve_queue_space(std::size_t bytes);
   void send_queued();
   void finish_sending();
   void fail(std::error_code error);
   void end();
 
-  stream_set& owner_;
+  stream_set& set_;
   const swim::stream_id id_;
   const endpoint peer_;
   const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   phase phase_ = phase::connecting;
-  bool released_ = false;   // Closed or aborted: the handler isn't called any more.
-  bool finished_ = false;   // Our end of stream was sent.
-  bool peer_done_ = false;  // The peer's end of stream arrived.
+  bool is_released_ = false;       // Set by close() and abort(). The handler isn't called any more.
+  bool has_sent_eof_ = false;      // We have shut down our direction of the connection.
+  bool has_received_eof_ = false;  // The peer has shut down its direction.
   // The queue was full for one frame, so later frames must not be sent either.
-  bool overflowed_ = false;
-  bool is_answered_ = false;  // The peer has sent at least one byte.
+  bool has_overflowed_ = false;
+  bool has_received_data_ = false;  // The peer has sent at least one byte.
+  // Frames wait in `queued_` while the connection is writing those in `in_flight_`.
   std::vector<std::uint8_t> queued_;
   std::vector<std::uint8_t> in_flight_;
-  std::array<std::uint8_t, 2048> chunk_{};
+  std::array<std::uint8_t, 2048> read_buffer_{};
   wire::frame_reader reader_;
   wire::stream_handshake handshake_{!swim::is_accepted(id_)};
+  // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;
   std::size_t held_bytes_ = 0;
   bool closes_after_held_ = false;

@@ -8,10 +8,10 @@
 
 namespace lifering::net {
 
-stream_set::stream_set(io::executor executor, settings with, carrier& network,
+stream_set::stream_set(io::executor executor, settings limits, carrier& network,
                        pending_operations& pending, stream_handler& handler, counters& count)
     : executor_(std::move(executor)),
-      settings_(with),
+      settings_(limits),
       carrier_(network),
       pending_(pending),
       handler_(handler),
@@ -38,10 +38,10 @@ stream& stream_set::open(swim::stream_id id, const endpoint& to, base::duration 
 }
 
 void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) {
-  const auto source = source_of(from);
+  const auto source = host_of(from);
   const std::size_t max = settings_.streams_max;
-  const bool is_full = accepted_ >= max * 3 / 4 || streams_.size() >= max;
-  if (is_full || (accepted_ >= max * 5 / 8 && !handler_.has_member_at(source))) {
+  const bool is_full = accepted_count_ >= max * 3 / 4 || streams_.size() >= max;
+  if (is_full || (accepted_count_ >= max * 5 / 8 && !handler_.has_member_at(source))) {
     ++count_.streams_refused_limit;
     return;
   }
@@ -51,10 +51,10 @@ void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) 
     return;
   }
   ++accepted_from_[source];
-  const auto id = swim::stream_id{swim::accepted_stream_bit | ++next_accepted_};
+  const auto id = swim::stream_id{swim::accepted_stream_bit | ++last_accepted_id_};
   const auto added = std::make_shared<stream>(*this, id, std::move(made), from);
   streams_.emplace(id, added);
-  ++accepted_;
+  ++accepted_count_;
   ++count_.streams_accepted;
   added->set_deadline(settings_.accepted_deadline);
   handler_.stream_accepted(id, from);
@@ -68,8 +68,8 @@ std::shared_ptr<stream> stream_set::find(swim::stream_id id) const {
 }
 
 void stream_set::accepted_ended(const endpoint& from) {
-  --accepted_;
-  const auto known = accepted_from_.find(source_of(from));
+  --accepted_count_;
+  const auto known = accepted_from_.find(host_of(from));
   LIFERING_CHECK(known != accepted_from_.end());
   if (--known->second == 0) accepted_from_.erase(known);
 }

@@ -24,15 +24,16 @@ class stream_handler {
   virtual void stream_opened(swim::stream_id id) = 0;
   virtual void stream_accepted(swim::stream_id id, const endpoint& from) = 0;
   /// The size limit for the next frame of this stream.
-  virtual std::size_t frame_max(stream& on) = 0;
-  virtual void frame_received(stream& on, wire::bytes_view frame) = 0;
+  virtual std::size_t frame_max(stream& peer_stream) = 0;
+  virtual void frame_received(stream& peer_stream, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
-  virtual void frame_refused(stream& on, wire::decode_error error, wire::bytes_view bytes) = 0;
-  /// A refused connection is errc::unreachable, and one without a route
-  /// std::errc::host_unreachable.
+  virtual void frame_refused(stream& peer_stream, wire::decode_error error,
+                             wire::bytes_view bytes) = 0;
+  /// The stream has ended. The error is errc::unreachable if the connection was refused, and
+  /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
-  /// Whether any member runs on this host, which is given as the result of source_of(). The set
-  /// asks only when it is nearly full.
+  /// Whether any member runs on this host, which is given as the result of host_of(). The set calls
+  /// this only when it is nearly full.
   virtual bool has_member_at(const endpoint& source) = 0;
   /// Called after each batch of the callbacks above.
   virtual void batch_ended() = 0;
@@ -48,12 +49,12 @@ class stream_set {
   static constexpr std::size_t queued_max = std::size_t{64} << 20;
 
   struct settings {
-    std::size_t streams_max = 0;         ///< Streams open at once.
-    std::size_t per_source_max = 0;      ///< Accepted streams from one source at once.
+    std::size_t streams_max = 0;         ///< The most streams that may be open at once.
+    std::size_t per_source_max = 0;      ///< The most open incoming streams from one host.
     base::duration accepted_deadline{};  ///< How long an accepted stream may stay open.
   };
 
-  stream_set(io::executor executor, settings with, carrier& network, pending_operations& pending,
+  stream_set(io::executor executor, settings limits, carrier& network, pending_operations& pending,
              stream_handler& handler, counters& count);
 
   /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
@@ -70,7 +71,7 @@ class stream_set {
   /// Aborts all streams.
   void stop();
 
-  /// Whether this host, given as the result of source_of(), has an open stream to us.
+  /// Whether this host, given as the result of host_of(), has an open stream to us.
   bool has_accepted_from(const endpoint& source) const { return accepted_from_.contains(source); }
 
   /// The number of streams, including those that we have closed but the peer has not.
@@ -91,10 +92,10 @@ class stream_set {
   stream_handler& handler_;
   counters& count_;
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;
-  std::size_t accepted_ = 0;
-  std::map<endpoint, std::size_t> accepted_from_;  // Open accepted streams by source.
+  std::size_t accepted_count_ = 0;
+  std::map<endpoint, std::size_t> accepted_from_;  // The open incoming streams of each host.
   std::size_t queued_ = 0;
-  std::uint64_t next_accepted_ = 0;
+  std::uint64_t last_accepted_id_ = 0;
 };
 
 }  // namespace lifering::net

@@ -18,7 +18,7 @@ namespace lifering::net {
 namespace {
 
 // We handle at most this many arrivals at once, so that a flood can't delay timers and streams.
-constexpr std::size_t arrivals_per_turn = 64;
+constexpr std::size_t arrival_batch_size = 64;
 constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
 constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
 
@@ -62,12 +62,12 @@ class transport_inbox final : public transport::listener,
 
   std::optional<arrival> take(counters& count) {
     const base::unique_lock lock(mutex_);
-    count.dropped_no_room += std::exchange(overflow_, 0);
+    count.dropped_no_room += std::exchange(dropped_count_, 0);
     needs_wake_ = waiting_.empty();
     if (needs_wake_) return std::nullopt;
     arrival first = std::move(waiting_.front());
     waiting_.pop_front();
-    usage_of(first) -= cost_of(first);
+    used_quota_for(first) -= cost_of(first);
     return first;
   }
 
@@ -79,8 +79,10 @@ class transport_inbox final : public transport::listener,
   }
 
  private:
-  std::size_t& usage_of(const arrival& item) LIFERING_REQUIRES(mutex_) {
-    return item.stream ? streams_ : bytes_;
+  /// The inbox has two limits: one for the number of streams, and one for the bytes of all other
+  /// arrivals.
+  std::size_t& used_quota_for(const arrival& item) LIFERING_REQUIRES(mutex_) {
+    return item.stream ? queued_streams_ : queued_bytes_;
   }
   static std::size_t cost_of(const arrival& item) {
     return item.stream ? 1 : sizeof item + item.bytes.size();
@@ -89,11 +91,12 @@ class transport_inbox final : public transport::listener,
   void put(arrival item) {
     base::unique_lock lock(mutex_);
     if (!executor_) return;
-    if (usage_of(item) + cost_of(item) > (item.stream ? inbox_streams_max : inbox_bytes_max)) {
-      ++overflow_;
+    if (used_quota_for(item) + cost_of(item) >
+        (item.stream ? inbox_streams_max : inbox_bytes_max)) {
+      ++dropped_count_;
       return;
     }
-    usage_of(item) += cost_of(item);
+    used_quota_for(item) += cost_of(item);
     waiting_.push_back(std::move(item));
     if (!std::exchange(needs_wake_, false)) return;
     lock.unlock();
@@ -104,15 +107,15 @@ class transport_inbox final : public transport::listener,
   base::mutex mutex_;
   std::optional<io::executor> executor_;  // Empty once closed. Changed under the mutex.
   std::deque<arrival> waiting_ LIFERING_GUARDED_BY(mutex_);
-  std::size_t bytes_ LIFERING_GUARDED_BY(mutex_) = 0;
-  std::size_t streams_ LIFERING_GUARDED_BY(mutex_) = 0;
-  std::size_t overflow_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t queued_bytes_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t queued_streams_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t dropped_count_ LIFERING_GUARDED_BY(mutex_) = 0;
   bool needs_wake_ LIFERING_GUARDED_BY(mutex_) = false;
 };
 
 /// The buffer of one read or write. The completion function owns it, so it stays valid even if the
 /// transport uses it after the stream has been closed.
-struct transfer {
+struct transfer_buffer {
   std::vector<std::uint8_t> bytes;
   std::atomic<bool> is_done = false;
 };
@@ -127,10 +130,10 @@ bool is_asio_eof(const std::error_code& error) {
 
 class transport_connection final : public connection {
  public:
-  transport_connection(std::shared_ptr<transport_inbox> inbox, std::shared_ptr<transport> given,
+  transport_connection(std::shared_ptr<transport_inbox> inbox, std::shared_ptr<transport> custom,
                        const endpoint& peer, std::shared_ptr<transport_stream> accepted = nullptr)
       : inbox_(std::move(inbox)),
-        transport_(std::move(given)),
+        transport_(std::move(custom)),
         peer_(peer),
         stream_(std::move(accepted)) {}
   ~transport_connection() override { close(); }
@@ -142,10 +145,11 @@ class transport_connection final : public connection {
       if (is_done->exchange(true)) return;
       if (!error && !made) error = asio::error::connection_refused;
       inbox->post([this, weak, error, made = std::move(made)] {
-        const auto held = weak.lock();  // While the user is alive, so is `this`, which it owns.
-        if (held && !is_closed_) {
+        // The user owns this connection, so `this` is valid if the user is.
+        const auto live_user = weak.lock();
+        if (live_user && !is_closed_) {
           stream_ = made;
-          held->connected(error);
+          live_user->connected(error);
         } else if (made) {
           made->close();
         }
@@ -155,25 +159,25 @@ class transport_connection final : public connection {
   }
 
   void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) override {
-    const auto buffer = std::make_shared<transfer>();
+    const auto buffer = std::make_shared<transfer_buffer>();
     buffer->bytes.resize(into.size());
     auto done = [weak = std::weak_ptr(user), buffer, into](std::error_code error,
                                                            std::size_t size) {
-      const auto held = weak.lock();
-      if (!held) return;
+      const auto live_user = weak.lock();
+      if (!live_user) return;
       LIFERING_CHECK(size <= into.size());
       std::copy_n(buffer->bytes.begin(), size, into.begin());
       const bool is_end = (!error && size == 0) || is_asio_eof(error);
-      held->read_completed(is_end ? asio::error::eof : error, size);
+      live_user->read_completed(is_end ? asio::error::eof : error, size);
     };
     stream_->async_read_some(buffer->bytes, once_on_strand(buffer, std::move(done)));
   }
 
   void write(std::span<const std::uint8_t> bytes, std::shared_ptr<connection_user> user) override {
-    const auto buffer = std::make_shared<transfer>();
+    const auto buffer = std::make_shared<transfer_buffer>();
     buffer->bytes.assign(bytes.begin(), bytes.end());
     auto done = [weak = std::weak_ptr(user)](std::error_code error, std::size_t size) {
-      if (const auto held = weak.lock()) held->write_completed(error, size);
+      if (const auto live_user = weak.lock()) live_user->write_completed(error, size);
     };
     stream_->async_write(buffer->bytes, once_on_strand(buffer, std::move(done)));
   }
@@ -188,7 +192,9 @@ class transport_connection final : public connection {
  private:
   using completion = transport_stream::completion;
 
-  completion once_on_strand(const std::shared_ptr<transfer>& buffer, completion done) const {
+  /// Wraps `done` so that it runs on the strand, and only once even if the transport calls it
+  /// twice.
+  completion once_on_strand(const std::shared_ptr<transfer_buffer>& buffer, completion done) const {
     return
         [inbox = inbox_, buffer, done = std::move(done)](std::error_code error, std::size_t size) {
           if (!buffer->is_done.exchange(true))
@@ -205,12 +211,12 @@ class transport_connection final : public connection {
 
 class transport_carrier final : public carrier, private datagram_port {
  public:
-  transport_carrier(std::shared_ptr<transport> given, settings with)
-      : transport_(std::move(given)),
-        with_(std::move(with)),
-        inbox_(std::make_shared<transport_inbox>(with_.executor, [this] {
+  transport_carrier(std::shared_ptr<transport> custom, settings with)
+      : transport_(std::move(custom)),
+        settings_(std::move(with)),
+        inbox_(std::make_shared<transport_inbox>(settings_.executor, [this] {
           receive_pending();
-          if (with_.datagrams != nullptr) with_.datagrams->batch_ended();
+          if (settings_.datagrams != nullptr) settings_.datagrams->batch_ended();
         })) {}
   ~transport_carrier() override { close(); }
 
@@ -245,11 +251,11 @@ class transport_carrier final : public carrier, private datagram_port {
     if (!is_open_) return;
     needs_flush_ = true;
     if (const auto error = transport_->send(to, bytes)) {
-      ++with_.count.send_errors;
-      if (is_local_fault(error)) with_.datagrams->datagram_failed(to, error);
+      ++settings_.count.send_errors;
+      if (is_local_error(error)) settings_.datagrams->datagram_failed(to, error);
     } else {
-      ++with_.count.datagrams_sent;
-      with_.count.bytes_sent += bytes.size();
+      ++settings_.count.datagrams_sent;
+      settings_.count.bytes_sent += bytes.size();
     }
   }
 
@@ -258,8 +264,8 @@ class transport_carrier final : public carrier, private datagram_port {
   }
 
   void receive_pending() override {
-    for (std::size_t i = 0; i < arrivals_per_turn; ++i) {
-      const auto next = inbox_->take(with_.count);
+    for (std::size_t i = 0; i < arrival_batch_size; ++i) {
+      const auto next = inbox_->take(settings_.count);
       if (!next) return;
       deliver(*next);
     }
@@ -270,24 +276,24 @@ class transport_carrier final : public carrier, private datagram_port {
     if (item.stream) {
       auto made =
           std::make_unique<transport_connection>(inbox_, transport_, item.peer, item.stream);
-      return with_.accepted(std::move(made), item.peer);
+      return settings_.accepted(std::move(made), item.peer);
     }
-    if (with_.datagrams == nullptr) return;
+    if (settings_.datagrams == nullptr) return;
     if (item.is_refusal) {
-      ++with_.count.refused;
-      return with_.datagrams->datagram_refused(item.peer, std::nullopt);
+      ++settings_.count.refused;
+      return settings_.datagrams->datagram_refused(item.peer, std::nullopt);
     }
-    ++with_.count.datagrams_received;
-    with_.count.bytes_received += item.bytes.size();
-    if (item.bytes.size() > with_.datagram_max) {
-      ++with_.count.dropped_too_large;
+    ++settings_.count.datagrams_received;
+    settings_.count.bytes_received += item.bytes.size();
+    if (item.bytes.size() > settings_.datagram_max) {
+      ++settings_.count.dropped_too_large;
     } else {
-      with_.datagrams->datagram_received(item.peer, item.bytes);
+      settings_.datagrams->datagram_received(item.peer, item.bytes);
     }
   }
 
   const std::shared_ptr<transport> transport_;
-  settings with_;
+  settings settings_;
   const std::shared_ptr<transport_inbox> inbox_;
   endpoint local_;
   bool is_open_ = false;
@@ -296,9 +302,9 @@ class transport_carrier final : public carrier, private datagram_port {
 
 }  // namespace
 
-std::optional<problem> open_transport(std::shared_ptr<transport> given, const endpoint& bind,
+std::optional<problem> open_transport(std::shared_ptr<transport> custom, const endpoint& bind,
                                       carrier::settings with, std::unique_ptr<carrier>& out) {
-  auto made = std::make_unique<transport_carrier>(std::move(given), std::move(with));
+  auto made = std::make_unique<transport_carrier>(std::move(custom), std::move(with));
   if (auto found = made->open(bind)) return found;
   out = std::move(made);
   return std::nullopt;

@@ -1,4 +1,4 @@
-# Packets to bytes and back. Nothing else of lifering sees Protobuf.
+# Encodes and decodes packets. No other part of lifering uses Protobuf.
 
 set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/wire)
 set(messages)

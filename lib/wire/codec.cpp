@@ -24,18 +24,19 @@ struct reusable_message {
   /// Clears the message. After an unusually large packet it also frees the memory, so that a peer
   /// can't make us keep a lot of it.
   void clear() {
-    constexpr std::size_t kept_size_max = 1500;
-    constexpr int kept_items_max = 64;
+    constexpr std::size_t reused_size_max = 1500;
+    constexpr int reused_items_max = 64;
     const int items = message.updates_size() + message.broadcasts_size();
     const bool has_rows = message.has_view_rows() || message.has_view_delta();
-    if (encoded_size > kept_size_max || items > kept_items_max || has_rows) message = pb::Packet();
+    if (encoded_size > reused_size_max || items > reused_items_max || has_rows)
+      message = pb::Packet();
     message.Clear();
   }
 };
 
 /// Whether the handshake numbers are of the right kind: odd on a stream, even in a datagram. Every
 /// encrypted frame has such a number, so an attacker can't replay a recorded frame as a datagram.
-bool suits(const handshake_numbers& numbers, bool is_stream) {
+bool has_right_parity(const handshake_numbers& numbers, bool is_stream) {
   return (numbers.challenge == 0 || challenger::is_for_stream(numbers.challenge) == is_stream) &&
          (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
 }
@@ -53,13 +54,13 @@ std::size_t codec::overhead() const {
 }
 
 void codec::encode(const swim::packet& from, std::vector<std::uint8_t>& out,
-                   const handshake_numbers& with) {
-  write(from, with, vouchers_size_max, std::nullopt, out);
+                   const handshake_numbers& handshake) {
+  write(from, handshake, vouchers_size_max, std::nullopt, out);
 }
 
 void codec::encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
-                         const handshake_numbers& with) {
-  write(from, with, packet_max, std::nullopt, out);
+                         const handshake_numbers& handshake) {
+  write(from, handshake, packet_max, std::nullopt, out);
 }
 
 bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
@@ -72,37 +73,38 @@ bool codec::encode_trimmed(const swim::packet& from, std::size_t size_max,
   };
   if (fits(from)) return true;
   if (std::holds_alternative<std::monostate>(from.body)) return false;
-  swim::packet bare;
-  bare.from = from.from;
-  bare.body = from.body;
-  return fits(bare);
+  swim::packet without_gossip;
+  without_gossip.from = from.from;
+  without_gossip.body = from.body;
+  return fits(without_gossip);
 }
 
-bool codec::encode_within(const swim::packet& from, const handshake_numbers& with, std::size_t size,
-                          std::vector<std::uint8_t>& out) {
-  return write(from, with, vouchers_size_max, size, out);
+bool codec::encode_within(const swim::packet& from, const handshake_numbers& handshake,
+                          std::size_t size, std::vector<std::uint8_t>& out) {
+  return write(from, handshake, vouchers_size_max, size, out);
 }
 
-bool codec::write(const swim::packet& from, const handshake_numbers& with, std::size_t vouchers_max,
-                  std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out) {
+bool codec::write(const swim::packet& from, const handshake_numbers& handshake,
+                  std::size_t vouchers_max, std::optional<std::size_t> padded_size,
+                  std::vector<std::uint8_t>& out) {
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const bool encrypted = keys && keys->encrypts();
   const base::scratch<reusable_message> reused;
   auto& [message, body_size] = *reused;
   write_body(from, message);
-  message.mutable_sender()->set_challenge(with.challenge);
-  message.mutable_sender()->set_echo(with.echo);
+  message.mutable_sender()->set_challenge(handshake.challenge);
+  message.mutable_sender()->set_echo(handshake.echo);
   if (encrypted) {
     message.mutable_sender()->set_counter(++packets_encrypted_);
-    write_vouchers(from, guard_, vouchers_max, message);
+    write_vouchers(from, replay_guard_, vouchers_max, message);
   }
   body_size = message.ByteSizeLong();
 
   const std::size_t header_size = envelope_prefix_size + cluster_id_.size();
-  const std::size_t around_body = encrypted ? encryption_size : 0;
+  const std::size_t encryption_bytes = encrypted ? encryption_size : 0;
   if (padded_size) {
     constexpr std::size_t padding_max = 16'384;
-    const std::size_t needed = header_size + around_body + body_size;
+    const std::size_t needed = header_size + encryption_bytes + body_size;
     if (needed > *padded_size) return false;
     const std::size_t spare = std::max(*padded_size - needed, padding_slack) - padding_slack;
     message.mutable_padding()->resize(std::min(spare, padding_max));
@@ -110,7 +112,7 @@ bool codec::write(const swim::packet& from, const handshake_numbers& with, std::
   }
 
   const std::size_t begin = out.size();
-  const std::size_t payload_size = around_body + body_size;
+  const std::size_t payload_size = encryption_bytes + body_size;
   out.reserve(begin + header_size + payload_size);
   append_header(cluster_id_, encrypted, payload_size, out);
   out.resize(out.size() + payload_size);
@@ -123,20 +125,20 @@ bool codec::write(const swim::packet& from, const handshake_numbers& with, std::
 }
 
 decode_error codec::read(bytes_view from, swim::packet& to) {
-  envelope parts;
-  if (const auto error = read_envelope(from, parts); error != decode_error::none) return error;
-  if (parts.cluster_id != cluster_id_) return decode_error::wrong_cluster;
-  last_ = {};
+  envelope outer;
+  if (const auto error = read_envelope(from, outer); error != decode_error::none) return error;
+  if (outer.cluster_id != cluster_id_) return decode_error::wrong_cluster;
+  last_receipt_ = {};
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const base::scratch<base::byte_buffer> decrypted;
-  if (!parts.encrypted && keys && keys->mode() == encryption_mode::require)
+  if (!outer.encrypted && keys && keys->mode() == encryption_mode::require)
     return decode_error::not_encrypted;
-  if (parts.encrypted &&
-      !(keys && decrypt_payload(*keys, parts.header, parts.payload, decrypted->bytes))) {
+  if (outer.encrypted &&
+      !(keys && decrypt_payload(*keys, outer.header, outer.payload, decrypted->bytes))) {
     return decode_error::cannot_decrypt;
   }
 
-  const bytes_view body = parts.encrypted ? decrypted->bytes : parts.payload;
+  const bytes_view body = outer.encrypted ? decrypted->bytes : outer.payload;
   const base::scratch<reusable_message> reused;
   reused->encoded_size = body.size();
   auto& message = reused->message;
@@ -144,51 +146,53 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
     return decode_error::malformed_body;
   }
   if (const auto error = read_body(message, to); error != decode_error::none) return error;
-  last_.handshake = {message.sender().challenge(), message.sender().echo()};
-  if (!parts.encrypted) return decode_error::none;
+  last_receipt_.handshake = {message.sender().challenge(), message.sender().echo()};
+  if (!outer.encrypted) return decode_error::none;
 
-  last_.encrypted = true;
-  last_.verified = guard_.is_verified(to.from.name, to.from.epoch);
-  last_.number = message.sender().counter();
+  last_receipt_.encrypted = true;
+  last_receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
+  last_receipt_.number = message.sender().counter();
   // A large frame can have thousands of vouchers; we don't keep that much memory.
-  constexpr std::size_t vouchers_kept = 32;
-  if (last_vouchers_.capacity() > vouchers_kept) last_vouchers_ = std::vector<std::uint64_t>();
-  const int count = std::min(message.heard_size(), static_cast<int>(items_max));
-  last_vouchers_.assign(message.heard().begin(), message.heard().begin() + count);
+  constexpr std::size_t reused_capacity_max = 32;
+  if (last_vouchers_.capacity() > reused_capacity_max)
+    last_vouchers_ = std::vector<std::uint64_t>();
+  const int count = std::min(message.vouchers_size(), static_cast<int>(items_max));
+  last_vouchers_.assign(message.vouchers().begin(), message.vouchers().begin() + count);
   return decode_error::none;
 }
 
 decode_error codec::decode(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_.encrypted) return error;
-  const bool is_new =
-      suits(last_.handshake, false) && guard_.accept(to.from.name, to.from.epoch, last_.number);
+  if (error != decode_error::none || !last_receipt_.encrypted) return error;
+  const bool is_new = has_right_parity(last_receipt_.handshake, false) &&
+                      replay_guard_.accept(to.from.name, to.from.epoch, last_receipt_.number);
   return is_new ? decode_error::none : decode_error::repeated;
 }
 
 decode_error codec::decode_frame(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_.encrypted) return error;
-  return suits(last_.handshake, true) ? decode_error::none : decode_error::repeated;
+  if (error != decode_error::none || !last_receipt_.encrypted) return error;
+  return has_right_parity(last_receipt_.handshake, true) ? decode_error::none
+                                                         : decode_error::repeated;
 }
 
-void codec::mark_verified(const swim::sender& of) {
-  LIFERING_CHECK(last_.encrypted);
-  guard_.mark_verified(of.name, of.epoch, last_.number);
-  last_.verified = true;
+void codec::mark_verified(const swim::sender& sender) {
+  LIFERING_CHECK(last_receipt_.encrypted);
+  replay_guard_.mark_verified(sender.name, sender.epoch, last_receipt_.number);
+  last_receipt_.verified = true;
 }
 
 void codec::accept_vouchers(const swim::packet& decoded) {
-  LIFERING_CHECK(last_.encrypted && last_.verified);
-  wire::accept_vouchers(decoded, last_vouchers_, guard_);
+  LIFERING_CHECK(last_receipt_.encrypted && last_receipt_.verified);
+  wire::accept_vouchers(decoded, last_vouchers_, replay_guard_);
 }
 
 std::string codec::explain(decode_error error, bytes_view bytes) const {
-  envelope parts;
+  envelope outer;
   switch (error) {
     case decode_error::wrong_cluster:
-      LIFERING_CHECK(read_envelope(bytes, parts) == decode_error::none);
-      return "it belongs to another cluster, " + base::quoted(parts.cluster_id) + "; ours is " +
+      LIFERING_CHECK(read_envelope(bytes, outer) == decode_error::none);
+      return "it belongs to another cluster, " + base::quoted(outer.cluster_id) + "; ours is " +
              base::quoted(cluster_id_);
     case decode_error::wrong_version:
       return describe_versions(bytes);

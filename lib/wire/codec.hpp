@@ -20,8 +20,7 @@
 namespace lifering::wire {
 
 /// The two fields of a packet that belong to the handshake, by which a sender proves that its
-/// packets are not a recording (encryption/handshake.hpp). The value 0 means that the field is
-/// absent.
+/// packets are not replayed (encryption/handshake.hpp). The value 0 means that the field is absent.
 struct handshake_numbers {
   std::uint64_t challenge = 0;  ///< An unguessable number that the receiver is to echo.
   std::uint64_t echo = 0;       ///< A challenge of the receiver that we send back.
@@ -32,7 +31,7 @@ struct handshake_numbers {
 /// How many bytes the two handshake numbers add to a packet.
 inline constexpr std::size_t handshake_size_max = 18;
 
-/// What decoding has found out about a packet, apart from its content.
+/// The security properties of a received packet, which the codec finds while decoding it.
 struct receipt {
   bool encrypted = false;
   /// The packet is encrypted, and its sender has passed the handshake or has been vouched for.
@@ -42,7 +41,7 @@ struct receipt {
 };
 
 /// Encodes and decodes for one member of one cluster. Encrypted packets are numbered here, so all
-/// packets of an instance must go through one codec. Not thread-safe, except that the keyring may
+/// packets of a member must go through one codec. Not thread-safe, except that the keyring may
 /// change from any thread at any time.
 class codec {
  public:
@@ -64,18 +63,19 @@ class codec {
   /// Appends a datagram to `out`. The packet must keep the limits of swim/values/message.hpp and
   /// limits.hpp.
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
-              const handshake_numbers& with = {});
+              const handshake_numbers& handshake = {});
 
   /// Appends a frame for a stream. Unlike a datagram, a frame carries vouchers for all its records.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
-                    const handshake_numbers& with = {});
+                    const handshake_numbers& handshake = {});
 
   /// Appends a datagram that is padded to between `size - padding_slack` and `size` bytes; at most
   /// 16 KiB of padding is added. If the packet needs more than `size` bytes, appends nothing and
   /// returns false.
-  bool encode_within(const swim::packet& from, const handshake_numbers& with, std::size_t size,
+  bool encode_within(const swim::packet& from, const handshake_numbers& handshake, std::size_t size,
                      std::vector<std::uint8_t>& out);
-  static constexpr std::size_t padding_slack = 5;  // Protobuf's tag and length for the padding.
+  // The bytes of Protobuf's tag and length for the padding field.
+  static constexpr std::size_t padding_slack = 5;
 
   /// Appends a datagram of at most `size_max` bytes. If the packet is too large, its piggybacked
   /// updates and broadcasts are left out. If it is still too large, or nothing remains of it,
@@ -93,18 +93,18 @@ class codec {
   decode_error decode_frame(bytes_view from, swim::packet& to);
 
   /// Describes the packet that was decoded last.
-  const receipt& last_receipt() const noexcept { return last_; }
+  const receipt& last_receipt() const noexcept { return last_receipt_; }
 
   /// Records that the sender of the packet that was decoded last has passed the handshake. From now
   /// on, packets that it sent before that one are refused as replays.
-  void mark_verified(const swim::sender& of);
+  void mark_verified(const swim::sender& sender);
 
   /// Treats the members for which the last decoded packet has vouchers as if they had passed the
   /// handshake (encryption/vouchers.hpp). The sender of that packet must be verified.
   void accept_vouchers(const swim::packet& decoded);
 
   bool is_verified(std::string_view name, std::uint64_t epoch) const {
-    return guard_.is_verified(name, epoch);
+    return replay_guard_.is_verified(name, epoch);
   }
 
   /// If `error` means that the sender of `bytes` is configured differently from us, returns text
@@ -116,15 +116,15 @@ class codec {
   std::string describe_keys() const;
 
  private:
-  bool write(const swim::packet& from, const handshake_numbers& with, std::size_t vouchers_max,
+  bool write(const swim::packet& from, const handshake_numbers& handshake, std::size_t vouchers_max,
              std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out);
   decode_error read(bytes_view from, swim::packet& to);
 
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;
-  replay_guard guard_{instances_max};
+  replay_guard replay_guard_{senders_max};
   std::uint64_t packets_encrypted_ = 0;
-  receipt last_;
+  receipt last_receipt_;
   std::vector<std::uint64_t> last_vouchers_;
 };
 

@@ -9,7 +9,7 @@ enum class decode_error : std::uint8_t {
   none,
   truncated,       ///< Shorter than its envelope says.
   trailing_bytes,  ///< Longer than its envelope says.
-  not_ours,        ///< No lifering packet at all.
+  not_ours,        ///< Not a lifering packet.
   wrong_version,   ///< Of a protocol version that this build can't read.
   wrong_cluster,
   malformed_body,  ///< Protobuf could not parse it.

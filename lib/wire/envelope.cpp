@@ -13,13 +13,13 @@ namespace {
 constexpr std::array<std::uint8_t, 2> magic{'l', 'r'};
 constexpr std::uint8_t encrypted_flag = 1;
 
-constexpr std::size_t version_at = 2;
-constexpr std::size_t oldest_reader_at = 3;
-constexpr std::size_t flags_at = 4;
-constexpr std::size_t id_size_at = 5;
-constexpr std::size_t payload_size_at = 6;
+constexpr std::size_t version_offset = 2;
+constexpr std::size_t oldest_reader_offset = 3;
+constexpr std::size_t flags_offset = 4;
+constexpr std::size_t id_size_offset = 5;
+constexpr std::size_t payload_size_offset = 6;
 
-static_assert(payload_size_at + 4 == envelope_prefix_size);
+static_assert(payload_size_offset + 4 == envelope_prefix_size);
 static_assert(packet_max < (std::uint64_t{1} << 32));
 
 }  // namespace
@@ -30,17 +30,17 @@ decode_error read_prefix(bytes_view bytes, std::size_t& total_size) noexcept {
   }
   if (bytes.size() < envelope_prefix_size) return decode_error::truncated;
   // Check the version first, because a later version may use the other fields differently.
-  const std::uint8_t version = bytes[version_at];
-  const std::uint8_t reader = bytes[oldest_reader_at];
+  const std::uint8_t version = bytes[version_offset];
+  const std::uint8_t reader = bytes[oldest_reader_offset];
   const bool is_readable =
       version >= oldest_version && reader != 0 && reader <= version && reader <= protocol_version;
   if (!is_readable) return decode_error::wrong_version;
-  if ((bytes[flags_at] & ~encrypted_flag) != 0) return decode_error::bad_field;
-  const std::size_t id_size = bytes[id_size_at];
+  if ((bytes[flags_offset] & ~encrypted_flag) != 0) return decode_error::bad_field;
+  const std::size_t id_size = bytes[id_size_offset];
   if (id_size == 0) return decode_error::bad_field;
   if (id_size > swim::cluster_id_max) return decode_error::over_limit;
   const auto payload_size =
-      static_cast<std::size_t>(base::read_big_endian(bytes.subspan(payload_size_at, 4)));
+      static_cast<std::size_t>(base::read_big_endian(bytes.subspan(payload_size_offset, 4)));
   if (payload_size > packet_max) return decode_error::over_limit;
   total_size = envelope_prefix_size + id_size + payload_size;
   return decode_error::none;
@@ -51,9 +51,9 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
   if (const auto error = read_prefix(bytes, total_size); error != decode_error::none) return error;
   if (bytes.size() < total_size) return decode_error::truncated;
   if (bytes.size() > total_size) return decode_error::trailing_bytes;
-  const std::size_t id_size = bytes[id_size_at];
+  const std::size_t id_size = bytes[id_size_offset];
   const auto id = bytes.subspan(envelope_prefix_size, id_size);
-  out.encrypted = (bytes[flags_at] & encrypted_flag) != 0;
+  out.encrypted = (bytes[flags_offset] & encrypted_flag) != 0;
   out.cluster_id = {reinterpret_cast<const char*>(id.data()), id.size()};
   out.header = bytes.first(envelope_prefix_size + id_size);
   out.payload = bytes.subspan(envelope_prefix_size + id_size);
@@ -62,8 +62,8 @@ decode_error read_envelope(bytes_view bytes, envelope& out) noexcept {
 
 std::string describe_versions(bytes_view bytes) {
   LIFERING_CHECK(bytes.size() >= envelope_prefix_size);
-  return "it speaks protocol version " + std::to_string(bytes[version_at]) +
-         " (readable from version " + std::to_string(bytes[oldest_reader_at]) +
+  return "it speaks protocol version " + std::to_string(bytes[version_offset]) +
+         " (readable from version " + std::to_string(bytes[oldest_reader_offset]) +
          " on); we speak version " + std::to_string(protocol_version) + " and read none before " +
          std::to_string(oldest_version);
 }

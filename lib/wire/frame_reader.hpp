@@ -41,7 +41,7 @@ class frame_reader {
 
  private:
   std::vector<std::uint8_t> buffer_;
-  std::size_t begin_ = 0;  // The bytes before this offset were handed out.
+  std::size_t begin_ = 0;  // next() has already returned the bytes before this offset.
   decode_error error_ = decode_error::none;
   std::array<std::uint8_t, envelope_prefix_size> refused_{};
 };

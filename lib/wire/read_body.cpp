@@ -1,4 +1,5 @@
-// Protobuf messages to packets. The input is untrusted: every limit and value is checked here.
+// Converts Protobuf messages to packets. The input is untrusted, so every limit and value is
+// checked here.
 #include <algorithm>
 #include <bit>
 #include <utility>
@@ -20,27 +21,27 @@ class body_reader {
                       from.view_delta().rows_size();
     if (std::cmp_greater(items, items_max)) return decode_error::over_limit;
     read(from.sender(), packet_.from);
-    read_one_of(from);
+    read_body_variant(from);
     read_list(from.updates(), packet_.updates);
     read_list(from.broadcasts(), packet_.broadcasts);
     return error_;
   }
 
  private:
-  void note(decode_error found) {
+  void record_error(decode_error found) {
     if (error_ == decode_error::none) error_ = found;
   }
 
-  void require(bool is_possible) {
-    if (!is_possible) note(decode_error::bad_field);
+  void require(bool is_valid) {
+    if (!is_valid) record_error(decode_error::bad_field);
   }
 
-  void limit(auto size, std::size_t max) {
-    if (std::cmp_greater(size, max)) note(decode_error::over_limit);
+  void require_at_most(auto size, std::size_t max) {
+    if (std::cmp_greater(size, max)) record_error(decode_error::over_limit);
   }
 
   std::string_view text(std::string_view from, std::size_t size_max = swim::name_max) {
-    limit(from.size(), size_max);
+    require_at_most(from.size(), size_max);
     return from.substr(0, size_max);
   }
 
@@ -58,7 +59,7 @@ class body_reader {
     }
   }
 
-  void read_one_of(const pb::Packet& from) {
+  void read_body_variant(const pb::Packet& from) {
     // The memory of a ping's target name is reused, which saves an allocation per packet.
     swim::body& body = packet_.body;
     if (auto* ping = std::get_if<swim::ping>(&body)) packet_.spare = std::move(ping->target);
@@ -88,8 +89,8 @@ class body_reader {
   void read_if(bool is_present, const auto& from) {
     if (!is_present) return;
     require(!std::exchange(has_body_, true));
-    Body* const held = std::get_if<Body>(&packet_.body);
-    read(from, held != nullptr ? *held : packet_.body.emplace<Body>());
+    Body* const existing = std::get_if<Body>(&packet_.body);
+    read(from, existing != nullptr ? *existing : packet_.body.emplace<Body>());
   }
 
   void read(const pb::Sender& from, swim::sender& to) {
@@ -107,7 +108,7 @@ class body_reader {
     const bool is_alive = from.kind() == pb::STATE_ALIVE;
     require(pb::State_IsValid(from.kind()));
     require(is_alive == from.has_record() && is_alive == from.name().empty());
-    limit(from.accuser().size(), swim::name_max);
+    require_at_most(from.accuser().size(), swim::name_max);
     // Apart from its record, an update that says "alive" has only default values.
     const pb::Update& given = is_alive ? pb::Update::default_instance() : from;
     to.kind = static_cast<swim::update_kind>(from.kind());
@@ -121,7 +122,7 @@ class body_reader {
     to.accuser_count = given.witnesses();
     to.failures = given.failures();
     to.subject.reset();
-    if (is_alive) note(read_record(from.record(), to.subject));
+    if (is_alive) record_error(read_record(from.record(), to.subject));
     if (to.subject) to.incarnation = to.subject->incarnation;
   }
 
@@ -138,7 +139,7 @@ class body_reader {
     to.state = static_cast<member_state>(from.state());
     to.failures = from.failures();
     to.age_seconds = from.age_seconds();
-    note(read_record(from.subject(), to.subject));
+    record_error(read_record(from.subject(), to.subject));
   }
 
   /// Reads the fields that ping and ping_request share.
@@ -152,7 +153,7 @@ class body_reader {
 
   void read(const pb::PingRequest& from, swim::ping_request& to) {
     to.timeout_ms = from.timeout_ms();
-    note(read_endpoint(from.target_address(), to.target_address));
+    record_error(read_endpoint(from.target_address(), to.target_address));
     read_ping(from, to);
   }
 
@@ -177,8 +178,8 @@ class body_reader {
     const std::uint32_t count = to.bucket_count = from.bucket_count();
     require(count <= swim::summary_buckets_max && std::has_single_bit(count));
     require(from.names_size() == from.digests_size());
-    limit(from.names_size(), items_max);
-    limit(from.buckets_size(), count);
+    require_at_most(from.names_size(), items_max);
+    require_at_most(from.buckets_size(), count);
     to.buckets.assign(from.buckets().begin(), from.buckets().end());
     to.names.assign(from.names().begin(), from.names().end());
     to.digests.assign(from.digests().begin(), from.digests().end());
@@ -186,7 +187,7 @@ class body_reader {
   }
 
   void read(const pb::ViewDelta& from, swim::view_delta& to) {
-    limit(from.wanted_size(), items_max);
+    require_at_most(from.wanted_size(), items_max);
     to.wanted.assign(from.wanted().begin(), from.wanted().end());
     read_list(from.rows(), to.rows);
   }
@@ -209,12 +210,12 @@ class body_reader {
   }
 
   void read(const pb::QueryRequest& from, swim::query_request& to) {
-    limit(from.topic().size() + from.payload().size(), swim::query_payload_max);
+    require_at_most(from.topic().size() + from.payload().size(), swim::query_payload_max);
     to = {from.sequence(), from.target(), from.topic(), from.payload()};
   }
 
   void read(const pb::QueryReply& from, swim::query_reply& to) {
-    limit(from.payload().size(), swim::query_payload_max);
+    require_at_most(from.payload().size(), swim::query_payload_max);
     to = {from.sequence(), from.declined(), from.payload()};
   }
 
@@ -227,7 +228,7 @@ class body_reader {
     to.heard_datagram = from.heard_datagram();
     to.placement = text(from.placement());
     to.join_problem = text(from.join_problem());
-    note(read_endpoint(from.advertised(), to.advertised));
+    record_error(read_endpoint(from.advertised(), to.advertised));
   }
 
   swim::packet& packet_;

@@ -1,4 +1,4 @@
-// Records and addresses to Protobuf messages and back.
+// Converts member records and addresses to Protobuf messages and back.
 #include <google/protobuf/io/coded_stream.h>
 
 #include <algorithm>
@@ -87,9 +87,9 @@ void write_record(const swim::record& from, pb::Record& to) {
   if (from.incarnation != 0) to.set_incarnation(from.incarnation);
   if (!from.weight.owns_nothing()) to.set_weight_thousandths(from.weight.thousandths());
   if (from.phase != member_phase::serving) to.set_phase(static_cast<std::uint32_t>(from.phase));
-  for (const auto& about : swim::text_descriptions) {
-    const auto text = from.text(about.field);
-    if (!text.empty()) (to.*accessors_of(about.field).set)()->assign(text);
+  for (const auto& description : swim::text_descriptions) {
+    const auto text = from.text(description.field);
+    if (!text.empty()) (to.*accessors_of(description.field).set)()->assign(text);
   }
   if (from.broadcasts != 0) to.set_broadcasts(from.broadcasts);
   if (!from.unknown_fields().empty()) to.mutable_unknown_fields()->assign(from.unknown_fields());
@@ -103,9 +103,9 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   if (!may_relay(from.unknown_fields())) return decode_error::over_limit;
   swim::record_fields value;
   auto error = read_endpoint(from.address(), value.address);
-  swim::for_each_text<member>(value, [&](const swim::text_description& about, auto& field) {
-    const std::string& text = (from.*accessors_of(about.field).get)();
-    if (text.size() > about.size_max) {
+  swim::for_each_text<member>(value, [&](const swim::text_description& description, auto& field) {
+    const std::string& text = (from.*accessors_of(description.field).get)();
+    if (text.size() > description.size_max) {
       error = decode_error::over_limit;
     } else if (!swim::from_text(text, field)) {
       error = decode_error::bad_field;

@@ -1,4 +1,4 @@
-// Packets to Protobuf messages.
+// Converts packets to Protobuf messages.
 #include <string>
 
 #include "base/check.hpp"
@@ -10,7 +10,7 @@ namespace {
 
 /// Asserts that a text that we send is within its limit. Otherwise every receiver would drop the
 /// packet.
-const std::string& checked(const std::string& value, std::size_t limit) {
+const std::string& within_limit(const std::string& value, std::size_t limit) {
   LIFERING_CHECK(value.size() <= limit);
   return value;
 }
@@ -45,14 +45,14 @@ struct body_writer {
   void operator()(const swim::ping& value) const {
     auto& out = *to.mutable_ping();
     out.set_sequence(value.sequence);
-    out.set_target(checked(value.target, swim::name_max));
+    out.set_target(within_limit(value.target, swim::name_max));
     out.set_target_epoch(value.target_epoch);
   }
 
   void operator()(const swim::ping_request& value) const {
     auto& out = *to.mutable_ping_request();
     out.set_sequence(value.sequence);
-    out.set_target(checked(value.target, swim::name_max));
+    out.set_target(within_limit(value.target, swim::name_max));
     out.set_target_epoch(value.target_epoch);
     write_endpoint(value.target_address, *out.mutable_target_address());
     out.set_timeout_ms(value.timeout_ms);
@@ -87,7 +87,7 @@ struct body_writer {
 
   void operator()(const swim::broadcast_pull& value) const {
     auto& out = *to.mutable_broadcast_pull();
-    out.set_origin(checked(value.origin, swim::name_max));
+    out.set_origin(within_limit(value.origin, swim::name_max));
     out.set_epoch(value.epoch);
     out.set_after(value.after);
   }
@@ -96,15 +96,15 @@ struct body_writer {
     auto& out = *to.mutable_query_request();
     out.set_sequence(value.sequence);
     out.set_target(value.target);
-    out.set_topic(checked(value.topic, swim::query_payload_max));
-    out.set_payload(checked(value.payload, swim::query_payload_max - value.topic.size()));
+    out.set_topic(within_limit(value.topic, swim::query_payload_max));
+    out.set_payload(within_limit(value.payload, swim::query_payload_max - value.topic.size()));
   }
 
   void operator()(const swim::query_reply& value) const {
     auto& out = *to.mutable_query_reply();
     out.set_sequence(value.sequence);
     out.set_declined(value.declined);
-    out.set_payload(checked(value.payload, swim::query_payload_max));
+    out.set_payload(within_limit(value.payload, swim::query_payload_max));
   }
 
   void operator()(const swim::inspect_request& value) const {
@@ -118,8 +118,8 @@ struct body_writer {
     out.set_sequence(value.sequence);
     write_endpoint(value.advertised, *out.mutable_advertised());
     out.set_heard_datagram(value.heard_datagram);
-    out.set_placement(checked(value.placement, swim::name_max));
-    out.set_join_problem(checked(value.join_problem, swim::name_max));
+    out.set_placement(within_limit(value.placement, swim::name_max));
+    out.set_join_problem(within_limit(value.join_problem, swim::name_max));
   }
 
   void operator()(const swim::view_compare& value) const {
@@ -146,19 +146,19 @@ struct body_writer {
   void operator()(const swim::refusal& value) const {
     auto& out = *to.mutable_refusal();
     out.set_reason(static_cast<pb::RefusalReason>(value.reason));
-    out.set_detail(checked(value.detail, swim::name_max));
+    out.set_detail(within_limit(value.detail, swim::name_max));
   }
 
   void operator()(const swim::user_message& value) const {
     auto& out = *to.mutable_user_message();
     out.set_sequence(value.sequence);
-    out.set_payload(checked(value.payload, swim::user_payload_max));
+    out.set_payload(within_limit(value.payload, swim::user_payload_max));
   }
 };
 
 void write_sender(const swim::sender& from, pb::Sender& to) {
   LIFERING_CHECK(!from.name.empty());
-  to.set_name(checked(from.name, swim::name_max));
+  to.set_name(within_limit(from.name, swim::name_max));
   to.set_epoch(from.epoch);
   to.set_ring_incarnation(from.ring_incarnation);
   to.set_placement(from.placement);
@@ -180,7 +180,7 @@ void write_update(const swim::update& from, pb::Update& to) {
   to.mutable_name()->assign(name);
   to.set_epoch(from.subject_epoch());
   to.set_incarnation(from.incarnation);
-  to.set_accuser(checked(from.accuser, swim::name_max));
+  to.set_accuser(within_limit(from.accuser, swim::name_max));
   to.set_accuser_epoch(from.accuser_epoch);
   to.set_refused(from.refused);
   to.set_unreachable(from.unreachable);
@@ -190,10 +190,10 @@ void write_update(const swim::update& from, pb::Update& to) {
 
 void write_broadcast(const swim::broadcast& from, pb::Broadcast& to) {
   LIFERING_CHECK(!from.origin.empty());
-  to.set_origin(checked(from.origin, swim::name_max));
+  to.set_origin(within_limit(from.origin, swim::name_max));
   to.set_origin_epoch(from.origin_epoch);
   to.set_sequence(from.sequence);
-  to.set_payload(checked(from.payload, swim::user_payload_max));
+  to.set_payload(within_limit(from.payload, swim::user_payload_max));
 }
 
 }  // namespace

@@ -44,7 +44,7 @@ TEST_CASE("Without a list all are allowed, with one those of any of its networks
   CHECK_FALSE(allows({"10.0.0.0/8", "203.0.113.0/24"}, "203.0.114.9"));
 }
 
-TEST_CASE("What is no network is refused with a message that names it", "[allow]") {
+TEST_CASE("What is not a network is refused with a message that names it", "[allow]") {
   for (const std::string text :
        {"", "/", "10.0.0.0/33", "10.0.0.1/8", "10.0.0/8", "10.0.0.0/", "10.0.0.0/8x", "10.0.0.0/-1",
         "10.0.0.0/0008", "10.0.0.0:80", "[::1]", "::1/129", "2001:db8::1/64", "fe80::1%2", "name",

@@ -43,7 +43,7 @@ TEST_CASE("an address is read, and written in the one form that is read back ali
   }
 }
 
-TEST_CASE("what is no address is refused, never guessed at", "[base]") {
+TEST_CASE("a malformed address is refused, never guessed at", "[base]") {
   const std::string bad[] = {
       "",
       ":",

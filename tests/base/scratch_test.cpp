@@ -30,7 +30,7 @@ struct counted {
 
 }  // namespace
 
-TEST_CASE("What one has given back the next one takes, as it was left", "[base]") {
+TEST_CASE("A returned scratch object is reused unchanged", "[base]") {
   const one_kind* first = nullptr;
   {
     const scratch<one_kind> taken;
@@ -42,14 +42,14 @@ TEST_CASE("What one has given back the next one takes, as it was left", "[base]"
   CHECK(again->text == "left behind");
 }
 
-TEST_CASE("What can be cleared comes cleared, with its storage", "[base]") {
+TEST_CASE("A scratch object with clear() is reused empty, with its capacity", "[base]") {
   { scratch<std::vector<int>>()->assign(100, 7); }
   const scratch<std::vector<int>> again;
   CHECK(again->empty());
   CHECK(again->capacity() >= 100);
 }
 
-TEST_CASE("What is taken at the same time is never the same", "[base]") {
+TEST_CASE("Scratch objects that are borrowed at the same time are distinct", "[base]") {
   constexpr int many = 100;
   std::vector<scratch<counted>> taken(many);
   std::set<const counted*> distinct;
@@ -62,7 +62,7 @@ TEST_CASE("What is taken at the same time is never the same", "[base]") {
   CHECK(counted::made > 0);
 }
 
-TEST_CASE("Each belongs to one thread at a time, and may be given back by another", "[base]") {
+TEST_CASE("A scratch object is used by one thread at a time, and another may return it", "[base]") {
   constexpr int rounds = 2'000;
   std::vector<std::thread> threads;
   for (int t = 0; t < 4; ++t) {

@@ -18,7 +18,7 @@ TEST_CASE("An address that is not that of one host is never advertised") {
   CHECK(best_advertised({&address, 1}) == nullptr);
 }
 
-TEST_CASE("Of a host's addresses loopback comes last, as Debian has its own name lead there") {
+TEST_CASE("A loopback address is advertised last, since Debian resolves a host's own name to it") {
   const auto best_of = [](std::initializer_list<const char*> texts) {
     std::vector<endpoint> all;
     for (const auto* text : texts)
@@ -54,7 +54,7 @@ TEST_CASE("A seed is an address or a name, with a port or the default one") {
   CHECK(is_name("0a") == "0a 7946");
 }
 
-TEST_CASE("What is no seed is said to be none") {
+TEST_CASE("A malformed seed is refused") {
   const auto* text =
       GENERATE("", ":", ":80", "host:", "host:0", "host:65536", "host:8o", "host:-1", "host: 80",
                "host:1:2", "[::1", "[host]:80", "[10.0.0.1]:80", "a b", "a/b", "-a", ".a", "1.2.3",
@@ -102,7 +102,7 @@ TEST_CASE("What is advertised is an address or a host, with a port or without", 
   CHECK(parsed("1.2.3") == "none");
 }
 
-TEST_CASE("A host is advertised by its first address that can be one and that the socket speaks",
+TEST_CASE("A host name is advertised by its first unicast address of the socket's family",
           "[dns]") {
   lifering_test::name_server server;
   server.add_v4("node.test", "0.0.0.0");

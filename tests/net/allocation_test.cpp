@@ -57,7 +57,8 @@ class pinger {
   std::vector<std::uint8_t> bytes_;
 };
 
-TEST_CASE("What a turn allocates doesn't grow with the datagrams that it takes and sends") {
+TEST_CASE(
+    "What a loop iteration allocates doesn't grow with the datagrams that it takes and sends") {
   asio::io_context context;
   const auto make = [&](const std::string& name) {
     auto options = quick_options(name, "127.0.0.1:0");

@@ -20,7 +20,8 @@ std::shared_ptr<driver> make(asio::io_context& context, driver::batch_handler ha
                                   std::move(handler));
 }
 
-TEST_CASE("Stopping ends in every state, and each caller is told once, from a later turn") {
+TEST_CASE(
+    "Stopping ends in every state, and each caller is told once, from a later loop iteration") {
   asio::io_context context;
   auto one = make(context);
   const auto reached = GENERATE(0, 1, 2);
@@ -83,7 +84,7 @@ TEST_CASE("Stopping with everything under way leaves nothing pending") {
   CHECK(watched.expired());
 }
 
-TEST_CASE("The batch handler may give commands, whose turn comes later, and may stop") {
+TEST_CASE("The batch handler may give commands, which run later, and may stop") {
   asio::io_context context;
   peer other(context, "other");
   std::shared_ptr<driver> one;
@@ -117,7 +118,7 @@ TEST_CASE("The batch handler may give commands, whose turn comes later, and may 
   CHECK(one->protocol().self()->metadata() == "from inside");
 }
 
-TEST_CASE("A second instance of a name in use stops and frees its port") {
+TEST_CASE("A second process with a name in use stops and frees its port") {
   asio::io_context context;
   peer seed(context, "seed");
   auto older = std::make_unique<peer>(context, "one");

@@ -134,7 +134,7 @@ TEST_CASE("A member that only falls silent is failed too") {
   CHECK(all[1].hears(event_kind::failed, "member-2"));
 }
 
-TEST_CASE("What is no seed fails the join by its text") {
+TEST_CASE("A malformed seed fails the join with an error that names it") {
   asio::io_context context;
   peer alone(context, "alone");
   const auto* done = alone.completion(alone.join({"no seed:7946"}));
@@ -171,7 +171,9 @@ TEST_CASE("Datagrams that aren't ours are dropped and counted") {
   CHECK(count.datagrams_sent == 0);
 }
 
-TEST_CASE("A family without a route doesn't wear a member down that is heard over the other") {
+TEST_CASE(
+    "A family without a route doesn't make a member unhealthy that is reachable by the other "
+    "family") {
   asio::io_context context;
   peer four(context, "four");
   log_memory log;
@@ -265,7 +267,7 @@ TEST_CASE("An unverified address gets no more bytes than came from it") {
   SECTION("a ping") {
     question.body = swim::ping{1, std::string(self->name()), self->epoch};
   }
-  SECTION("a ping for an older instance, whose answer is the whole record of the new one") {
+  SECTION("a ping for an older epoch, whose answer is the whole record of the new one") {
     withheld = 1;
     question.body = swim::ping{1, std::string(self->name()), self->epoch - 1};
   }
@@ -283,7 +285,7 @@ TEST_CASE("An unverified address gets no more bytes than came from it") {
     question.updates.emplace_back().subject = swim::make_record(record);
     question.body = swim::view_compare{{1}};
   }
-  SECTION("an older instance of a member, which is told of the newer") {
+  SECTION("an older epoch of a member, which is told of the newer") {
     withheld = 1;
     self = all[1].driver().protocol().self();
     question.from.name = "member-1";
@@ -331,7 +333,7 @@ TEST_CASE("A program that is executed inherits no socket of a member") {
   CHECK(sockets >= 4);  // UDP, TCP, and a stream each way.
 }
 
-TEST_CASE("A seed where something else answers is said to be no member") {
+TEST_CASE("A seed at which another program answers is reported as not a member") {
   asio::io_context context;
   asio::ip::tcp::acceptor web(context, {asio::ip::address_v4::loopback(), 0});
   asio::ip::tcp::socket visitor(context);
@@ -348,7 +350,7 @@ TEST_CASE("A seed where something else answers is said to be no member") {
              Catch::Matchers::ContainsSubstring(std::error_code(errc::not_a_member).message()));
 }
 
-TEST_CASE("A chain of commands that never ends leaves others their turn") {
+TEST_CASE("A chain of commands that never ends doesn't starve other handlers") {
   asio::io_context context;
   peer one(context, "one");
   bool had_turn = false;

@@ -138,7 +138,7 @@ TEST_CASE("A join between modes that don't meet fails for its true reason", "[en
                                                               std::string(to_string(theirs))));
 }
 
-TEST_CASE("A member whose packets can't be opened any more stays for a while", "[encryption]") {
+TEST_CASE("A member whose packets can't be decrypted any more stays for a while", "[encryption]") {
   encrypted_group all;
   peer& a = all.add_joined(encryption_mode::require);
   peer& b = all.add_joined(encryption_mode::require);

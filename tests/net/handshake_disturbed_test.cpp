@@ -13,7 +13,7 @@ using test::peer;
 using test::ring_of;
 using test::run_until;
 
-TEST_CASE("An instance that is challenged in one mode is verified by its echo in every mode",
+TEST_CASE("A sender that is challenged in one mode is verified by its echo in every mode",
           "[encryption]") {
   const auto before = GENERATE(encryption_mode::accept, encryption_mode::require);
   const auto after =
@@ -33,7 +33,7 @@ TEST_CASE("An instance that is challenged in one mode is verified by its echo in
   CHECK(got->receipt.encrypted == (after != encryption_mode::off));
   CHECK(ours.driver().count().dropped_unverified == 1);
 
-  // The instance stays verified, in whichever mode its echo came.
+  // The sender stays verified, in whichever mode its echo came.
   all.rings[0]->set_mode(encryption_mode::require);
   outsider.send(ours, outsider.ping_of("outsider", 9, ours));
   REQUIRE(outsider.await(has_ack));
@@ -41,7 +41,7 @@ TEST_CASE("An instance that is challenged in one mode is verified by its echo in
 }
 
 TEST_CASE(
-    "An instance that was heard without a handshake, since nothing was encrypted, needs one later",
+    "A sender that was heard without a handshake, since nothing was encrypted, needs one later",
     "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::off);
@@ -102,7 +102,7 @@ TEST_CASE("A flood of distinct challenges is answered byte for byte and makes no
   REQUIRE(all.live_for(3));
   const auto before = ours.driver().count();
 
-  // Key holders at many addresses, each time as a new instance with a new challenge.
+  // Key holders at many addresses, each time as a new sender with a new challenge.
   std::vector<std::unique_ptr<forger>> crowd;
   for (int i = 0; i < 40; ++i)
     crowd.push_back(std::make_unique<forger>(all.context, all.rings[0]));
@@ -111,7 +111,7 @@ TEST_CASE("A flood of distinct challenges is answered byte for byte and makes no
   std::uint64_t number = 2;
   for (int round = 0; round < 50; ++round) {
     for (auto& each : crowd) {
-      const auto request = each->challenge_of("instance-" + std::to_string(number), number, number,
+      const auto request = each->challenge_of("sender-" + std::to_string(number), number, number,
                                               200 + number % 800);
       each->send(ours, request);
       asked += request.size();

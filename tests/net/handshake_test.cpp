@@ -14,7 +14,7 @@ using test::peer;
 using test::ring_of;
 using test::run_until;
 
-TEST_CASE("An instance that is not known changes nothing before it has echoed a fresh number",
+TEST_CASE("A sender that is not known changes nothing before it has echoed a fresh number",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
@@ -31,7 +31,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
   CHECK(ours.driver().count().dropped_unverified == 1);
   CHECK(ours.present() == 1);
 
-  SECTION("the echo makes it heard") {
+  SECTION("the echo verifies it") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
     outsider.send(ours, outsider.ping_of("outsider", 9, ours));
     got = outsider.await();
@@ -71,7 +71,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
     CHECK(got->receipt.handshake.challenge != 0);
     CHECK(ours.driver().count().dropped_unverified == 2);
   }
-  SECTION("nor does it make another instance heard") {
+  SECTION("nor does it verify another epoch") {
     outsider.send(ours, outsider.echo_of("outsider", 9, challenge));
     outsider.send(ours, outsider.ping_of("outsider", 10, ours));
     got = outsider.await();
@@ -82,7 +82,7 @@ TEST_CASE("An instance that is not known changes nothing before it has echoed a 
 }
 
 TEST_CASE("A wrong echo is asked for anew beside a question, and never else", "[encryption]") {
-  // The sender may be echoing a challenge of an earlier instance of ours, or a replay of one.
+  // The sender may be echoing a challenge of an earlier sender of ours, or a replay of one.
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   forger outsider(all.context, all.rings[0]);
@@ -133,7 +133,7 @@ TEST_CASE("A member answers a challenge at once, with no more bytes than it came
 }
 
 TEST_CASE(
-    "The first ping to an instance comes with a challenge, and again when it is dropped for a "
+    "The first ping to a sender comes with a challenge, and again when it is dropped for a "
     "handshake",
     "[encryption]") {
   encrypted_group all;
@@ -178,7 +178,7 @@ TEST_CASE(
 }
 
 TEST_CASE(
-    "An instance that a verified one vouches for is heard at once, but nothing that it sent before",
+    "A sender that a verified one vouches for is heard at once, but nothing that it sent before",
     "[encryption]") {
   encrypted_group group;
   peer& ours = group.add(encryption_mode::require);
@@ -204,14 +204,14 @@ TEST_CASE(
   CHECK(ours.driver().count().dropped_unverified == unverified);
 }
 
-TEST_CASE("A packet of a known member that was recorded in its earlier instance is worth nothing",
+TEST_CASE("A packet of a known member that was recorded in its earlier epoch is worth nothing",
           "[encryption]") {
   encrypted_group all;
   peer& ours = all.add(encryption_mode::require);
   peer& theirs = all.add_joined(encryption_mode::require);
   REQUIRE(all.all_see(2));
   REQUIRE(all.live_for(2));
-  // As if recorded in an instance before: another epoch of the same name, encrypted with the right
+  // As if recorded in a sender before: another epoch of the same name, encrypted with the right
   // key.
   forger recorder(all.context, all.rings[0]);
   const auto old_epoch = theirs.driver().protocol().self()->epoch - 1;

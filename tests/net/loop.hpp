@@ -1,4 +1,4 @@
-// Runs an io_context until something is so. Tests wait for what they are about and never for a
+// Runs an io_context until a condition holds. Tests wait for what they are about and never for a
 // span of time; the limit is only there to fail instead of hanging.
 #pragma once
 
@@ -9,7 +9,7 @@ namespace lifering::net::test {
 
 inline constexpr std::chrono::seconds patience{20};
 
-/// False when it never became so.
+/// Returns false if the condition never became true.
 template <class Condition>
 bool run_until(asio::io_context& context, Condition&& is_so) {
   const auto limit = std::chrono::steady_clock::now() + patience;

@@ -37,7 +37,7 @@ TEST_CASE("Neither a seed on this host nor one of a family that we don't speak s
   auto own = bound_to("0.0.0.0:7946");
   const auto before = own.get();
   const auto addresses = {*endpoint::parse(seed)};
-  own.note_seed(addresses, {});
+  own.remember_seed(addresses, {});
   CHECK_FALSE(own.refresh(nullptr, {}));
   CHECK(own.get() == before);
 }
@@ -45,7 +45,7 @@ TEST_CASE("Neither a seed on this host nor one of a family that we don't speak s
 TEST_CASE("A given address stays, as does that of a host name behind address translation") {
   auto own = bound_to("0.0.0.0:7946", "198.51.100.7", GENERATE(false, true));
   const auto addresses = {*endpoint::parse("10.0.0.1:7946")};
-  own.note_seed(addresses, {});
+  own.remember_seed(addresses, {});
   CHECK_FALSE(own.refresh(nullptr, {}));
 }
 

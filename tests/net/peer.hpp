@@ -19,7 +19,7 @@ namespace lifering::net::test {
 
 /// Quick enough for a test, slow enough for a sanitizer.
 inline driver_options quick_options(const std::string& name, const std::string& bind) {
-  static std::uint64_t instances = 0;  // Two instances of one name must differ in their randomness.
+  static std::uint64_t instances = 0;  // Two senders of one name must differ in their randomness.
   driver_options result;
   result.cluster = "test";
   result.bind = *endpoint::parse(bind);

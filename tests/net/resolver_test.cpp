@@ -38,7 +38,7 @@ struct seed_answer {
   }
 };
 
-/// A resolver that writes down its answers.
+/// A resolver that records its answers.
 struct asker {
   explicit asker(const name_server& server, int family = AF_UNSPEC, base::duration timeout = 60s)
       : names(asio::make_strand(context), {endpoint::parse(server.address()), timeout, family},

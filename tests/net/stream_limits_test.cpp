@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "net/address.hpp"
-#include "net/stream_node.hpp"
+#include "net/stream_host.hpp"
 
 #ifdef __linux__
 #include <sys/resource.h>
@@ -15,13 +15,13 @@ namespace lifering::net {
 namespace {
 
 using namespace std::chrono_literals;
-using node = test::stream_node;
 using swim::stream_id;
 using test::run_until;
+using test::stream_host;
 
 TEST_CASE("One source has so many streams and no more, and another still has its own") {
   asio::io_context context;
-  node server(context, 16, 20s, 2);
+  stream_host server(context, 16, 20s, 2);
   const auto call_from = [&](const char* address) {
     asio::ip::tcp::socket made(context, asio::ip::tcp::v4());
     made.bind(asio::ip::tcp::endpoint(asio::ip::make_address(address), 0));
@@ -45,7 +45,7 @@ TEST_CASE("One source has so many streams and no more, and another still has its
 
 TEST_CASE("The last sixth of incoming streams is reserved for members' hosts") {
   asio::io_context context;
-  node server(context, 16);
+  stream_host server(context, 16);
   server.callers_are_members = false;
   std::vector<asio::ip::tcp::socket> crowd;
   const auto call = [&] {
@@ -65,7 +65,7 @@ TEST_CASE("The last sixth of incoming streams is reserved for members' hosts") {
 
 TEST_CASE("A quarter of the stream limit is reserved for outgoing streams, and the limit holds") {
   asio::io_context context;
-  node server(context, 4);
+  stream_host server(context, 4);
   std::vector<asio::ip::tcp::socket> crowd;
   for (int i = 0; i < 6; ++i) {
     crowd.emplace_back(context).connect(to_asio<asio::ip::tcp>(server.address, false));
@@ -80,7 +80,7 @@ TEST_CASE("A quarter of the stream limit is reserved for outgoing streams, and t
   asio::read(crowd.back(), asio::buffer(&byte, 1), error);
   CHECK(error);
 
-  node peer(context);
+  stream_host peer(context);
   server.streams->open(stream_id{1}, peer.address, 20s);
   REQUIRE(run_until(context, [&] { return server.opened.size() == 1; }));
   server.streams->open(stream_id{2}, peer.address, 20s);
@@ -119,7 +119,7 @@ class no_descriptors {
 
 TEST_CASE("Without descriptors nobody is accepted and nothing connects, and then it goes on") {
   asio::io_context context;
-  node server(context);
+  stream_host server(context);
   asio::ip::tcp::socket caller(context, asio::ip::tcp::v4());
   {
     const no_descriptors now;
@@ -136,10 +136,10 @@ TEST_CASE("Without descriptors nobody is accepted and nothing connects, and then
 
 #endif
 
-TEST_CASE("Connections that wait are taken many to a turn, but not all") {
+TEST_CASE("Waiting connections are accepted in batches of limited size") {
   asio::io_context context;
   constexpr int batch_size = 64;
-  node server(context, 4 * batch_size);
+  stream_host server(context, 4 * batch_size);
   std::vector<asio::ip::tcp::socket> callers;
   for (int i = 0; i < 2 * batch_size + 1; ++i) {
     callers.emplace_back(context, asio::ip::tcp::v4());

@@ -9,23 +9,23 @@
 #include <vector>
 
 #include "net/address.hpp"
-#include "net/stream_node.hpp"
+#include "net/stream_host.hpp"
 
 namespace lifering::net {
 namespace {
 
 using namespace std::chrono_literals;
-using node = test::stream_node;
 using swim::stream_id;
 using test::frame_of;
 using test::run_until;
+using test::stream_host;
 
 constexpr stream_id first{1};
 
 TEST_CASE("Frames queued before a stream is connected arrive in order, answers too") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   client.streams->open(first, server.address, 20s);
   client.send(first, "one");
   client.send(first, "two");
@@ -41,8 +41,8 @@ TEST_CASE("Frames queued before a stream is connected arrive in order, answers t
 
 TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   const std::string large(1'000'000, 'x');
   client.streams->open(first, server.address, 20s);
   client.send(first, large);
@@ -57,10 +57,10 @@ TEST_CASE("Closing sends what is queued first, and the peer hears a clean end") 
   CHECK(client.opened.empty());
 }
 
-TEST_CASE("What a closed stream still receives is read into nothing") {
+TEST_CASE("A closed stream discards what it still receives") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   client.streams->open(first, server.address, 20s);
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
   client.send(first, "bye");
@@ -76,8 +76,8 @@ TEST_CASE("What a closed stream still receives is read into nothing") {
 
 TEST_CASE("A handler may close or drop the stream whose frame it is given") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   client.streams->open(first, server.address, 20s);
   client.send(first, "one");
   client.send(first, "two");
@@ -103,7 +103,7 @@ TEST_CASE("A peer that is gone while we write raises no signal") {
   caught.sa_handler = [](int) { raised = 1; };
   REQUIRE(::sigaction(SIGPIPE, &caught, &before) == 0);
   asio::io_context context;
-  node client(context);
+  stream_host client(context);
   asio::ip::tcp::acceptor listens(context, {asio::ip::address_v4::loopback(), 0});
   client.streams->open(first, from_asio(listens.local_endpoint()), 20s);
   auto server = listens.accept();
@@ -127,10 +127,10 @@ TEST_CASE("A peer that is gone while we write raises no signal") {
 
 TEST_CASE("A port that nobody listens on is unreachable") {
   asio::io_context context;
-  node client(context);
+  stream_host client(context);
   endpoint nobody;
   {
-    node gone(context);
+    stream_host gone(context);
     nobody = gone.address;
   }
   client.streams->open(first, nobody, 20s);
@@ -144,9 +144,9 @@ bool is_unreachable(std::error_code error) {
   return error == errc::unreachable || error == std::errc::host_unreachable;
 }
 
-TEST_CASE("An address of the other family is unreachable, told from a later turn") {
+TEST_CASE("An address of the other family is unreachable, told from a later loop iteration") {
   asio::io_context context;
-  node client(context);
+  stream_host client(context);
   client.streams->open(first, *endpoint::parse("[::1]:9"), 20s);
   CHECK(client.ended.empty());
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
@@ -155,7 +155,7 @@ TEST_CASE("An address of the other family is unreachable, told from a later turn
 
 TEST_CASE("An address that loopback has no route to is unreachable, not an invalid argument") {
   asio::io_context context;
-  node client(context);
+  stream_host client(context);
   client.streams->open(first, *endpoint::parse("203.0.113.1:7946"), 20s);
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
   CHECK(client.ended[0].first == first);
@@ -164,8 +164,8 @@ TEST_CASE("An address that loopback has no route to is unreachable, not an inval
 
 TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   client.streams->open(first, server.address, 50ms);
   REQUIRE(run_until(context, [&] { return client.ended.size() == 1; }));
   CHECK(client.ended[0] == std::pair{first, std::error_code(errc::timed_out)});
@@ -173,7 +173,7 @@ TEST_CASE("A peer that doesn't answer loses its stream at the deadline") {
 
 TEST_CASE("A peer that sends a byte now and then loses its stream at the same deadline") {
   asio::io_context context;
-  node server(context, 16, 300ms);
+  stream_host server(context, 16, 300ms);
   asio::ip::tcp::socket slow(context);
   slow.connect(to_asio<asio::ip::tcp>(server.address, false));
   const auto frame = frame_of(std::string(10'000, 'x'));
@@ -197,7 +197,7 @@ TEST_CASE("A peer that sends a byte now and then loses its stream at the same de
 
 TEST_CASE("A peer that never reads loses its stream too, and its queue is forgotten") {
   asio::io_context context;
-  node server(context, 16, 300ms);
+  stream_host server(context, 16, 300ms);
   asio::ip::tcp::socket deaf(context);
   deaf.connect(to_asio<asio::ip::tcp>(server.address, false));
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
@@ -211,7 +211,7 @@ TEST_CASE("A peer that never reads loses its stream too, and its queue is forgot
 
 TEST_CASE("Streams that together queue more than the bound fail instead of taking memory") {
   asio::io_context context;
-  node server(context, 16, 10min);
+  stream_host server(context, 16, 10min);
   asio::ip::tcp::socket deaf(context);
   deaf.connect(to_asio<asio::ip::tcp>(server.address, false));
   REQUIRE(run_until(context, [&] { return server.accepted.size() == 1; }));
@@ -229,7 +229,7 @@ TEST_CASE("Streams that together queue more than the bound fail instead of takin
 
 TEST_CASE("Bytes that can't begin a frame are refused at once") {
   asio::io_context context;
-  node server(context);
+  stream_host server(context);
   asio::ip::tcp::socket outsider(context);
   outsider.connect(to_asio<asio::ip::tcp>(server.address, false));
   asio::write(outsider, asio::buffer(std::string("GET / HTTP/1.1\r\n\r\n")));
@@ -240,7 +240,7 @@ TEST_CASE("Bytes that can't begin a frame are refused at once") {
 
 TEST_CASE("A stream that is cut in the midst of a frame has failed, one cut between them has not") {
   asio::io_context context;
-  node server(context);
+  stream_host server(context);
   asio::ip::tcp::socket peer(context);
   peer.connect(to_asio<asio::ip::tcp>(server.address, false));
   auto bytes = frame_of("whole");
@@ -256,8 +256,8 @@ TEST_CASE("A stream that is cut in the midst of a frame has failed, one cut betw
 
 TEST_CASE("Stopping ends all streams, whatever they are doing, and says nothing") {
   asio::io_context context;
-  node client(context);
-  node server(context);
+  stream_host client(context);
+  stream_host server(context);
   client.streams->open(stream_id{1}, server.address, 20s);
   REQUIRE(run_until(context, [&] { return client.opened.size() == 1; }));
   client.streams->open(stream_id{2}, server.address, 20s);               // connecting

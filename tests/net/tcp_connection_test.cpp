@@ -84,7 +84,7 @@ struct bench {
 
 }  // namespace
 
-TEST_CASE("While nothing is heard, further attempts are made, and no more of them than four") {
+TEST_CASE("While a SYN gets no answer, further attempts are made, up to four") {
   bench on;
   deaf_listener peer(on.context);
   on.connect(peer.port());
@@ -143,7 +143,7 @@ TEST_CASE("An io_context that goes away takes all attempts with it") {
   CHECK(open_attempts() == 0);
 }
 
-TEST_CASE("A loop that stood still attempts nothing again that has come through meanwhile") {
+TEST_CASE("A stalled event loop repeats no attempt that has succeeded meanwhile") {
   // More than the system tells of in one turn, and it tells of time first: so that some hear of
   // their timer before their success.
   constexpr std::size_t count = 300;

@@ -76,7 +76,7 @@ struct member {
   std::optional<peer> one;
 };
 
-TEST_CASE("Of what a transport answers twice the second time changes nothing") {
+TEST_CASE("A second completion of the same transport operation is ignored") {
   asio::io_context context;
   member subject(context);
   auto& connecting = subject.transport->connecting;
@@ -101,7 +101,7 @@ TEST_CASE("Of what a transport answers twice the second time changes nothing") {
   CHECK(run_until(context, [&] { return made->closed == 1; }));
 }
 
-TEST_CASE("A stop waits for nothing that a transport still owes, and what comes then is dropped") {
+TEST_CASE("A stop waits for no pending transport operation, and late completions are dropped") {
   asio::io_context context;
   member subject(context);
   const auto transport = subject.transport;

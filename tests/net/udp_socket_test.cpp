@@ -18,7 +18,7 @@ struct arrival {
   std::string text;
 };
 
-/// A UDP socket that writes down what it is told.
+/// A UDP socket that records the calls of its handler.
 class listener final : public datagram_handler {
  public:
   listener(asio::io_context& context, const std::string& bind, std::size_t datagram_max = 1400)

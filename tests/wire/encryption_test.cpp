@@ -82,7 +82,7 @@ TEST_CASE("An encrypted packet is what it was, hides its content and keeps its b
     const auto out = encoded(sender.with, sent);
     REQUIRE(out.size() <= sender.with.overhead() + swim::size_bound(sent));
     REQUIRE_FALSE(contains(out, sent.from.name));
-    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from an instance of its own.
+    sent.from.epoch = static_cast<std::uint64_t>(i);  // Each from a sender of its own.
     REQUIRE(receiver.with.decode(encoded(sender.with, sent), received) == decode_error::none);
     REQUIRE((received == as_received(sent)));
     REQUIRE(receiver.with.last_receipt().encrypted);
@@ -206,7 +206,7 @@ TEST_CASE("A restart under the same name begins its numbers anew", "[wire][encry
   }
 }
 
-TEST_CASE("A packet that no key opens uses up no number", "[wire][encryption]") {
+TEST_CASE("A packet that no key decrypts uses up no number", "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {2});
   swim::packet received;
@@ -216,9 +216,8 @@ TEST_CASE("A packet that no key opens uses up no number", "[wire][encryption]") 
   CHECK(receiver.with.decode(out, received) == decode_error::none);
 }
 
-TEST_CASE(
-    "An instance is verified by the packet that says so, and what it sent before counts no more",
-    "[wire][encryption]") {
+TEST_CASE("A sender is verified by the packet that says so, and what it sent before counts no more",
+          "[wire][encryption]") {
   node sender(encryption_mode::require, {1});
   node receiver(encryption_mode::require, {1});
   swim::packet received;
@@ -239,7 +238,7 @@ TEST_CASE(
             decode_error::none);
     CHECK(receiver.with.last_receipt().verified);
   }
-  // Another instance of that name needs its own handshake.
+  // Another sender of that name needs its own handshake.
   REQUIRE(receiver.with.decode(encoded(sender.with, ping_from("a", 2)), received) ==
           decode_error::none);
   CHECK_FALSE(receiver.with.last_receipt().verified);
@@ -280,8 +279,8 @@ TEST_CASE("What was encrypted for a stream is no datagram, nor the other way rou
   constexpr auto none = decode_error::none;
   constexpr auto repeated = decode_error::repeated;
   const challenger by;
-  const auto stream = challenger::draw();
-  const auto datagram = by.number_for("a", 1, *endpoint::parse("10.0.0.1:7946"), 10);
+  const auto stream = challenger::random_for_stream();
+  const auto datagram = by.challenge_for("a", 1, *endpoint::parse("10.0.0.1:7946"), 10);
   both({stream, 0}, none, repeated);
   both({0, stream}, none, repeated);
   both({stream, stream}, none, repeated);

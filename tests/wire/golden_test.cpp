@@ -341,7 +341,7 @@ TEST_CASE("A recorded challenge is understood, and encodes to the same bytes", "
   CHECK(with.last_receipt().handshake.echo == 0xfffe'fdfc'fbfa'f9f8);
 }
 
-TEST_CASE("A newer node is understood, and a relay passes on what it doesn't know", "[wire]") {
+TEST_CASE("A newer version is understood, and a relay passes on what it doesn't know", "[wire]") {
   codec with(cluster);
   swim::packet received;
   const auto newer = from_a_newer_node();

@@ -101,7 +101,7 @@ TEST_CASE("A keyring holds at most eight keys", "[wire][encryption]") {
   CHECK(ring.ids().size() == keyring::keys_max);
 }
 
-TEST_CASE("What is no key is refused without being repeated", "[wire][encryption]") {
+TEST_CASE("A malformed key is refused, and the message does not show it", "[wire][encryption]") {
   const std::string almost = new_key().substr(0, 43);
   CHECK_THROWS_WITH(keyring().add(almost), !Catch::Matchers::ContainsSubstring(almost));
 }
@@ -216,7 +216,7 @@ TEST_CASE("Made keys differ, and their ids tell nothing of them", "[wire][encryp
   static_assert(!std::is_copy_constructible_v<secret_text>);
 }
 
-TEST_CASE("Texts that are no keys are refused", "[wire][encryption]") {
+TEST_CASE("Malformed keys are refused", "[wire][encryption]") {
   const auto good = text_of(*test_key(7));
   CHECK(secret_key::from_text(good));
   for (const auto& bad :
@@ -287,9 +287,9 @@ TEST_CASE("A key file that can't be read, is a folder or has no end is refused",
           "[wire][encryption]") {
   const lifering_test::scratch_file file(std::string(wire::key_file_max + 1, '#'));
   CHECK(load_keys(file.path()).message.find("has more than the 4096 bytes") != std::string::npos);
-  CHECK(load_keys(file.folder.path).message.find("is no regular file") != std::string::npos);
+  CHECK(load_keys(file.folder.path).message.find("is not a regular file") != std::string::npos);
   CHECK(load_keys(file.folder.path + "/none").message.find("can't be read: ") != std::string::npos);
-  CHECK(load_keys("/dev/zero").message.find("is no regular file") != std::string::npos);
+  CHECK(load_keys("/dev/zero").message.find("is not a regular file") != std::string::npos);
 }
 
 TEST_CASE("Secret text is wiped where it is cut and when it moves", "[wire][encryption]") {

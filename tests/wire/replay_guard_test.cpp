@@ -22,7 +22,7 @@ class plain_window {
     if (number <= floor_ || seen_.contains(number)) return false;
     highest_ = std::max(highest_, number);
     if (highest_ > replay_window::width) raise_floor(highest_ - replay_window::width);
-    if (seen_.size() == replay_window::kept_max) raise_floor(*seen_.begin());
+    if (seen_.size() == replay_window::recent_max) raise_floor(*seen_.begin());
     return number > floor_ && seen_.insert(number).second;
   }
 
@@ -39,7 +39,7 @@ class plain_window {
 
 }  // namespace
 
-TEST_CASE("The window says what one says that keeps whole numbers", "[wire][encryption]") {
+TEST_CASE("The window agrees with a model that stores whole numbers", "[wire][encryption]") {
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     rng random(seed);
     replay_window window;
@@ -59,12 +59,12 @@ TEST_CASE("The window says what one says that keeps whole numbers", "[wire][encr
 
 TEST_CASE("A packet that 15 later ones have overtaken is taken, once, and no later",
           "[wire][encryption]") {
-  for (const std::uint64_t later : {replay_window::kept_max - 1, replay_window::kept_max}) {
+  for (const std::uint64_t later : {replay_window::recent_max - 1, replay_window::recent_max}) {
     replay_window window;
     for (std::uint64_t i = 1; i <= later; ++i)
       REQUIRE(window.accept(100 + 10 * i));
     CAPTURE(later);
-    CHECK(window.accept(100) == (later < replay_window::kept_max));
+    CHECK(window.accept(100) == (later < replay_window::recent_max));
     CHECK_FALSE(window.accept(100));
     CHECK_FALSE(window.accept(110));
   }
@@ -80,7 +80,7 @@ TEST_CASE("The last number there is can be used, once", "[wire][encryption]") {
   CHECK_FALSE(window.accept(UINT64_MAX - replay_window::width));
 }
 
-TEST_CASE("Instances don't share their numbers, whether of one name or of two",
+TEST_CASE("Senders don't share their numbers, whether of one name or of two",
           "[wire][encryption]") {
   replay_guard guard(10);
   CHECK(guard.accept("a", 1, 5));
@@ -92,7 +92,7 @@ TEST_CASE("Instances don't share their numbers, whether of one name or of two",
   CHECK(guard.size() == 3);
 }
 
-TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][encryption]") {
+TEST_CASE("The sender that was heard longest ago is forgotten first", "[wire][encryption]") {
   replay_guard guard(3);
   guard.accept("a", 1, 1);
   guard.accept("b", 1, 1);
@@ -105,7 +105,7 @@ TEST_CASE("The instance that was heard longest ago is forgotten first", "[wire][
   CHECK(guard.accept("b", 1, 1));
 }
 
-TEST_CASE("Unverified instances evict no verified one", "[wire][encryption]") {
+TEST_CASE("Unverified senders evict no verified one", "[wire][encryption]") {
   replay_guard guard(3);
   guard.mark_verified("a", 1, 10);
   guard.mark_verified("b", 1, 10);
@@ -116,7 +116,7 @@ TEST_CASE("Unverified instances evict no verified one", "[wire][encryption]") {
   CHECK(guard.is_verified("a", 1));
   CHECK(guard.is_verified("b", 1));
   CHECK_FALSE(guard.accept("a", 1, 10));
-  // A newly verified instance evicts an unverified one first, then the least recently heard.
+  // A newly verified sender evicts an unverified one first, then the least recently heard.
   guard.mark_verified("ended", 99, 2);
   guard.mark_verified("c", 1, 1);
   CHECK(guard.size() == 3);
@@ -126,7 +126,7 @@ TEST_CASE("Unverified instances evict no verified one", "[wire][encryption]") {
   CHECK(guard.is_verified("c", 1));
 }
 
-TEST_CASE("A voucher verifies an instance from its number on, and makes no verified one forgotten",
+TEST_CASE("A voucher verifies a sender from its number on, and makes no verified one forgotten",
           "[wire][encryption]") {
   replay_guard guard(3);
   CHECK(guard.last_verified("a", 1) == 0);
@@ -151,10 +151,10 @@ TEST_CASE("A voucher verifies an instance from its number on, and makes no verif
   CHECK_FALSE(guard.is_verified("e", 1));
 }
 
-TEST_CASE("A flood of instances takes no more room than its limit", "[wire][encryption]") {
+TEST_CASE("A flood of senders takes no more room than its limit", "[wire][encryption]") {
   replay_guard guard(100);
   for (std::uint64_t i = 0; i < 10'000; ++i) {
-    REQUIRE(guard.accept("instance " + std::to_string(i), i, 1));
+    REQUIRE(guard.accept("sender " + std::to_string(i), i, 1));
     REQUIRE(guard.size() <= 100);
   }
 }

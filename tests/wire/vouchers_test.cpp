@@ -1,4 +1,4 @@
-// Instances that count as verified because a verified peer vouches for them.
+// Senders that count as verified because a verified peer vouches for them.
 #include "wire/encryption/vouchers.hpp"
 
 #include <cstdint>
@@ -43,7 +43,7 @@ swim::update alive(const std::string& name) {
   return made;
 }
 
-/// One instance of a member, with the key that all have.
+/// One sender of a member, with the key that all have.
 struct node {
   std::string name;
   codec with;
@@ -94,9 +94,9 @@ struct node {
   }
 };
 
-/// The instance that is vouched for, the member that vouches, and the receiver.
+/// The sender that is vouched for, the member that vouches, and the receiver.
 struct scene {
-  node instance{"instance"};
+  node instance{"sender"};
   node teller{"teller"};
   node listener{"listener"};
 };
@@ -114,7 +114,7 @@ std::vector<swim::packet> packets_about(const std::string& subject, const node& 
 }  // namespace
 
 TEST_CASE(
-    "A member that gossips about an instance vouches for it, up to the last packet that it knows "
+    "A member that gossips about a sender vouches for it, up to the last packet that it knows "
     "of",
     "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
@@ -125,9 +125,9 @@ TEST_CASE(
     for (int i = 0; i < 10; ++i)
       sent.push_back(instance.speaks());
     teller.believes(sent[4]);
-    const auto gossip = packets_about("instance", teller, member_state::suspect)[kind];
+    const auto gossip = packets_about("sender", teller, member_state::suspect)[kind];
     listener.believes(teller.sends(gossip));
-    CHECK(listener.has_verified("instance"));
+    CHECK(listener.has_verified("sender"));
     for (const std::size_t old : {0U, 3U, 4U})
       CHECK(listener.takes(sent[old]) == decode_error::repeated);
     for (const std::size_t later : {5U, 9U, 8U}) {
@@ -137,69 +137,67 @@ TEST_CASE(
 
     // The receiver vouches in turn, with the latest number that it has seen.
     node further("further");
-    further.believes(
-        listener.sends(packets_about("instance", listener, member_state::alive)[kind]));
-    CHECK(further.has_verified("instance"));
+    further.believes(listener.sends(packets_about("sender", listener, member_state::alive)[kind]));
+    CHECK(further.has_verified("sender"));
     CHECK(further.takes(sent[9]) == decode_error::repeated);
     CHECK(further.takes(instance.speaks()) == decode_error::none);
   }
 }
 
-TEST_CASE("Nobody vouches for an instance that isn't verified to it, nor for one that is gone",
+TEST_CASE("Nobody vouches for a sender that isn't verified to it, nor for one that is gone",
           "[wire][encryption]") {
   for (std::size_t kind = 0; kind < 3; ++kind) {
     CAPTURE(kind);
     scene all;
     auto& [instance, teller, listener] = all;
     REQUIRE(teller.takes(instance.speaks()) == decode_error::none);  // Heard, and no more.
-    listener.believes(teller.sends(packets_about("instance", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_verified("instance"));
-    // Nor is a voucher of an earlier packet taken for one of this instance.
+    listener.believes(teller.sends(packets_about("sender", teller, member_state::alive)[kind]));
+    CHECK_FALSE(listener.has_verified("sender"));
+    // Nor is a voucher of an earlier packet taken for one of this sender.
     node other("other");
     teller.believes(other.speaks());
     listener.believes(teller.sends(packets_about("other", teller, member_state::alive)[kind]));
     REQUIRE(listener.has_verified("other"));
-    listener.believes(teller.sends(packets_about("instance", teller, member_state::alive)[kind]));
-    CHECK_FALSE(listener.has_verified("instance"));
+    listener.believes(teller.sends(packets_about("sender", teller, member_state::alive)[kind]));
+    CHECK_FALSE(listener.has_verified("sender"));
     teller.believes(instance.speaks());
     if (kind == 0) continue;  // Failed and left updates have no record.
     node ignorant("teller");
     for (const auto state : {member_state::failed, member_state::left}) {
-      const auto gossip = packets_about("instance", teller, state)[kind];
+      const auto gossip = packets_about("sender", teller, state)[kind];
       CHECK(teller.sends(gossip).size() == ignorant.sends(gossip).size());
       wire::replay_guard guard(1);  // Nor would it be believed.
       wire::accept_vouchers(gossip, std::vector<std::uint64_t>{1}, guard);
-      CHECK_FALSE(guard.is_verified("instance", 1));
+      CHECK_FALSE(guard.is_verified("sender", 1));
     }
   }
 }
 
-TEST_CASE("What vouches in vain: a teller that isn't believed, and plain packets",
+TEST_CASE("Vouchers from unverified senders and in unencrypted packets are ignored",
           "[wire][encryption]") {
   scene all;
   auto& [instance, teller, listener] = all;
   teller.believes(instance.speaks());
-  const auto gossip = packets_about("instance", teller, member_state::alive).front();
+  const auto gossip = packets_about("sender", teller, member_state::alive).front();
   REQUIRE(listener.takes(teller.sends(gossip)) == decode_error::none);
-  CHECK_FALSE(listener.has_verified("instance"));
+  CHECK_FALSE(listener.has_verified("sender"));
 
   node plain("plain", encryption_mode::off);
   plain.believes(instance.speaks());
-  const auto in_clear = plain.sends(packets_about("instance", plain, member_state::alive).front());
+  const auto in_clear = plain.sends(packets_about("sender", plain, member_state::alive).front());
   node open("open", encryption_mode::accept);
   CHECK(open.takes(in_clear) == decode_error::none);
   node ignorant("plain", encryption_mode::off);
-  CHECK(in_clear ==
-        ignorant.sends(packets_about("instance", ignorant, member_state::alive).front()));
-  CHECK_FALSE(open.has_verified("instance"));
+  CHECK(in_clear == ignorant.sends(packets_about("sender", ignorant, member_state::alive).front()));
+  CHECK_FALSE(open.has_verified("sender"));
 }
 
-TEST_CASE("A voucher for another instance of the name is worth nothing to this one",
+TEST_CASE("A voucher for another epoch of the name is worth nothing to this one",
           "[wire][encryption]") {
   scene all;
   auto& [instance, teller, listener] = all;
   teller.believes(instance.speaks());
-  listener.believes(teller.sends(packets_about("instance", teller, member_state::alive).front()));
+  listener.believes(teller.sends(packets_about("sender", teller, member_state::alive).front()));
   swim::packet next = instance.says(swim::ack{1});
   next.from.epoch = 2;
   CHECK(listener.takes(instance.sends(next)) == decode_error::none);
@@ -214,7 +212,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
   swim::packet view = teller.says();
   swim::view_rows rows;
   for (std::size_t i = 0; i < count; ++i) {
-    const auto name = "instance-" + std::to_string(i);
+    const auto name = "sender-" + std::to_string(i);
     node instance(name);
     bytes last;
     for (std::size_t k = 0; k < spoken; ++k)
@@ -237,7 +235,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
   all.believes_frame(frame);
   std::size_t by_datagram = 0;
   for (std::size_t i = 0; i < count; ++i) {
-    const auto name = "instance-" + std::to_string(i);
+    const auto name = "sender-" + std::to_string(i);
     CHECK(all.has_verified(name) == (i % 10 != 3));
     by_datagram += few.has_verified(name) ? 1U : 0U;
   }
@@ -246,7 +244,7 @@ TEST_CASE("A datagram vouches for as many as its room allows, a frame for all",
   CHECK(by_datagram >= numbers * 8 / 10);
 }
 
-TEST_CASE("Vouchers verify the instances of present records, whatever else they may be",
+TEST_CASE("Vouchers verify the senders of present records, whatever else they may be",
           "[wire][encryption]") {
   swim::update doubted = alive("doubted");
   doubted.kind = swim::update_kind::suspect;

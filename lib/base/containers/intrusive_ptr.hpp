@@ -45,13 +45,13 @@ class intrusive_ptr {
 /// An atomic reference count.
 class reference_count {
  public:
-  void add() noexcept { owners_.fetch_add(1, std::memory_order_relaxed); }
+  void add() noexcept { count_.fetch_add(1, std::memory_order_relaxed); }
   /// Decrements the count, and returns true if it has reached zero.
-  bool remove() noexcept { return owners_.fetch_sub(1, std::memory_order_acq_rel) == 1; }
-  std::uint32_t value() const noexcept { return owners_.load(std::memory_order_relaxed); }
+  bool remove() noexcept { return count_.fetch_sub(1, std::memory_order_acq_rel) == 1; }
+  std::uint32_t value() const noexcept { return count_.load(std::memory_order_relaxed); }
 
  private:
-  std::atomic<std::uint32_t> owners_ = 0;
+  std::atomic<std::uint32_t> count_ = 0;
 };
 
 }  // namespace lifering::base

@@ -11,12 +11,12 @@
 namespace lifering::base {
 
 /// When the system allocates physical memory for the array.
-enum class page_use {
-  /// All of it at once, for an array that will be used completely. This avoids page faults, which
-  /// can interrupt every core that runs a thread of the process.
-  whole,
-  /// Each page when it is first used, for an array of which most is never used.
-  parts,
+enum class page_allocation {
+  /// All pages are allocated at once. Use this for an array that will be filled completely: it
+  /// avoids page faults, which can interrupt every core that runs a thread of the process.
+  eager,
+  /// Each page is allocated when it is first touched. Use this if most of the array stays unused.
+  on_demand,
 };
 
 /// A zero-filled array, whose memory goes back to the system when it is destroyed. malloc would
@@ -24,17 +24,18 @@ enum class page_use {
 /// several threads would keep the memory of several tables for ever.
 template <class T>
 class pages {
-  static_assert(std::is_trivial_v<T>, "zeroes are a value, and need no destructor");
+  static_assert(std::is_trivial_v<T>, "the elements are never constructed or destroyed");
 
  public:
   pages() = default;
-  explicit pages(std::size_t size, page_use use = page_use::whole) : size_(size) {
+  explicit pages(std::size_t size, page_allocation allocation = page_allocation::eager)
+      : size_(size) {
     if (size == 0) return;
-    int how = MAP_PRIVATE | MAP_ANONYMOUS;
-    if (use == page_use::whole) how |= MAP_POPULATE;
-    void* const found = ::mmap(nullptr, size * sizeof(T), PROT_READ | PROT_WRITE, how, -1, 0);
-    if (found == MAP_FAILED) throw std::bad_alloc();
-    data_ = static_cast<T*>(found);
+    int flags = MAP_PRIVATE | MAP_ANONYMOUS;
+    if (allocation == page_allocation::eager) flags |= MAP_POPULATE;
+    void* const mapped = ::mmap(nullptr, size * sizeof(T), PROT_READ | PROT_WRITE, flags, -1, 0);
+    if (mapped == MAP_FAILED) throw std::bad_alloc();
+    data_ = static_cast<T*>(mapped);
   }
   pages(pages&& other) noexcept
       : data_(std::exchange(other.data_, nullptr)), size_(std::exchange(other.size_, 0)) {}

@@ -61,11 +61,11 @@ class scratch {
   std::unique_ptr<T> object_;
 };
 
-/// Bytes for use as `scratch<byte_buffer>`.
+/// A reusable byte vector, to be borrowed as `scratch<byte_buffer>`.
 struct byte_buffer {
   std::vector<std::uint8_t> bytes;
 
-  /// Keeps the storage, unless it has grown beyond the largest datagram.
+  /// Empties the vector but keeps its capacity, unless that exceeds the largest datagram.
   void clear() {
     constexpr std::size_t kept_max = std::size_t{64} << 10;
     if (bytes.capacity() > kept_max) bytes = std::vector<std::uint8_t>();

@@ -14,7 +14,7 @@ namespace lifering::base {
 /// A hash table with open addressing and linear probing, at most seven eighths full. A bucket holds
 /// only a slot and 8 bits of the element's hash, so the index takes 5 to 9 bytes per element, where
 /// std::unordered_map takes 40. Because it doesn't store keys, the caller passes functions:
-/// `is(slot)` says whether that element is the one sought, and `hash_of(slot)` gives its hash.
+/// `matches(slot)` says whether that element is the one sought, and `hash_of(slot)` gives its hash.
 ///
 /// Not thread-safe.
 class slot_index {
@@ -24,14 +24,14 @@ class slot_index {
   /// Every slot must be less than this.
   static constexpr std::uint32_t slots_max = (std::uint32_t{1} << 24) - 1;
 
-  /// Returns the slot of the element with this hash for which `is` is true, or `none`. O(1).
-  template <class Is>
-  std::uint32_t find(std::uint64_t hash, Is is) const {
+  /// Returns the slot of the element with this hash for which `matches` is true, or `none`. O(1).
+  template <class Matches>
+  std::uint32_t find(std::uint64_t hash, Matches matches) const {
     if (buckets_.empty()) return none;
     const std::uint32_t tag = tag_of(hash);
-    for (std::size_t at = home(hash); buckets_[at] != none; at = next(at)) {
+    for (std::size_t at = first_bucket(hash); buckets_[at] != none; at = next_bucket(at)) {
       const std::uint32_t slot = buckets_[at] & slot_mask;
-      if ((buckets_[at] & ~slot_mask) == tag && is(slot)) return slot;
+      if ((buckets_[at] & ~slot_mask) == tag && matches(slot)) return slot;
     }
     return none;
   }
@@ -42,20 +42,20 @@ class slot_index {
     LIFERING_CHECK(slot < slots_max);
     ++size_;
     if (size_ * 8 > buckets_.size() * 7) grow(hash_of);
-    link(hash_of(slot), slot);
+    place(hash_of(slot), slot);
   }
 
   /// Removes a slot whose element is still in the array. Later entries are shifted back into the
   /// gap (Knuth, volume 3, algorithm 6.4R).
   template <class HashOf>
   void erase(std::uint32_t slot, HashOf hash_of) {
-    std::size_t gap = home(hash_of(slot));
+    std::size_t gap = first_bucket(hash_of(slot));
     while ((buckets_[gap] & slot_mask) != slot)
-      gap = next(gap);
+      gap = next_bucket(gap);
     const std::size_t mask = buckets_.size() - 1;
-    for (std::size_t at = next(gap); buckets_[at] != none; at = next(at)) {
-      const std::size_t wanted = home(hash_of(buckets_[at] & slot_mask));
-      if (((at - wanted) & mask) < ((at - gap) & mask)) continue;
+    for (std::size_t at = next_bucket(gap); buckets_[at] != none; at = next_bucket(at)) {
+      const std::size_t ideal = first_bucket(hash_of(buckets_[at] & slot_mask));
+      if (((at - ideal) & mask) < ((at - gap) & mask)) continue;
       buckets_[gap] = buckets_[at];
       gap = at;
     }
@@ -66,31 +66,37 @@ class slot_index {
  private:
   static constexpr std::uint32_t slot_mask = slots_max;
 
-  std::size_t home(std::uint64_t hash) const noexcept { return hash & (buckets_.size() - 1); }
-  std::size_t next(std::size_t at) const noexcept { return (at + 1) & (buckets_.size() - 1); }
+  std::size_t first_bucket(std::uint64_t hash) const noexcept {
+    return hash & (buckets_.size() - 1);
+  }
+  std::size_t next_bucket(std::size_t at) const noexcept {
+    return (at + 1) & (buckets_.size() - 1);
+  }
 
-  /// The top 8 bits of the hash. They let find() skip most other elements without calling `is`.
+  /// The top 8 bits of the hash. They let find() skip most other elements without calling
+  /// `matches`.
   static std::uint32_t tag_of(std::uint64_t hash) noexcept {
     return static_cast<std::uint32_t>(hash >> 32U) & ~slot_mask;
   }
 
-  void link(std::uint64_t hash, std::uint32_t slot) {
-    std::size_t at = home(hash);
+  void place(std::uint64_t hash, std::uint32_t slot) {
+    std::size_t at = first_bucket(hash);
     while (buckets_[at] != none)
-      at = next(at);
+      at = next_bucket(at);
     buckets_[at] = tag_of(hash) | slot;
   }
 
   template <class HashOf>
   void grow(HashOf hash_of) {
-    const std::vector<std::uint32_t> before = std::move(buckets_);
-    buckets_ = std::vector<std::uint32_t>(before.empty() ? 16 : before.size() * 2, none);
-    for (const std::uint32_t bucket : before) {
-      if (bucket != none) link(hash_of(bucket & slot_mask), bucket & slot_mask);
+    const std::vector<std::uint32_t> old_buckets = std::move(buckets_);
+    buckets_ = std::vector<std::uint32_t>(old_buckets.empty() ? 16 : old_buckets.size() * 2, none);
+    for (const std::uint32_t bucket : old_buckets) {
+      if (bucket != none) place(hash_of(bucket & slot_mask), bucket & slot_mask);
     }
   }
 
-  // Each is `tag | slot`, or `none`. Their number is a power of two.
+  // Each bucket holds `tag | slot`, or `none` if it is empty. The number of buckets is a power of
+  // two.
   std::vector<std::uint32_t> buckets_;
   std::size_t size_ = 0;
 };

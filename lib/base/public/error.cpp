@@ -37,7 +37,7 @@ constexpr std::pair<errc, const char*> descriptions[]{
     {errc::timed_out, "the deadline passed"},
     {errc::canceled, "the operation was canceled"},
     {errc::unreachable, "nobody is reachable there"},
-    {errc::not_a_member, "the process at that address is no member of a lifering cluster"},
+    {errc::not_a_member, "the process at that address is not a member of a lifering cluster"},
     {errc::wrong_cluster, "the seed belongs to another cluster"},
     {errc::wrong_version, "the seed speaks another protocol version"},
     {errc::wrong_placement, "the seed places keys by another placement"},
@@ -80,8 +80,8 @@ class explained_error final : public std::system_error {
 }  // namespace
 
 const std::error_category& error_category() noexcept {
-  static const category instance;
-  return instance;
+  static const category the_category;
+  return the_category;
 }
 
 void throw_if(const std::optional<problem>& found) {

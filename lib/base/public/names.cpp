@@ -1,4 +1,4 @@
-// The words for the public enumerations, as events, logs and the agent print them.
+// The names of the values of the public enumerations, as events, logs and the agent print them.
 #include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/message.hpp>

@@ -14,22 +14,22 @@ namespace lifering::base {
 /// Remembers the process in which it was constructed.
 class fork_detector {
  public:
-  bool is_forked_child() const noexcept { return id_ != ::getpid(); }
+  bool is_forked_child() const noexcept { return creator_pid_ != ::getpid(); }
 
  private:
-  pid_t id_ = ::getpid();
+  pid_t creator_pid_ = ::getpid();
 };
 
 /// Keeps an object alive for ever, because its destructor would hang in a forked child. The object
 /// stays reachable from a global, so that leak checkers do not report it.
-inline void leak_on_purpose(std::shared_ptr<void> what) {
-  struct kept {
-    std::shared_ptr<void> what;
-    kept* before = nullptr;
+inline void leak_on_purpose(std::shared_ptr<void> object) {
+  struct leaked {
+    std::shared_ptr<void> object;
+    leaked* previous = nullptr;
   };
-  static std::atomic<kept*> last{nullptr};
-  auto* mine = new kept{std::move(what)};
-  mine->before = last.exchange(mine);
+  static std::atomic<leaked*> last{nullptr};
+  auto* added = new leaked{std::move(object)};
+  added->previous = last.exchange(added);
 }
 
 }  // namespace lifering::base

@@ -9,29 +9,29 @@
 namespace lifering::base {
 namespace {
 
-bool is_tcp(const port_request& wanted) {
-  return (wanted.type & ~SOCK_NONBLOCK) == SOCK_STREAM;
+bool is_tcp(const port_request& request) {
+  return (request.type & ~SOCK_NONBLOCK) == SOCK_STREAM;
 }
 
-bool bind_and_listen(int socket, const port_request& wanted) {
-  const endpoint& at = wanted.address;
+bool bind_and_listen(int socket, const port_request& request) {
+  const endpoint& at = request.address;
   const auto set = [socket](int level, int name, int value) {
     return ::setsockopt(socket, level, name, &value, sizeof value) == 0;
   };
   if (!at.is_v4() && !set(IPPROTO_IPV6, IPV6_V6ONLY, at.is_unspecified() ? 0 : 1)) return false;
   // SO_REUSEADDR lets a restarted process bind while its old connections are in TIME_WAIT. For UDP
   // it would let two processes share the port.
-  if (is_tcp(wanted) && !set(SOL_SOCKET, SO_REUSEADDR, 1)) return false;
+  if (is_tcp(request) && !set(SOL_SOCKET, SO_REUSEADDR, 1)) return false;
   // If two processes bind to a TCP port at the same time, the second gets its error from listen().
   const socket_address address(at);
   return ::bind(socket, address.get(), address.size()) == 0 &&
-         (wanted.backlog == 0 || ::listen(socket, wanted.backlog) == 0);
+         (request.backlog == 0 || ::listen(socket, request.backlog) == 0);
 }
 
-std::string explain_port_error(const port_request& wanted, int error) {
-  const endpoint& at = wanted.address;
+std::string explain_port_error(const port_request& request, int error) {
+  const endpoint& at = request.address;
   const std::string address = at.to_string();
-  const std::string protocol = is_tcp(wanted) ? "TCP" : "UDP";
+  const std::string protocol = is_tcp(request) ? "TCP" : "UDP";
   const bool is_link_local = at.bytes[0] == 0xfe && (at.bytes[1] & 0xc0) == 0x80;
   if (error == EADDRINUSE) {
     return "the " + protocol + " port of " + address +
@@ -60,22 +60,22 @@ std::string explain_port_error(const port_request& wanted, int error) {
 
 }  // namespace
 
-result<bound_socket> open_port(const port_request& wanted) {
-  const auto failure = [&wanted](int error) -> result<bound_socket> {
+result<bound_socket> open_port(const port_request& request) {
+  const auto failure = [&request](int error) -> result<bound_socket> {
     return {{error == EADDRINUSE ? errc::address_in_use : errc::invalid_address,
-             explain_port_error(wanted, error) + " with " + std::string(wanted.option)}};
+             explain_port_error(request, error) + " with " + std::string(request.option)}};
   };
-  const endpoint& at = wanted.address;
+  const endpoint& at = request.address;
   if (at.is_multicast()) return failure(EADDRNOTAVAIL);
-  const int socket = open_socket(at.is_v4() ? AF_INET : AF_INET6, wanted.type);
+  const int socket = open_socket(at.is_v4() ? AF_INET : AF_INET6, request.type);
   if (socket < 0 && errno == EAFNOSUPPORT && !at.is_v4() && at.is_unspecified())
-    return open_port({endpoint::v4({}, at.port), wanted.type, wanted.option, wanted.backlog});
+    return open_port({endpoint::v4({}, at.port), request.type, request.option, request.backlog});
   if (socket < 0) return failure(errno);
 
   sockaddr_storage storage{};
   auto* const bound = reinterpret_cast<sockaddr*>(&storage);
   socklen_t size = sizeof storage;
-  if (bind_and_listen(socket, wanted) && ::getsockname(socket, bound, &size) == 0)
+  if (bind_and_listen(socket, request) && ::getsockname(socket, bound, &size) == 0)
     return {{}, {socket, *socket_address::to_endpoint(bound)}};
   const int error = errno;
   ::close(socket);

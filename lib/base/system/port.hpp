@@ -12,17 +12,19 @@ struct port_request {
   /// [::] stands for all addresses of the host: it covers IPv4 whatever the system's default is,
   /// and becomes 0.0.0.0 if the kernel has no IPv6. With port 0 the system chooses one.
   endpoint address;
-  int type;                 ///< SOCK_STREAM or SOCK_DGRAM, perhaps with SOCK_NONBLOCK.
-  std::string_view option;  ///< The setting that has named the address, for error messages.
-  int backlog = 0;          ///< For listen(2). With 0, the socket is only bound.
+  int type;  ///< SOCK_STREAM or SOCK_DGRAM, perhaps with SOCK_NONBLOCK.
+  /// The name of the setting that `address` comes from, for error messages.
+  std::string_view option;
+  int backlog = 0;  ///< For listen(2). With 0, the socket is only bound.
 };
 
 struct bound_socket {
   int descriptor = -1;  ///< The caller must close it.
-  endpoint address{};   ///< What it is really bound to.
+  endpoint address{};   ///< The bound address, with the port that the system has chosen.
 };
 
-/// The errors are errc::address_in_use and errc::invalid_address. They leave nothing open.
-result<bound_socket> open_port(const port_request& wanted);
+/// Opens and binds a socket. Fails with errc::address_in_use or errc::invalid_address, and then
+/// leaves nothing open.
+result<bound_socket> open_port(const port_request& request);
 
 }  // namespace lifering::base

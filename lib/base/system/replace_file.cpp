@@ -14,12 +14,13 @@
 namespace lifering::base {
 namespace {
 
-/// A container gets a single file by a bind mount, and no file can be renamed over a mount point.
+/// Detects a file that is bind-mounted, as is common in containers. Such a file cannot be replaced
+/// by a rename.
 bool is_mount_point([[maybe_unused]] const char* path) {
 #if defined(STATX_ATTR_MOUNT_ROOT)
-  struct statx about = {};
-  return ::statx(AT_FDCWD, path, 0, 0, &about) == 0 &&
-         (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+  struct statx status = {};
+  return ::statx(AT_FDCWD, path, 0, 0, &status) == 0 &&
+         (status.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
 #else
   return false;
 #endif
@@ -41,7 +42,7 @@ void write_all(const descriptor& file, std::string_view content) {
 
 /// The new file gets the owner and mode of `original`, unless that is null.
 std::error_code write_and_rename(const std::string& path, std::string_view content,
-                                 const struct stat* original, replacement how) {
+                                 const struct stat* original, replacement mode) {
   std::string temporary = path + ".XXXXXX";
   const int created = ::mkostemp(temporary.data(), O_CLOEXEC);
   std::error_code error;
@@ -56,7 +57,7 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
     }
     write_all(file, content);
     checked(::fsync(file.get()));
-    if (how == replacement::real) {
+    if (mode == replacement::real) {
       checked(std::rename(temporary.c_str(), path.c_str()));
       sync_folder_of(path);
       return {};
@@ -73,10 +74,10 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
 std::error_code read_file(const std::string& path, std::string& content, std::size_t size_max) try {
   content.clear();
   const descriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  for (char part[4096];;) {
-    const auto size = ::read(file.get(), part, std::min(sizeof part, size_max - content.size()));
+  for (char chunk[4096];;) {
+    const auto size = ::read(file.get(), chunk, std::min(sizeof chunk, size_max - content.size()));
     if (checked(size) == 0) return {};
-    content.append(part, static_cast<std::size_t>(size));
+    content.append(chunk, static_cast<std::size_t>(size));
   }
 } catch (const std::system_error& failed) {
   content.clear();
@@ -95,17 +96,18 @@ std::error_code replace_file(const std::string& path, std::string_view content) 
   return write_and_rename(path, content, nullptr, replacement::real);
 }
 
-std::error_code rewrite_file(const std::string& path, std::string_view content, replacement how) {
+std::error_code rewrite_file(const std::string& path, std::string_view content, replacement mode) {
   struct stat original = {};
   if (::lstat(path.c_str(), &original) != 0) return {errno, std::generic_category()};
   if (S_ISLNK(original.st_mode)) return make_error_code(std::errc::too_many_symbolic_link_levels);
-  // If somebody has put their own file in its place, keeping its owner would give them the content.
+  // The new file inherits the owner. If another user had planted the file, that user could then
+  // read what we write.
   if (original.st_uid != ::geteuid() && original.st_uid != 0)
     return make_error_code(std::errc::operation_not_permitted);
   if (::access(path.c_str(), W_OK) != 0) return {errno, std::generic_category()};
   if ((original.st_mode & S_IWUSR) == 0) return make_error_code(std::errc::permission_denied);
   if (is_mount_point(path.c_str())) return make_error_code(std::errc::device_or_resource_busy);
-  return write_and_rename(path, content, &original, how);
+  return write_and_rename(path, content, &original, mode);
 }
 
 }  // namespace lifering::base

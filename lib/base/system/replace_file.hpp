@@ -1,4 +1,5 @@
-// Reading and writing whole files. The library uses no std::fstream, which is not closed on exec.
+// Reading and writing whole files. The library uses no std::fstream, whose descriptors are not
+// closed on exec.
 //
 // A file is replaced so that a crash leaves either its old content or the new one. The content goes
 // into a new file with a random name in the same folder, which is synced to disk and then renamed.
@@ -30,6 +31,6 @@ enum class replacement : bool { dry_run, real };
 /// permissions of owner and group. Fails for a symbolic link (with ELOOP), for a mount point, for a
 /// file that belongs neither to our user nor to root, and for one that its owner may not write,
 /// even if we are root.
-std::error_code rewrite_file(const std::string& path, std::string_view content, replacement how);
+std::error_code rewrite_file(const std::string& path, std::string_view content, replacement mode);
 
 }  // namespace lifering::base

@@ -19,34 +19,35 @@
 namespace lifering::base {
 namespace {
 
-problem wrong(const std::string& path, const std::string& what) {
-  return {errc::invalid_option, "the file " + quoted_path(path) + " " + what};
+problem file_problem(const std::string& path, const std::string& complaint) {
+  return {errc::invalid_option, "the file " + quoted_path(path) + " " + complaint};
 }
 
 bool is_our_group(gid_t group) {
   const int count = std::max(::getgroups(0, nullptr), 0);
-  std::vector<gid_t> ours(static_cast<std::size_t>(count) + 1, ::getegid());
-  return ::getgroups(count, ours.data()) >= 0 && std::ranges::count(ours, group) > 0;
+  std::vector<gid_t> our_groups(static_cast<std::size_t>(count) + 1, ::getegid());
+  return ::getgroups(count, our_groups.data()) >= 0 && std::ranges::count(our_groups, group) > 0;
 }
 
-std::optional<problem> check_access(const std::string& path, const struct stat& about) {
-  if (!S_ISREG(about.st_mode)) return wrong(path, "is no regular file");
+std::optional<problem> check_access(const std::string& path, const struct stat& status) {
+  if (!S_ISREG(status.st_mode)) return file_problem(path, "is not a regular file");
   mode_t forbidden = S_IRWXG | S_IRWXO;
   // There are two cases in which the group may read the file. Kubernetes mounts a secret with the
   // owner root and the pod's group. systemd passes a credential as a file of root:root with an ACL
   // for our user, and stat() shows that ACL as read permission for the group.
-  const bool read_only = ::geteuid() != 0 || (about.st_mode & S_IWUSR) == 0;
-  if (about.st_uid == 0 && read_only && (about.st_gid == 0 || is_our_group(about.st_gid)))
+  const bool read_only = ::geteuid() != 0 || (status.st_mode & S_IWUSR) == 0;
+  if (status.st_uid == 0 && read_only && (status.st_gid == 0 || is_our_group(status.st_gid)))
     forbidden &= ~mode_t{S_IRGRP};
-  if ((about.st_mode & forbidden) != 0) {
+  if ((status.st_mode & forbidden) != 0) {
     char mode[8];
-    std::snprintf(mode, sizeof mode, "%04o", static_cast<unsigned>(about.st_mode & 07777));
-    return wrong(path, "is open to others than its owner (mode " + std::string(mode) +
-                           "); chmod 600 makes it right");
+    std::snprintf(mode, sizeof mode, "%04o", static_cast<unsigned>(status.st_mode & 07777));
+    return file_problem(path, "is open to others than its owner (mode " + std::string(mode) +
+                                  "); chmod 600 makes it right");
   }
-  if (about.st_uid != ::geteuid() && about.st_uid != 0) {
-    return wrong(path, "belongs to user " + std::to_string(about.st_uid) + "; user " +
-                           std::to_string(::geteuid()) + ", who runs us, or root would be right");
+  if (status.st_uid != ::geteuid() && status.st_uid != 0) {
+    return file_problem(path, "belongs to user " + std::to_string(status.st_uid) + "; user " +
+                                  std::to_string(::geteuid()) +
+                                  ", who runs us, or root would be right");
   }
   return std::nullopt;
 }
@@ -106,26 +107,27 @@ std::optional<problem> read_secret_file(const std::string& path, std::size_t siz
                                         secret_text& out) try {
   // Without O_NONBLOCK, opening a named pipe would wait until somebody opens its other end.
   const descriptor source(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK));
-  struct stat about = {};
-  checked(::fstat(source.get(), &about));
-  if (auto found = check_access(path, about)) return found;
+  struct stat status = {};
+  checked(::fstat(source.get(), &status));
+  if (auto found = check_access(path, status)) return found;
   // Reading one byte more than the limit shows whether the file is too long.
   secret_text text(size_max + 1);
   std::size_t size = 0;
   while (size <= size_max) {
-    const auto got = ::read(source.get(), text.data() + size, size_max + 1 - size);
-    if (got < 0 && errno == EINTR) continue;
-    if (checked(got) == 0) break;
-    size += static_cast<std::size_t>(got);
+    const auto bytes_read = ::read(source.get(), text.data() + size, size_max + 1 - size);
+    if (bytes_read < 0 && errno == EINTR) continue;
+    if (checked(bytes_read) == 0) break;
+    size += static_cast<std::size_t>(bytes_read);
   }
   if (size > size_max) {
-    return wrong(path, "has more than the " + std::to_string(size_max) + " bytes that are read");
+    return file_problem(path,
+                        "has more than the " + std::to_string(size_max) + " bytes that are read");
   }
   text.shrink(size);
   out = std::move(text);
   return std::nullopt;
 } catch (const std::system_error& error) {
-  return wrong(path, "can't be read: " + error.code().message());
+  return file_problem(path, "can't be read: " + error.code().message());
 }
 
 }  // namespace lifering::base

@@ -24,7 +24,7 @@ inline bool is_socket_path(std::string_view address) noexcept {
          address.find("://") == address.npos;
 }
 
-/// The arguments of bind() and connect().
+/// An IP or Unix socket address in the form that bind() and connect() take.
 class socket_address {
  public:
   static constexpr std::size_t path_max = sizeof(sockaddr_un::sun_path) - 1;
@@ -52,7 +52,7 @@ class socket_address {
   socklen_t size() const noexcept { return size_; }
   int family() const noexcept { return storage_.ss_family; }
 
-  /// The other direction. Returns nothing unless it is an IPv4 or IPv6 address.
+  /// Converts a sockaddr to an endpoint. Returns nothing unless it is an IPv4 or IPv6 address.
   static std::optional<endpoint> to_endpoint(const sockaddr* from) noexcept {
     const void* const typed = from;
     auto at = endpoint::v4({}, 0);
@@ -85,7 +85,7 @@ class socket_address {
 };
 
 struct resolved_host {
-  int status = 0;  ///< Of getaddrinfo().
+  int status = 0;  ///< The return value of getaddrinfo(); 0 means success.
   std::vector<endpoint> addresses{};
   std::string canonical_name{};
 };
@@ -94,7 +94,8 @@ struct resolved_host {
 /// AF_UNSPEC. It may block for minutes, and can't be canceled.
 inline resolved_host resolve_host(const std::string& host, std::uint16_t port, int family) {
   addrinfo hints{};
-  // Asking only for what we can use spares us the wait where such questions are dropped.
+  // Ask only for the address family that we can use. Some networks drop DNS queries for the other
+  // family, and we would wait for their timeout.
   hints.ai_family = family;
   hints.ai_flags = AI_CANONNAME | (family == AF_UNSPEC ? AI_ADDRCONFIG : 0);
   hints.ai_socktype = SOCK_DGRAM;  // Otherwise each address comes once for each type of socket.

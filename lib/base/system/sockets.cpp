@@ -11,13 +11,13 @@ namespace {
 
 /// Returns 0 unless the descriptor is an open socket.
 ino_t inode_of_socket(int descriptor) {
-  struct stat about = {};
-  return ::fstat(descriptor, &about) == 0 && S_ISSOCK(about.st_mode) ? about.st_ino : 0;
+  struct stat status = {};
+  return ::fstat(descriptor, &status) == 0 && S_ISSOCK(status.st_mode) ? status.st_ino : 0;
 }
 
-/// The sockets that we have made. There is one list for the process, as there is one table of
-/// descriptors. Nobody reports that a socket was closed: the inode tells whether a number still
-/// stands for our socket, so the list has at most one entry for each number.
+/// The list of all sockets that the library has opened in this process, which a forked child
+/// closes. Entries are not removed when a socket is closed. Instead, the inode number shows whether
+/// a descriptor still refers to our socket.
 class socket_list {
  public:
   /// It is never destroyed, because our threads may run while the process exits.
@@ -28,9 +28,9 @@ class socket_list {
 
   int add(auto make) {
     const std::lock_guard lock(mutex_);
-    const int made = make();
-    if (made >= 0) inodes_[made] = inode_of_socket(made);
-    return made;
+    const int descriptor = make();
+    if (descriptor >= 0) inodes_[descriptor] = inode_of_socket(descriptor);
+    return descriptor;
   }
 
  private:
@@ -47,7 +47,7 @@ class socket_list {
   }
 
   std::mutex mutex_;
-  std::map<int, ino_t> inodes_;  ///< By the descriptor.
+  std::map<int, ino_t> inodes_;  ///< Maps each descriptor to its socket's inode number.
 };
 
 }  // namespace

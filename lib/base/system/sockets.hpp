@@ -1,5 +1,5 @@
-// How the library makes its sockets, so that no other process keeps them open. A child of the
-// application that had one would keep our port bound after a crash, and a peer waiting on a
+// Opens sockets that no child process inherits. If a child of the application kept one of our
+// sockets, our port would stay bound after a crash, and a peer would not see the end of a
 // connection that we have closed.
 //
 // Each socket has FD_CLOEXEC from its first moment, since another thread may start a subprocess at
@@ -8,7 +8,7 @@
 // parent notices nothing. The child must then never use or destroy the objects that own those
 // sockets; see fork.hpp.
 //
-// Close a socket in any way. All functions are thread-safe.
+// The sockets may be closed in the usual ways. All functions are thread-safe.
 #pragma once
 
 #include <sys/socket.h>
@@ -25,32 +25,32 @@ int open_socket(int family, int type);
 /// As accept4(2). `listening` must be non-blocking, because fork() waits for this call.
 int accept_socket(int listening, sockaddr* peer, socklen_t* size, int flags = 0);
 
-/// Gives the result of one of these two functions to a closed socket or acceptor of Asio, which
-/// can't set FD_CLOEXEC by itself. Returns the error of either step.
+/// Hands a descriptor from open_socket() or accept_socket() to a closed Asio socket or acceptor.
+/// Returns errno if `descriptor` is negative, or else the error of the assignment.
 template <class Socket>
-std::error_code assign_socket(Socket& to, const typename Socket::protocol_type& protocol,
-                              int made) {
-  if (made < 0) return {errno, std::system_category()};
+std::error_code assign_socket(Socket& socket, const typename Socket::protocol_type& protocol,
+                              int descriptor) {
+  if (descriptor < 0) return {errno, std::system_category()};
   std::error_code error;
-  to.assign(protocol, made, error);
-  if (error) ::close(made);
+  socket.assign(protocol, descriptor, error);
+  if (error) ::close(descriptor);
   return error;
 }
 
-/// Takes the place of `closed.open(protocol)` for a socket or acceptor of Asio.
+/// Use this instead of Asio's `socket.open(protocol)`, which doesn't set FD_CLOEXEC.
 template <class Socket>
-std::error_code open_socket(Socket& closed, const typename Socket::protocol_type& protocol) {
-  return assign_socket(closed, protocol, open_socket(protocol.family(), protocol.type()));
+std::error_code open_socket(Socket& socket, const typename Socket::protocol_type& protocol) {
+  return assign_socket(socket, protocol, open_socket(protocol.family(), protocol.type()));
 }
 
-/// Takes the place of `listening.accept(closed, peer)` for a non-blocking acceptor of Asio. The
-/// error is std::errc::operation_would_block if no connection is waiting.
+/// Use this instead of Asio's `listening.accept(socket, peer)`. The acceptor must be non-blocking.
+/// The error is std::errc::operation_would_block if no connection is waiting.
 template <class Acceptor, class Socket>
-std::error_code accept_socket(Acceptor& listening, Socket& closed,
+std::error_code accept_socket(Acceptor& listening, Socket& socket,
                               typename Socket::endpoint_type& peer) {
   auto size = static_cast<socklen_t>(peer.capacity());
-  const int made = accept_socket(listening.native_handle(), peer.data(), &size);
-  return assign_socket(closed, peer.protocol(), made);
+  const int descriptor = accept_socket(listening.native_handle(), peer.data(), &size);
+  return assign_socket(socket, peer.protocol(), descriptor);
 }
 
 }  // namespace lifering::base

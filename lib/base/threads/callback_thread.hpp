@@ -1,4 +1,5 @@
-// The thread "lifering-calls", on which the application gets the answers that were not ready.
+// The thread "lifering-calls". It runs the application's callbacks for asynchronous calls whose
+// result was not available immediately.
 #pragma once
 
 #include <algorithm>
@@ -27,7 +28,8 @@ class callback_thread {
   explicit callback_thread(std::function<void(std::exception_ptr)> on_throw)
       : queue_(std::make_shared<queue>(std::move(on_throw))) {}
 
-  /// Runs the remaining tasks. If one of them destroys this object, the thread ends by itself.
+  /// Runs the remaining tasks and joins the thread. If a task itself destroys this object, the
+  /// thread is detached instead.
   ~callback_thread() {
     {
       const unique_lock lock(queue_->mutex_);
@@ -37,29 +39,30 @@ class callback_thread {
     if (thread_.get_id() == std::this_thread::get_id()) thread_.detach();
   }
 
-  /// Starts the thread unless it runs, so that a member whose calls all block never has it. Throws
-  /// std::system_error if the system has no thread to spare.
+  /// Starts the thread unless it is running. The start is lazy, so an application that makes only
+  /// blocking calls doesn't get this thread. Throws std::system_error if the thread can't be
+  /// created.
   void start() {
     const unique_lock lock(queue_->mutex_);
     if (thread_.joinable()) return;
     thread_ = start_thread("lifering-calls", mask_, [queue = queue_] { queue->run(); });
   }
 
-  /// Call start() first. Never waits, so the caller may hold a lock.
+  /// Queues a task; start() must have been called. It never blocks, so the caller may hold a lock.
   void post(std::function<void()> task) {
     const unique_lock lock(queue_->mutex_);
     queue_->tasks_.push_back(
-        {is_this_thread() ? queue_->running_ : ++queue_->last_ticket_, std::move(task)});
+        {is_this_thread() ? queue_->running_ticket_ : ++queue_->last_ticket_, std::move(task)});
     queue_->has_task_.notify_one();
   }
 
-  /// Whether the caller is one of the tasks.
+  /// Whether the calling code is running on this thread, that is, inside a task.
   bool is_this_thread() const noexcept {
-    return queue_->runner_.load() == std::this_thread::get_id();
+    return queue_->thread_id_.load() == std::this_thread::get_id();
   }
 
-  /// Waits until the tasks that were posted so far have ended, and those that they have posted in
-  /// turn. In a task, or in a forked child, it returns at once.
+  /// Waits until the tasks that were posted so far have ended, and those that they have posted.
+  /// In a task, or in a forked child, it returns at once.
   void flush() {
     if (process_.is_forked_child() || is_this_thread()) return;
     unique_lock lock(queue_->mutex_);
@@ -69,34 +72,34 @@ class callback_thread {
   }
 
  private:
-  /// The thread shares the ownership of this, because a task may destroy the callback_thread.
+  /// The thread shares the ownership of the queue, because a task may destroy the callback_thread.
   struct queue {
     explicit queue(std::function<void(std::exception_ptr)> on_throw)
         : on_throw_(std::move(on_throw)) {}
 
     bool has_ticket_up_to(std::uint64_t last) const LIFERING_REQUIRES(mutex_) {
-      return (running_ != 0 && running_ <= last) ||
+      return (running_ticket_ != 0 && running_ticket_ <= last) ||
              std::ranges::any_of(tasks_, [last](const auto& each) { return each.first <= last; });
     }
 
     void run() {
-      runner_ = std::this_thread::get_id();
+      thread_id_ = std::this_thread::get_id();
       unique_lock lock(mutex_);
       for (;;) {
         while (tasks_.empty() && !is_closed_)
           has_task_.wait(lock);
         if (tasks_.empty()) return;
-        running_ = tasks_.front().first;
+        running_ticket_ = tasks_.front().first;
         std::function<void()> task = std::move(tasks_.front().second);
         tasks_.pop_front();
         lock.unlock();
         try {
-          std::exchange(task, nullptr)();  // What the task owns is destroyed without the lock, too.
+          std::exchange(task, nullptr)();  // This also destroys the task outside of the lock.
         } catch (...) {
           on_throw_(std::current_exception());
         }
         lock.lock();
-        running_ = 0;
+        running_ticket_ = 0;
         has_ended_.notify_all();
       }
     }
@@ -105,11 +108,13 @@ class callback_thread {
     mutex mutex_;
     std::condition_variable has_task_;
     std::condition_variable has_ended_;
-    std::atomic<std::thread::id> runner_{};
-    /// Each task has a ticket for flush(). One that another task has posted inherits that one's.
+    std::atomic<std::thread::id> thread_id_{};
+    /// Each task has a ticket, a rising number by which flush() knows what to wait for. A task that
+    /// is posted by another task inherits that task's ticket.
     std::deque<std::pair<std::uint64_t, std::function<void()>>> tasks_ LIFERING_GUARDED_BY(mutex_);
     std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
-    std::uint64_t running_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< The running task's ticket, or 0.
+    /// The ticket of the running task, or 0 if none is running.
+    std::uint64_t running_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 

@@ -1,5 +1,5 @@
-// The callback form of every operation. This keeps the promises of <lifering/callback.hpp>, so that
-// an operation has only to complete its request.
+// Implements the callback form of asynchronous calls, with the guarantees that
+// <lifering/callback.hpp> documents. The operations themselves only have to report a result.
 #pragma once
 
 #include <lifering/callback.hpp>
@@ -14,6 +14,7 @@
 
 namespace lifering::async_detail {
 
+/// Gives the library access to the private parts of `callback` and `pending_call`.
 struct access {
   template <class Result>
   static void call(callback<Result>& done, Result&& answer) {
@@ -36,21 +37,25 @@ namespace lifering::base {
 
 using callback_thread_ptr = std::shared_ptr<callback_thread>;
 
-/// How many callbacks are running inside their calls on this thread, and how many may.
+/// A callback that is invoked immediately may make another call, and so on. This counts the depth
+/// of that recursion on this thread. At the limit, the next callback is posted to the callback
+/// thread, so that the stack can't overflow.
 inline thread_local int nested_callbacks = 0;
 inline constexpr int nested_callbacks_max = 16;
 
 template <class Result>
 void post_answer(callback_thread& to, std::shared_ptr<async_detail::kept_function<Result>> function,
                  Result answer) {
-  // A task must be copyable, which an answer need not be.
+  // The answer is held by a shared_ptr, because std::function must be copyable and the answer may
+  // be move-only.
   to.post([function = std::move(function), kept = std::make_shared<Result>(std::move(answer))] {
     (*function)(std::move(*kept));
   });
 }
 
-/// Gives the application an answer that is ready. The caller must hold no lock, and must not touch
-/// its object afterwards, since the callback may have destroyed it.
+/// Invokes the application's callback immediately with an answer that is already available. The
+/// caller must hold no lock, and must not touch its object afterwards, since the callback may have
+/// destroyed it.
 template <class Result>
 pending_call answer_now(const callback_thread_ptr& thread, callback<Result>& done,
                         std::type_identity_t<Result>&& answer) {
@@ -59,26 +64,27 @@ pending_call answer_now(const callback_thread_ptr& thread, callback<Result>& don
     post_answer<Result>(*thread, async_detail::access::keep(done), std::move(answer));
     return {};
   }
-  struct nesting {
-    nesting() { ++nested_callbacks; }
-    ~nesting() { --nested_callbacks; }
-  } const counted;
+  struct nesting_guard {
+    nesting_guard() { ++nested_callbacks; }
+    ~nesting_guard() { --nested_callbacks; }
+  } const depth_guard;
   async_detail::access::call(done, std::move(answer));
   return {};
 }
 
-/// One call that has begun. The first answer counts, whether it is that of the operation or that of
-/// a cancellation. The operation owns this object.
+/// The state of one asynchronous call in progress. It ends with the operation's result or with a
+/// cancellation, whichever comes first. The operation owns this object.
 template <class Result>
-class open_call final : public async_detail::completion<Result>, public async_detail::cancelable {
+class call_in_progress final : public async_detail::completion<Result>,
+                               public async_detail::cancelable {
  public:
-  open_call(callback_thread_ptr thread, Result if_canceled)
+  call_in_progress(callback_thread_ptr thread, Result if_canceled)
       : thread_(std::move(thread)), answer_(std::move(if_canceled)) {}
 
   /// An operation that is destroyed without an answer counts as canceled.
-  ~open_call() override { end(std::nullopt); }
+  ~call_in_progress() override { end(std::nullopt); }
 
-  void complete(Result ended) override { end(std::move(ended)); }
+  void complete(Result answer) override { end(std::move(answer)); }
 
   void on_cancel(std::function<void()> cancel) override {
     const unique_lock lock(mutex_);
@@ -86,7 +92,7 @@ class open_call final : public async_detail::completion<Result>, public async_de
   }
 
   void cancel() override {
-    if (const auto free_operation = end(std::nullopt)) free_operation();
+    if (const auto cancel_operation = end(std::nullopt)) cancel_operation();
   }
 
   /// Returns the answer if it has come already. Otherwise keeps the callback until it comes.
@@ -103,7 +109,8 @@ class open_call final : public async_detail::completion<Result>, public async_de
   }
 
  private:
-  /// Returns the function that cancels the operation, if this is the first end.
+  /// Ends the call with this answer, or as canceled if there is none. Returns the function that
+  /// cancels the operation, or null if the call had ended before.
   std::function<void()> end(std::optional<Result> answer) {
     const unique_lock lock(mutex_);
     if (std::exchange(has_ended_, true)) return nullptr;
@@ -123,19 +130,19 @@ class open_call final : public async_detail::completion<Result>, public async_de
 /// The answer to a call that was canceled, for any `result<Value>`.
 template <class Result>
 Result canceled() {
-  Result made;
-  made.error = errc::canceled;
-  made.message = "the call was canceled";
-  return made;
+  Result answer;
+  answer.error = errc::canceled;
+  answer.message = "the call was canceled";
+  return answer;
 }
 
-/// Begins an operation, and gives the application its answer: as answer_now() does if it comes
-/// within `begin`, and otherwise on `thread`.
+/// Starts an operation by calling `begin`. If the operation completes before `begin` returns, the
+/// callback is invoked immediately. Otherwise it is invoked later, on `thread`.
 template <class Result>
 pending_call answer_later(const callback_thread_ptr& thread, callback<Result>& done,
                           const std::type_identity_t<async_detail::request<Result>>& begin,
                           std::type_identity_t<Result> if_canceled = canceled<Result>()) {
-  const auto call = std::make_shared<open_call<Result>>(thread, std::move(if_canceled));
+  const auto call = std::make_shared<call_in_progress<Result>>(thread, std::move(if_canceled));
   begin(call);
   if (auto answer = call->take_answer_or_keep(done))
     return answer_now(thread, done, *std::move(answer));

@@ -1,5 +1,5 @@
-// A mutex and a lock that Clang's thread-safety analysis understands, which those of libstdc++
-// are not. With -Wthread-safety, using a guarded field without its mutex is a compile error.
+// A mutex and a lock that Clang's thread-safety analysis understands; it doesn't understand those
+// of libstdc++. With -Wthread-safety, using a guarded field without its mutex is a compile error.
 //
 //     base::mutex mutex_;
 //     int count_ LIFERING_GUARDED_BY(mutex_) = 0;

@@ -14,9 +14,9 @@ namespace lifering::base {
 /// A set of blocked signals.
 class signal_mask {
  public:
-  /// The mask of the calling thread. An object that calls the application's code takes this in its
-  /// constructor, and runs that code with it. A subprocess inherits the mask of the thread that
-  /// starts it, so with ours it could not be ended by SIGTERM.
+  /// Returns the mask of the calling thread. Objects that run the application's code save this mask
+  /// in their constructor, and run that code with it. Otherwise a subprocess that the code starts
+  /// would inherit the library's mask, and SIGTERM could not end it.
   static signal_mask of_this_thread() noexcept {
     signal_mask mask;
     pthread_sigmask(SIG_SETMASK, nullptr, &mask.blocked_);
@@ -47,7 +47,7 @@ class signal_mask {
   sigset_t blocked_{};
 };
 
-/// Gives the calling thread another mask while it lives.
+/// Sets the signal mask of the calling thread, and restores the previous mask in its destructor.
 class scoped_signal_mask {
  public:
   explicit scoped_signal_mask(const signal_mask& mask) : before_(mask.apply()) {}
@@ -59,8 +59,9 @@ class scoped_signal_mask {
   const signal_mask before_;
 };
 
-/// Keeps the calling thread from raising SIGPIPE while it lives. It is for calls into libraries
-/// that write to sockets without MSG_NOSIGNAL, on a thread that has the application's mask.
+/// Keeps the calling thread from raising SIGPIPE while this object exists. It is for calls into
+/// libraries that write to sockets without MSG_NOSIGNAL, on a thread that has the application's
+/// mask.
 class sigpipe_suppressed {
  public:
   sigpipe_suppressed() {
@@ -71,7 +72,7 @@ class sigpipe_suppressed {
   ~sigpipe_suppressed() {
     if (sigismember(&before_, SIGPIPE) == 1) return;
     const timespec at_once{};
-    sigtimedwait(&sigpipe_, nullptr, &at_once);  // Unblocking would deliver a pending one.
+    sigtimedwait(&sigpipe_, nullptr, &at_once);  // Discards a pending SIGPIPE before unblocking.
     pthread_sigmask(SIG_UNBLOCK, &sigpipe_, nullptr);
   }
   sigpipe_suppressed(const sigpipe_suppressed&) = delete;
@@ -83,7 +84,7 @@ class sigpipe_suppressed {
 };
 
 /// Starts a thread that calls `work()` with that mask, and shows the first 15 bytes of `name` in
-/// `top` and in debuggers. Throws std::system_error if the system has no thread to spare.
+/// `top` and in debuggers. Throws std::system_error if the system can't create a thread.
 template <class Work>
 [[nodiscard]] std::jthread start_thread(std::string_view name, const signal_mask& mask, Work work) {
   constexpr std::size_t name_max = 15;

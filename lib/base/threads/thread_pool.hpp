@@ -36,24 +36,24 @@ class thread_pool {
     const unique_lock lock(state_->mutex_);
     if (state_->is_finishing_) return;
     state_->tasks_.push_back(std::move(task));
-    state_->find_thread();
+    state_->wake_or_add_thread();
   }
 
   /// Runs the remaining tasks, and ends the threads. It stops waiting when at most `hung_tasks` are
-  /// still running, or after `patience`. Those tasks go on by themselves, so they must own what
-  /// they use.
-  void finish(std::size_t hung_tasks, std::chrono::milliseconds patience) {
+  /// still running, or after `timeout`. The threads of those tasks are detached, so such tasks must
+  /// own the data that they use.
+  void finish(std::size_t hung_tasks, std::chrono::milliseconds timeout) {
     state& pool = *state_;
     std::jthread last_ended;  // Declared before the lock, so that it is joined without the lock.
     unique_lock lock(pool.mutex_);
     if (std::exchange(pool.is_finishing_, true)) return;
     pool.has_task_.notify_all();
-    pool.has_ended_.wait_for(lock, patience, [&]() LIFERING_REQUIRES(pool.mutex_) {
-      return pool.tasks_.empty() && pool.idle_ == 0 && pool.threads_.size() <= hung_tasks;
+    pool.has_ended_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(pool.mutex_) {
+      return pool.tasks_.empty() && pool.idle_threads_ == 0 && pool.threads_.size() <= hung_tasks;
     });
     for (std::jthread& thread : pool.threads_)
       thread.detach();
-    last_ended = std::move(pool.ended_);
+    last_ended = std::move(pool.last_ended_);
   }
 
  private:
@@ -65,13 +65,13 @@ class thread_pool {
 
     void add_thread() LIFERING_REQUIRES(mutex_) {
       threads_.push_back(start_thread(name_, mask_, [self = shared_from_this()] { self->work(); }));
-      ++idle_;
+      ++idle_threads_;
     }
 
-    // Only one thread is added at a time, which adds the next if it finds another task waiting. So
-    // a burst of quick tasks needs few threads.
-    void find_thread() LIFERING_REQUIRES(mutex_) {
-      if (idle_ > 0) return has_task_.notify_one();
+    // Only one thread is added at a time. That thread adds the next one if it finds more tasks
+    // waiting, so a burst of quick tasks needs few threads.
+    void wake_or_add_thread() LIFERING_REQUIRES(mutex_) {
+      if (idle_threads_ > 0) return has_task_.notify_one();
       try {
         add_thread();
       } catch (const std::system_error&) {
@@ -89,19 +89,19 @@ class thread_pool {
         if (tasks_.empty()) continue;
         std::function<void()> task = std::move(tasks_.front());
         tasks_.pop_front();
-        --idle_;
-        if (!tasks_.empty()) find_thread();
+        --idle_threads_;
+        if (!tasks_.empty()) wake_or_add_thread();
         lock.unlock();
-        std::exchange(task, nullptr)();  // What the task owns is destroyed without the lock, too.
+        std::exchange(task, nullptr)();  // This also destroys the task outside of the lock.
         lock.lock();
-        ++idle_;
+        ++idle_threads_;
       }
       // A thread can't join itself, so each joins the one that has ended before it.
-      --idle_;
+      --idle_threads_;
       std::jthread earlier;
-      threads_.remove_if([&](std::jthread& each) LIFERING_REQUIRES(mutex_) {
-        if (each.get_id() != std::this_thread::get_id()) return false;
-        earlier = std::exchange(ended_, std::move(each));
+      threads_.remove_if([&](std::jthread& thread) LIFERING_REQUIRES(mutex_) {
+        if (thread.get_id() != std::this_thread::get_id()) return false;
+        earlier = std::exchange(last_ended_, std::move(thread));
         return true;
       });
       has_ended_.notify_all();
@@ -115,8 +115,8 @@ class thread_pool {
     std::condition_variable has_ended_;
     std::deque<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
     std::list<std::jthread> threads_ LIFERING_GUARDED_BY(mutex_);
-    std::jthread ended_ LIFERING_GUARDED_BY(mutex_);
-    std::size_t idle_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< Threads that run no task.
+    std::jthread last_ended_ LIFERING_GUARDED_BY(mutex_);
+    std::size_t idle_threads_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< Threads that run no task.
     bool is_finishing_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 

@@ -1,4 +1,4 @@
-// The blocking form of every operation; see <lifering/detail/operation.hpp>.
+// Turns an asynchronous operation into a blocking call; see <lifering/detail/operation.hpp>.
 #pragma once
 
 #include <functional>
@@ -9,13 +9,13 @@
 
 namespace lifering::base {
 
-/// A completion that calls `next`, for an operation that is one step of another. `next` may be
-/// called under a lock, so it must neither wait nor call the application.
+/// Returns a completion that passes the result to `next`, which lets one operation continue after
+/// another. `next` may be called under a lock, so it must neither block nor call the application.
 template <class Result>
 std::shared_ptr<async_detail::completion<Result>> continue_with(std::function<void(Result)> next) {
   struct continuation final : async_detail::completion<Result> {
     explicit continuation(std::function<void(Result)> given) : function(std::move(given)) {}
-    void complete(Result ended) override { function(std::move(ended)); }
+    void complete(Result outcome) override { function(std::move(outcome)); }
     const std::function<void(Result)> function;
   };
   return std::make_shared<continuation>(std::move(next));
@@ -24,14 +24,14 @@ std::shared_ptr<async_detail::completion<Result>> continue_with(std::function<vo
 /// Begins an operation and blocks until it ends. The operation enforces its own timeout.
 template <class Result>
 Result wait_for_result(const async_detail::request<Result>& begin) {
-  struct promised final : async_detail::completion<Result> {
-    void complete(Result ended) override { promise.set_value(std::move(ended)); }
+  struct promise_completion final : async_detail::completion<Result> {
+    void complete(Result outcome) override { promise.set_value(std::move(outcome)); }
     std::promise<Result> promise;
   };
-  auto done = std::make_shared<promised>();
-  auto ended = done->promise.get_future();
+  auto done = std::make_shared<promise_completion>();
+  auto future = done->promise.get_future();
   begin(std::move(done));
-  return ended.get();
+  return future.get();
 }
 
 }  // namespace lifering::base

@@ -15,19 +15,20 @@
 namespace lifering::net {
 namespace {
 
-/// Cuts a list that is too long down to `most` elements, from `next` on, and advances `next`. So
-/// repeated lookups come to every element, even if the name server always lists the dead first.
+/// If the list has more than `size_max` elements, keeps that many, starting at position `next`, and
+/// advances `next`. So repeated lookups eventually return every element, even if the name server
+/// always lists dead hosts first.
 template <class Element>
-void take_turn(std::vector<Element>& all, std::size_t most, std::size_t& next) {
-  if (all.size() <= most) return;
+void select_round_robin(std::vector<Element>& all, std::size_t size_max, std::size_t& next) {
+  if (all.size() <= size_max) return;
   std::rotate(all.begin(), all.begin() + static_cast<std::ptrdiff_t>(next % all.size()), all.end());
-  all.resize(most);
-  next += most;
+  all.resize(size_max);
+  next += size_max;
 }
 
 }  // namespace
 
-/// Shared with the threads, which may outlive the name_lookup.
+/// The state is shared with the lookup threads, which may outlive the name_lookup.
 class name_lookup::state : public std::enable_shared_from_this<state> {
  public:
   state(seed name, const lookup_settings& settings, handler on_result)
@@ -37,7 +38,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     const base::unique_lock lock(mutex_);
     if (is_running_ || result_) return;
     is_running_ = true;
-    if (const auto error = detach([](state& self) { self.run(); })) finish({.error = error});
+    if (const auto error = run_detached([](state& self) { self.run(); })) finish({.error = error});
   }
 
   std::optional<lookup_result> wait(base::duration limit) {
@@ -54,8 +55,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   }
 
  private:
-  /// Returns an error if the process has no thread to spare.
-  std::error_code detach(std::function<void(state&)> work) try {
+  /// Runs `work` on a new detached thread. Returns an error if the thread can't be created.
+  std::error_code run_detached(std::function<void(state&)> work) try {
     base::start_thread("lifering-dns", [self = shared_from_this(), work] { work(*self); }).detach();
     return {};
   } catch (const std::system_error& error) {
@@ -64,11 +65,11 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
 
   void run() {
     auto found = name_.is_service ? look_up_service()
-                                  : ask_for_host(name_.host, name_.port, settings_, canceled_);
+                                  : query_host(name_.host, name_.port, settings_, canceled_);
     std::set<endpoint> seen;
     std::erase_if(found.addresses, [&](const endpoint& each) { return !seen.insert(each).second; });
     const base::unique_lock lock(mutex_);
-    take_turn(found.addresses, addresses_max, next_address_);
+    select_round_robin(found.addresses, addresses_max, next_address_);
     finish(std::move(found));
   }
 
@@ -80,16 +81,16 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   }
 
   lookup_result look_up_service() {
-    service_result service = ask_for_service(name_.host, settings_, canceled_);
+    srv_result service = query_service(name_.host, settings_, canceled_);
     if (service.error) return {.error = service.error};
     base::unique_lock lock(mutex_);
-    take_turn(service.targets, hosts_max, next_host_);
-    for (const service_target& target : service.targets)
-      begin_host(target);
+    select_round_robin(service.targets, hosts_max, next_host_);
+    for (const srv_target& target : service.targets)
+      start_host_lookup(target);
     await_hosts(lock, service.targets);
     lookup_result all{.error = asio::error::host_not_found};
-    for (const service_target& target : service.targets) {
-      const auto one = answer_about(target).value_or(lookup_result{.error = errc::timed_out});
+    for (const srv_target& target : service.targets) {
+      const auto one = result_for(target).value_or(lookup_result{.error = errc::timed_out});
       all.addresses.insert(all.addresses.end(), one.addresses.begin(), one.addresses.end());
       if (one.error && one.error != asio::error::host_not_found) all.error = one.error;
     }
@@ -98,36 +99,37 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     return all;
   }
 
-  void begin_host(const service_target& target) LIFERING_REQUIRES(mutex_) {
-    constexpr std::size_t threads_max = 4 * hosts_max;  // The hosts that hang may be ever new ones.
+  void start_host_lookup(const srv_target& target) LIFERING_REQUIRES(mutex_) {
+    // Each lookup may list new hosts whose queries hang, so the number of threads needs a limit.
+    constexpr std::size_t threads_max = 4 * hosts_max;
     if (hosts_.size() >= threads_max || !hosts_.try_emplace(target).second) return;
-    if (const auto error = detach([target](state& self) { self.look_up_host(target); }))
+    if (const auto error = run_detached([target](state& self) { self.look_up_host(target); }))
       hosts_[target] = lookup_result{.error = error};
   }
 
-  void look_up_host(const service_target& target) {
-    auto found = ask_for_target(target, settings_, canceled_);
+  void look_up_host(const srv_target& target) {
+    auto found = query_target(target, settings_, canceled_);
     const base::unique_lock lock(mutex_);
     hosts_[target] = std::move(found);
     changed_.notify_all();
   }
 
-  void await_hosts(base::unique_lock& lock, const std::vector<service_target>& targets)
+  void await_hosts(base::unique_lock& lock, const std::vector<srv_target>& targets)
       LIFERING_REQUIRES(mutex_) {
     auto deadline = std::chrono::steady_clock::now() + settings_.timeout;
-    for (bool is_open = true; is_open && !canceled_;) {
-      is_open = false;
-      for (const service_target& target : targets) {
-        const auto answer = answer_about(target);
-        is_open = is_open || !answer;
+    for (bool is_pending = true; is_pending && !canceled_;) {
+      is_pending = false;
+      for (const srv_target& target : targets) {
+        const auto answer = result_for(target);
+        is_pending = is_pending || !answer;
         if (answer && !answer->error)
           deadline = std::min(deadline, std::chrono::steady_clock::now() + time_for_more_hosts);
       }
-      if (is_open && changed_.wait_until(lock, deadline) == std::cv_status::timeout) return;
+      if (is_pending && changed_.wait_until(lock, deadline) == std::cv_status::timeout) return;
     }
   }
 
-  std::optional<lookup_result> answer_about(const service_target& target) const
+  std::optional<lookup_result> result_for(const srv_target& target) const
       LIFERING_REQUIRES(mutex_) {
     const auto found = hosts_.find(target);
     return found == hosts_.end() ? std::nullopt : found->second;
@@ -143,7 +145,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   bool is_running_ LIFERING_GUARDED_BY(mutex_) = false;
   std::optional<lookup_result> result_ LIFERING_GUARDED_BY(mutex_);
   /// The targets that are being looked up, and the answers that no lookup has used yet.
-  std::map<service_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
+  std::map<srv_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
   std::size_t next_host_ LIFERING_GUARDED_BY(mutex_) = 0;
   std::size_t next_address_ LIFERING_GUARDED_BY(mutex_) = 0;
 };

@@ -1,4 +1,4 @@
-// Looks up the addresses behind a host name or an SRV name, on threads that nobody waits for.
+// Looks up the addresses behind a host name or an SRV name, on detached threads.
 #pragma once
 
 #include <chrono>
@@ -8,16 +8,16 @@
 #include <optional>
 
 #include "base/time.hpp"
-#include "net/dns/questions.hpp"
+#include "net/dns/queries.hpp"
 #include "net/dns/seed.hpp"
 
 namespace lifering::net {
 
-/// The lookups of one name. Keep the object to look the name up again and again.
+/// Looks up one name. The object can be reused for further lookups of that name.
 ///
-/// The system's resolver can't be canceled, so each question has a detached thread, "lifering-dns".
-/// A question is never asked again while it is open. So a name service that hangs costs one thread
-/// for each name, and delays neither other names nor the destructor.
+/// The system's resolver can't be canceled, so each query has a detached thread, "lifering-dns". A
+/// query is never repeated while it is pending. So a name service that hangs costs one thread for
+/// each name, and delays neither other names nor the destructor.
 class name_lookup {
  public:
   /// The most SRV records that one lookup uses, and the most addresses that it returns. If there

@@ -8,19 +8,20 @@ namespace lifering::net {
 resolver::resolver(io::executor executor, const lookup_settings& settings, handler resolved)
     : executor_(std::move(executor)),
       settings_(settings),
-      resolved_(std::make_shared<handler>(std::move(resolved))) {}
+      on_resolved_(std::make_shared<handler>(std::move(resolved))) {}
 
 void resolver::close() {
-  lookups_.clear();  // From now on nothing is posted, so the executor's context may be destroyed.
+  // This ends all posting to the executor, so its context may be destroyed afterwards.
+  lookups_.clear();
   waiting_.clear();
-  resolved_.reset();
+  on_resolved_.reset();
 }
 
 void resolver::resolve(const std::string& seed_text) {
-  if (!resolved_ || !waiting_.insert(seed_text).second) return;
+  if (!on_resolved_ || !waiting_.insert(seed_text).second) return;
   const auto parsed = seed::parse(seed_text);
   // Any thread may call this function. It passes the result to the executor.
-  const auto answer = [this, weak = std::weak_ptr(resolved_), seed_text](lookup_result found) {
+  const auto answer = [this, weak = std::weak_ptr(on_resolved_), seed_text](lookup_result found) {
     io::post(executor_, [this, weak, seed_text, found = std::move(found)] {
       if (const auto is_open = weak.lock()) deliver(seed_text, found);
     });
@@ -37,7 +38,7 @@ void resolver::deliver(const std::string& seed_text, lookup_result found) {
   if (unreachable > 0 && found.addresses.empty())
     found.error = make_error_code(std::errc::address_family_not_supported);
   waiting_.erase(seed_text);
-  (*resolved_)(seed_text, std::move(found.addresses), found.error);
+  (*on_resolved_)(seed_text, std::move(found.addresses), found.error);
 }
 
 }  // namespace lifering::net

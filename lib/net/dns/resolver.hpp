@@ -16,8 +16,8 @@
 
 namespace lifering::net {
 
-/// All names are looked up at the same time. A seed that is an IP address needs no thread. Call all
-/// functions on the executor.
+/// Resolves seeds asynchronously, all names in parallel. A seed that is an IP address needs no
+/// thread. Call all functions on the executor.
 class resolver {
  public:
   using handler = std::function<void(const std::string& seed, std::vector<endpoint> addresses,
@@ -40,9 +40,10 @@ class resolver {
 
   const io::executor executor_;
   const lookup_settings settings_;
-  std::shared_ptr<handler> resolved_;  // Null after close(). Posted answers hold it weakly.
+  // Null after close(). Results that are posted to the executor hold a weak_ptr to this handler.
+  std::shared_ptr<handler> on_resolved_;
   std::set<std::string> waiting_;
-  std::map<std::string, name_lookup> lookups_;  // By the text of the seed.
+  std::map<std::string, name_lookup> lookups_;  // The key is the text of the seed.
 };
 
 }  // namespace lifering::net

@@ -1,6 +1,7 @@
-// Parses a seed, which is a place to ask for the cluster. It is written as `HOST`, `HOST:PORT`,
-// `IP`, `IP:PORT` or `[IPV6]:PORT`. It can also be a name with SRV records, which list hosts and
-// ports; that is written as `srv:NAME`, or in the usual form `_lifering._udp.example.com`.
+// Parses a seed, which is the address of a member through which we join. It is written as `HOST`,
+// `HOST:PORT`, `IP`, `IP:PORT` or `[IPV6]:PORT`. It can also be a name with SRV records, which list
+// hosts and ports; that is written as `srv:NAME`, or in the usual form
+// `_lifering._udp.example.com`.
 #pragma once
 
 #include <cstdint>

@@ -10,14 +10,16 @@
 
 namespace lifering::net {
 
-/// base::open_port() for a socket or an acceptor of Asio. Sets `local` to the bound address.
+/// Opens the port with base::open_port(), and assigns it to an Asio socket or acceptor. Sets
+/// `local` to the bound address.
 template <class Socket>
-std::optional<problem> open_port(const base::port_request& wanted, Socket& into, endpoint& local) {
-  const auto opened = base::open_port(wanted);
+std::optional<problem> open_port(const base::port_request& request, Socket& socket,
+                                 endpoint& local) {
+  const auto opened = base::open_port(request);
   if (!opened) return problem{static_cast<errc>(opened.error.value()), opened.message};
   local = opened.value.address;
   const auto family = local.is_v4() ? Socket::protocol_type::v4() : Socket::protocol_type::v6();
-  const auto error = base::assign_socket(into, family, opened.value.descriptor);
+  const auto error = base::assign_socket(socket, family, opened.value.descriptor);
   if (error) return problem{errc::invalid_address, local.to_string() + ": " + error.message()};
   return std::nullopt;
 }

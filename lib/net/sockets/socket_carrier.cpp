@@ -12,15 +12,15 @@ namespace {
 
 class socket_carrier final : public carrier {
  public:
-  explicit socket_carrier(const settings& with) : with_(with) {}
+  explicit socket_carrier(const settings& with) : settings_(with) {}
 
   std::optional<problem> open(const endpoint& bind, std::string_view option) {
-    if (with_.datagrams == nullptr)
+    if (settings_.datagrams == nullptr)
       return net::open_port({bind, SOCK_STREAM, option, SOMAXCONN}, acceptor_, local_);
-    io::udp_socket socket(with_.executor);
+    io::udp_socket socket(settings_.executor);
     if (auto found = net::open_port({bind, SOCK_DGRAM, option}, socket, local_)) return found;
-    udp_.emplace(std::move(socket), with_.datagram_max, with_.pending, *with_.datagrams,
-                 with_.count);
+    udp_.emplace(std::move(socket), settings_.datagram_max, settings_.pending, *settings_.datagrams,
+                 settings_.count);
     constexpr int backlog = 128;
     return net::open_port({local_, SOCK_STREAM, option, backlog}, acceptor_, local_);
   }
@@ -30,8 +30,8 @@ class socket_carrier final : public carrier {
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
     // Streams come from the same address as datagrams. Without datagrams, the system chooses.
-    return tcp_connection::open(with_.executor, udp_ ? local_ : endpoint{}, to, with_.pending,
-                                error);
+    return tcp_connection::open(settings_.executor, udp_ ? local_ : endpoint{}, to,
+                                settings_.pending, error);
   }
 
   void start() override {
@@ -58,7 +58,7 @@ class socket_carrier final : public carrier {
     if (!acceptor_.is_open()) return;
     acceptor_.async_wait(
         io::tcp_acceptor::wait_read,
-        [this, guard = with_.pending.begin()](std::error_code error) { accept_batch(error); });
+        [this, guard = settings_.pending.begin()](std::error_code error) { accept_batch(error); });
   }
 
   void accept_batch(std::error_code error) {
@@ -70,29 +70,29 @@ class socket_carrier final : public carrier {
     if (!error || error == std::errc::operation_would_block) return wait_for_connections();
     // The process lacks descriptors or memory. The connection is still in the kernel's queue, so
     // retrying at once would be a busy loop.
-    ++with_.count.accept_errors;
-    with_.accept_failed(error);
+    ++settings_.count.accept_errors;
+    settings_.accept_failed(error);
     retry_timer_.expires_after(std::chrono::milliseconds(100));
-    with_.pending.wait(retry_timer_, [this] { wait_for_connections(); });
+    settings_.pending.wait(retry_timer_, [this] { wait_for_connections(); });
   }
 
   std::error_code accept_one() {
-    io::tcp_socket socket(with_.executor);
+    io::tcp_socket socket(settings_.executor);
     asio::ip::tcp::endpoint from;
     std::error_code error = base::accept_socket(acceptor_, socket, from);
     if (error == std::errc::connection_aborted) return {};
     if (error) return error;
     if (socket.remote_endpoint(error); error) return {};  // The peer has closed already.
-    with_.accepted(std::make_unique<tcp_connection>(std::move(socket), with_.pending),
-                   from_asio(from));
+    settings_.accepted(std::make_unique<tcp_connection>(std::move(socket), settings_.pending),
+                       from_asio(from));
     return {};
   }
 
-  const settings with_;
+  const settings settings_;
   endpoint local_;
   std::optional<udp_socket> udp_;
-  io::tcp_acceptor acceptor_{with_.executor};
-  io::timer retry_timer_{with_.executor};
+  io::tcp_acceptor acceptor_{settings_.executor};
+  io::timer retry_timer_{settings_.executor};
 };
 
 }  // namespace

@@ -41,12 +41,12 @@ void send_without_delay(io::tcp_socket& socket) {
 }  // namespace
 
 /// The parallel attempts to connect to one address. The first one uses `socket_`.
-struct tcp_connection::race {
+struct tcp_connection::connect_attempts {
   const endpoint from;
   const asio::ip::tcp::endpoint to;
-  io::timer next;  ///< Expires when the next attempt is due.
-  std::array<std::optional<io::tcp_socket>, attempts_max - 1> further{};
-  std::size_t begun = 0;  ///< How many entries of `further` have been used.
+  io::timer timer;  ///< Expires when the next attempt is due.
+  std::array<std::optional<io::tcp_socket>, attempts_max - 1> extra_sockets{};
+  std::size_t extra_started = 0;  ///< How many entries of `extra_sockets` have been used.
 };
 
 std::unique_ptr<connection> tcp_connection::open(const io::executor& executor, const endpoint& from,
@@ -57,7 +57,7 @@ std::unique_ptr<connection> tcp_connection::open(const io::executor& executor, c
   error = open_client_socket(socket, from, target);
   if (error) return nullptr;
   auto made = std::make_unique<tcp_connection>(std::move(socket), pending);
-  made->race_.reset(new race{from, target, io::timer(executor)});
+  made->attempts_.reset(new connect_attempts{from, target, io::timer(executor)});
   return made;
 }
 
@@ -69,27 +69,30 @@ tcp_connection::tcp_connection(io::tcp_socket socket, pending_operations& pendin
 tcp_connection::~tcp_connection() = default;
 
 void tcp_connection::connect(std::shared_ptr<connection_user> user) {
-  attempt(socket_, user);
-  attempt_later(user);
+  start_attempt(socket_, user);
+  schedule_attempt(user);
 }
 
-void tcp_connection::attempt(io::tcp_socket& by, const std::shared_ptr<connection_user>& user) {
-  by.async_connect(race_->to, [this, &by, user, token = pending_.begin()](std::error_code error) {
-    // `user` owns this connection, so `this` is valid.
-    if (race_) attempted(by, error, *user);
-  });
+void tcp_connection::start_attempt(io::tcp_socket& socket,
+                                   const std::shared_ptr<connection_user>& user) {
+  socket.async_connect(attempts_->to,
+                       [this, &socket, user, guard = pending_.begin()](std::error_code error) {
+                         // `user` owns this connection, so `this` is valid.
+                         if (attempts_) attempt_completed(socket, error, *user);
+                       });
 }
 
-void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connection_user& user) {
-  const bool is_first = &by == &socket_;
+void tcp_connection::attempt_completed(io::tcp_socket& socket, std::error_code error,
+                                       connection_user& user) {
+  const bool is_first = &socket == &socket_;
   // An additional attempt may fail for a local reason, such as a lack of ports. The other attempts
   // then continue.
   if (error && !is_first && error != asio::error::connection_refused) return;
   if (!is_first) {
-    socket_ = std::move(by);
+    socket_ = std::move(socket);
     send_without_delay(socket_);
   }
-  race_.reset();  // This closes the sockets of the other attempts.
+  attempts_.reset();  // This closes the sockets of the other attempts.
   // When we connect to a closed port on our own host, the system may pick that very port as the
   // source. TCP then connects the socket to itself, although nobody listens there.
   std::error_code ignored;
@@ -98,19 +101,20 @@ void tcp_connection::attempted(io::tcp_socket& by, std::error_code error, connec
   user.connected(error);
 }
 
-void tcp_connection::attempt_later(const std::shared_ptr<connection_user>& user) {
-  race_->next.expires_after(attempt_delay);
-  pending_.wait(race_->next, [this, user] {
-    if (!race_) return;
+void tcp_connection::schedule_attempt(const std::shared_ptr<connection_user>& user) {
+  attempts_->timer.expires_after(attempt_delay);
+  pending_.wait(attempts_->timer, [this, user] {
+    if (!attempts_) return;
     // If this timer is late, our thread was not running, and an attempt may have succeeded in the
     // meantime. Wait once more instead of opening a needless connection.
-    const bool is_late = io::timer::clock_type::now() - race_->next.expiry() > attempt_delay / 5;
-    if (is_late) return attempt_later(user);
+    const bool is_late =
+        io::timer::clock_type::now() - attempts_->timer.expiry() > attempt_delay / 5;
+    if (is_late) return schedule_attempt(user);
     io::tcp_socket socket(socket_.get_executor());
-    const auto error = open_client_socket(socket, race_->from, race_->to);
-    auto& slot = race_->further[race_->begun++];
-    if (!error) attempt(slot.emplace(std::move(socket)), user);
-    if (race_->begun < race_->further.size()) attempt_later(user);
+    const auto error = open_client_socket(socket, attempts_->from, attempts_->to);
+    auto& slot = attempts_->extra_sockets[attempts_->extra_started++];
+    if (!error) start_attempt(slot.emplace(std::move(socket)), user);
+    if (attempts_->extra_started < attempts_->extra_sockets.size()) schedule_attempt(user);
   });
 }
 
@@ -118,18 +122,18 @@ void tcp_connection::read_some(std::span<std::uint8_t> into,
                                std::shared_ptr<connection_user> user) {
   socket_.async_read_some(
       asio::buffer(into.data(), into.size()),
-      [user = std::move(user), token = pending_.begin()](std::error_code error, std::size_t size) {
+      [user = std::move(user), guard = pending_.begin()](std::error_code error, std::size_t size) {
         user->read_completed(error, size);
       });
 }
 
 void tcp_connection::write(std::span<const std::uint8_t> bytes,
                            std::shared_ptr<connection_user> user) {
-  // By default, Asio writes only 64 KiB in each turn of the event loop.
+  // By default, Asio writes only 64 KiB in each iteration of the event loop.
   const auto all_at_once = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
   asio::async_write(
       socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,
-      [user = std::move(user), token = pending_.begin()](std::error_code error, std::size_t size) {
+      [user = std::move(user), guard = pending_.begin()](std::error_code error, std::size_t size) {
         user->write_completed(error, size);
       });
 }
@@ -146,7 +150,7 @@ void tcp_connection::end_sending() {
 }
 
 void tcp_connection::close() {
-  race_.reset();
+  attempts_.reset();
   std::error_code ignored;
   socket_.close(ignored);
 }

@@ -38,14 +38,14 @@ class tcp_connection final : public connection {
   void close() override;
 
  private:
-  struct race;
+  struct connect_attempts;
 
-  void attempt(io::tcp_socket& by, const std::shared_ptr<connection_user>& user);
-  void attempted(io::tcp_socket& by, std::error_code error, connection_user& user);
-  void attempt_later(const std::shared_ptr<connection_user>& user);
+  void start_attempt(io::tcp_socket& socket, const std::shared_ptr<connection_user>& user);
+  void attempt_completed(io::tcp_socket& socket, std::error_code error, connection_user& user);
+  void schedule_attempt(const std::shared_ptr<connection_user>& user);
 
   io::tcp_socket socket_;
-  std::unique_ptr<race> race_;  // Set while connecting.
+  std::unique_ptr<connect_attempts> attempts_;  // Set while connecting.
   pending_operations& pending_;
 };
 

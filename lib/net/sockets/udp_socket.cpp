@@ -21,22 +21,23 @@ namespace lifering::net {
 namespace {
 
 // The size that we request for the send and the receive buffer. The system may grant less.
-constexpr int buffer_wanted = 2 << 20;
-constexpr std::size_t sent_at_once = 16;
-constexpr std::size_t received_at_once = 8;
+constexpr int requested_buffer_size = 2 << 20;
+constexpr std::size_t send_batch_size = 16;
+constexpr std::size_t receive_batch_size = 8;
 constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 
-// Limits for one turn of the event loop, so that a flood can't starve timers and streams. They
-// must not be too low: on a busy loop, a seed gets few turns in which to answer all its joiners.
-constexpr int batches_per_turn = 32;
-constexpr int errors_per_turn = 64;
+// Limits for one iteration of the event loop, so that a flood can't starve timers and streams. They
+// must not be too low: on a busy loop, a seed gets few iterations in which to answer all joining
+// members.
+constexpr int receive_batches_max = 32;
+constexpr int error_batch_size = 64;
 
 /// Linux reports an ICMP error for an earlier datagram by failing the next send, even if that goes
 /// to another peer. So we try each datagram up to this many times.
 constexpr int send_tries_max = 3;
 
-/// Sends keep failing until the error queue is empty, and anybody can fill it with forged errors.
-/// So while it has any, we try often enough to read all that the socket's buffer can hold.
+/// Sends keep failing until the socket's error queue is empty, and anybody can fill that queue with
+/// forged ICMP errors. So while it has entries, we retry often enough to empty even a full queue.
 constexpr int send_tries_with_icmp_max = 256;
 
 /// The arguments of one recvmmsg() or sendmmsg().
@@ -57,14 +58,15 @@ struct message_batch {
   }
 };
 
-struct receive_space {
-  base::pages<std::uint8_t> bytes{received_at_once * largest_datagram, base::page_use::parts};
+struct receive_buffers {
+  base::pages<std::uint8_t> bytes{receive_batch_size * largest_datagram,
+                                  base::page_allocation::on_demand};
 };
 
 template <class Option>
 int enlarge_buffer(io::udp_socket& socket) {
   std::error_code ignored;
-  Option size(buffer_wanted);
+  Option size(requested_buffer_size);
   socket.set_option(size, ignored);
   socket.get_option(size, ignored);
   return size.value();
@@ -91,8 +93,8 @@ std::uint32_t icmp_error_in(msghdr& entry) {
 void udp_socket::outbox::clear() {
   if (bytes.capacity() > largest_datagram) *this = {};
   bytes.clear();
-  list.clear();
-  done = 0;
+  datagrams.clear();
+  finished = 0;
 }
 
 udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, pending_operations& pending,
@@ -118,29 +120,29 @@ void udp_socket::close() {
   outbox_.reset();
 }
 
-void udp_socket::wait(io::udp_socket::wait_type what) {
-  socket_.async_wait(what, [this, what, token = pending_.begin()](std::error_code) {
+void udp_socket::wait(io::udp_socket::wait_type direction) {
+  socket_.async_wait(direction, [this, direction, guard = pending_.begin()](std::error_code) {
     if (!socket_.is_open()) return;
-    const bool reads = what == io::udp_socket::wait_read;
+    const bool reads = direction == io::udp_socket::wait_read;
     if (reads) {
       receive_pending();
     } else {
-      waits_to_write_ = false;
+      is_waiting_for_writable_ = false;
       flush();
     }
     handler_.batch_ended();
-    if (reads && socket_.is_open()) wait(what);
+    if (reads && socket_.is_open()) wait(direction);
   });
 }
 
 void udp_socket::receive_pending() {
-  const base::scratch<receive_space> space;
-  const auto data_of = [&](std::size_t i) { return &space->bytes[i * largest_datagram]; };
-  message_batch<received_at_once> batch;
-  for (int turn = 0; turn < batches_per_turn && socket_.is_open(); ++turn) {
-    for (std::size_t i = 0; i < received_at_once; ++i)
+  const base::scratch<receive_buffers> buffers;
+  const auto data_of = [&](std::size_t i) { return &buffers->bytes[i * largest_datagram]; };
+  message_batch<receive_batch_size> batch;
+  for (int round = 0; round < receive_batches_max && socket_.is_open(); ++round) {
+    for (std::size_t i = 0; i < receive_batch_size; ++i)
       batch.prepare(i, data_of(i), datagram_max_);
-    const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), received_at_once,
+    const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), receive_batch_size,
                                  MSG_DONTWAIT, nullptr);
     if (count < 0) {
       // The error can only be an ICMP error for a datagram that we sent. An ICMP error may also be
@@ -160,17 +162,18 @@ void udp_socket::receive_pending() {
         handler_.datagram_received(from_asio(batch.peers[i]), {data_of(i), header.msg_len});
       }
     }
-    if (std::cmp_less(count, received_at_once)) return;
+    if (std::cmp_less(count, receive_batch_size)) return;
   }
 }
 
 /// Returns whether the queue had any ICMP error.
 bool udp_socket::read_error_queue() {
   bool has_icmp = false;
-  for (int i = 0; i < errors_per_turn && socket_.is_open(); ++i) {
+  for (int i = 0; i < error_batch_size && socket_.is_open(); ++i) {
     message_batch<1> one;
     alignas(cmsghdr) std::array<std::uint8_t, 512> control;
-    std::array<std::uint8_t, 128> quote;  // More than the longest header and a nonce.
+    // This is enough for our longest packet header and the nonce after it.
+    std::array<std::uint8_t, 128> quote;
     msghdr& entry = one.prepare(0, quote.data(), quote.size());
     entry.msg_control = control.data();
     entry.msg_controllen = control.size();
@@ -195,7 +198,7 @@ bool udp_socket::read_error_queue() {
 bool udp_socket::is_congested() {
   int unsent = 0;
   ::ioctl(socket_.native_handle(), SIOCOUTQ, &unsent);
-  return waits_to_write_ || unsent >= send_buffer_ / 4;
+  return is_waiting_for_writable_ || unsent >= send_buffer_ / 4;
 }
 
 void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
@@ -204,26 +207,26 @@ void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
   }
   if (!outbox_) outbox_.emplace();
   outbox& waiting = **outbox_;
-  waiting.list.push_back({to, waiting.bytes.size(), bytes.size()});
+  waiting.datagrams.push_back({to, waiting.bytes.size(), bytes.size()});
   waiting.bytes.insert(waiting.bytes.end(), bytes.begin(), bytes.end());
 }
 
 void udp_socket::flush() {
   // `outbox_` is checked in every round, because the handler may close the socket, which resets it.
-  for (int tries = 0; outbox_ && !waits_to_write_;) {
+  for (int tries = 0; outbox_ && !is_waiting_for_writable_;) {
     outbox& waiting = **outbox_;
-    if (waiting.done == waiting.list.size()) return outbox_.reset();
+    if (waiting.finished == waiting.datagrams.size()) return outbox_.reset();
     const auto error = send_batch(waiting);
     if (!error) {
       tries = 0;
     } else if (error == std::errc::operation_would_block) {
-      waits_to_write_ = true;
+      is_waiting_for_writable_ = true;
       wait(io::udp_socket::wait_write);
     } else if (error != std::errc::interrupted) {
       const int tries_max = read_error_queue() ? send_tries_with_icmp_max : send_tries_max;
       if (++tries < tries_max) continue;
       tries = 0;
-      fail(endpoint(waiting.list[waiting.done++].to), error);
+      fail(endpoint(waiting.datagrams[waiting.finished++].to), error);
     }
   }
 }
@@ -231,10 +234,10 @@ void udp_socket::flush() {
 /// Sends the next few datagrams with one system call. If it returns an error, none of them was
 /// sent.
 std::error_code udp_socket::send_batch(outbox& from) {
-  message_batch<sent_at_once> batch;
-  const auto size = std::min(from.list.size() - from.done, sent_at_once);
+  message_batch<send_batch_size> batch;
+  const auto size = std::min(from.datagrams.size() - from.finished, send_batch_size);
   for (std::size_t i = 0; i < size; ++i) {
-    const auto& each = from.list[from.done + i];
+    const auto& each = from.datagrams[from.finished + i];
     batch.peers[i] = to_asio<asio::ip::udp>(each.to, is_v6_);
     batch.prepare(i, from.bytes.data() + each.offset, each.size);
   }
@@ -243,14 +246,14 @@ std::error_code udp_socket::send_batch(outbox& from) {
   if (count < 0) return {errno, std::system_category()};
   for (int i = 0; i < count; ++i) {
     ++count_.datagrams_sent;
-    count_.bytes_sent += from.list[from.done++].size;
+    count_.bytes_sent += from.datagrams[from.finished++].size;
   }
   return {};
 }
 
 void udp_socket::fail(const endpoint& to, std::error_code error) {
   ++count_.send_errors;
-  if (is_local_fault(error)) handler_.datagram_failed(to, error);
+  if (is_local_error(error)) handler_.datagram_failed(to, error);
 }
 
 }  // namespace lifering::net

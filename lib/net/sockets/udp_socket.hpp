@@ -48,13 +48,13 @@ class udp_socket final : public datagram_port {
       std::size_t size;
     };
     std::vector<std::uint8_t> bytes;
-    std::vector<datagram> list;
-    std::size_t done = 0;  ///< How many entries of `list` have been sent or dropped.
+    std::vector<datagram> datagrams;
+    std::size_t finished = 0;  ///< How many entries of `datagrams` have been sent or dropped.
 
     void clear();
   };
 
-  void wait(io::udp_socket::wait_type what);
+  void wait(io::udp_socket::wait_type direction);
   std::error_code send_batch(outbox& from);
   void fail(const endpoint& to, std::error_code error);
   bool read_error_queue();
@@ -68,7 +68,7 @@ class udp_socket final : public datagram_port {
   const int receive_buffer_;
   const int send_buffer_;
   std::optional<base::scratch<outbox>> outbox_;  // Set only while datagrams are waiting.
-  bool waits_to_write_ = false;
+  bool is_waiting_for_writable_ = false;
 };
 
 }  // namespace lifering::net

@@ -17,8 +17,8 @@ challenger::~challenger() {
   sodium_memzero(secret_.data(), secret_.size());
 }
 
-std::uint64_t challenger::number_for(std::string_view name, std::uint64_t epoch, const endpoint& at,
-                                     std::uint64_t period) const {
+std::uint64_t challenger::challenge_for(std::string_view name, std::uint64_t epoch,
+                                        const endpoint& at, std::uint64_t period) const {
   crypto_generichash_state state;
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   crypto_generichash_init(&state, secret_.data(), secret_.size(), hash.size());
@@ -37,11 +37,11 @@ std::uint64_t challenger::number_for(std::string_view name, std::uint64_t epoch,
 
 bool challenger::is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch,
                          const endpoint& at, std::uint64_t period) const {
-  return echo != 0 && (echo == number_for(name, epoch, at, period) ||
-                       echo == number_for(name, epoch, at, period - 1));
+  return echo != 0 && (echo == challenge_for(name, epoch, at, period) ||
+                       echo == challenge_for(name, epoch, at, period - 1));
 }
 
-std::uint64_t challenger::draw() {
+std::uint64_t challenger::random_for_stream() {
   LIFERING_CHECK(sodium_init() >= 0);
   std::uint64_t number = 0;
   randombytes_buf(&number, sizeof number);

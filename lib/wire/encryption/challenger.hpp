@@ -21,15 +21,15 @@ class challenger {
   challenger& operator=(const challenger&) = delete;
 
   /// The challenge for that peer in that time period. It is even, and never 0.
-  std::uint64_t number_for(std::string_view name, std::uint64_t epoch, const endpoint& at,
-                           std::uint64_t period) const;
+  std::uint64_t challenge_for(std::string_view name, std::uint64_t epoch, const endpoint& address,
+                              std::uint64_t period) const;
 
   /// Whether `echo` equals the peer's challenge for this time period or for the previous one.
-  bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch, const endpoint& at,
-               std::uint64_t period) const;
+  bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch,
+               const endpoint& address, std::uint64_t period) const;
 
   /// A random, odd challenge for a stream.
-  static std::uint64_t draw();
+  static std::uint64_t random_for_stream();
 
   static bool is_for_stream(std::uint64_t number) noexcept { return number % 2 == 1; }
 

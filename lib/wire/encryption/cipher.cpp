@@ -28,14 +28,14 @@ void encrypt_payload(const secret_key& key, const encryption_nonce& nonce, bytes
       header.size(), nullptr, nonce.data(), key.data());
 }
 
-bool decrypt_payload(const key_set& with, bytes_view header, bytes_view payload,
+bool decrypt_payload(const key_set& candidates, bytes_view header, bytes_view payload,
                      std::vector<std::uint8_t>& body) {
   if (payload.size() < encryption_size) return false;
   const auto nonce = payload.first(nonce_size);
   const auto encrypted = payload.subspan(nonce_size, payload.size() - encryption_size);
   const auto tag = payload.last(tag_size);
   body.resize(encrypted.size());
-  return std::any_of(with.keys.begin(), with.keys.end(), [&](const key_ptr& key) {
+  return std::any_of(candidates.keys.begin(), candidates.keys.end(), [&](const key_ptr& key) {
     return crypto_aead_xchacha20poly1305_ietf_decrypt_detached(
                body.data(), nullptr, encrypted.data(), encrypted.size(), tag.data(), header.data(),
                header.size(), nonce.data(), key->data()) == 0;

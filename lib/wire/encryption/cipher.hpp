@@ -39,7 +39,7 @@ void encrypt_payload(const secret_key& key, const encryption_nonce& nonce, bytes
 
 /// Tries each key, and writes the decrypted body to `body`. Returns false if no key fits. A wrong
 /// key can't be told apart from a damaged or forged packet.
-bool decrypt_payload(const key_set& with, bytes_view header, bytes_view payload,
+bool decrypt_payload(const key_set& candidates, bytes_view header, bytes_view payload,
                      std::vector<std::uint8_t>& body);
 
 }  // namespace lifering::wire

@@ -1,7 +1,7 @@
-// The handshake protects against replayed packets. Encryption proves that a holder of the key made
-// a packet, but not when. So we drop the encrypted packets of an instance (one run of a member's
-// process) until that instance is *verified*. It becomes verified by sending back a fresh challenge
-// of ours, which is called an echo, or when a verified instance vouches for it (vouchers.hpp).
+// The handshake protects against replayed packets. Encryption proves that a packet was made with
+// our key, but not when. So we drop the encrypted packets of a sender (a member in one epoch) until
+// that sender is *verified*. It becomes verified by sending back a fresh challenge of ours, which
+// is called an echo, or when a verified peer vouches for it (vouchers.hpp).
 //
 // These classes use no socket and no clock, and are not thread-safe.
 #pragma once
@@ -28,13 +28,13 @@ swim::packet empty_packet(const swim::record& self);
 ///   2. We send a challenge, in a packet that is no larger than the dropped one.
 ///   3. The peer sends the echo, with its dropped request and some updates. We deliver that packet.
 ///
-/// When we ping an unverified instance, the ping already carries our challenge. So after two
-/// packets in each direction, both sides are verified and the ping is answered.
+/// When we ping an unverified peer, the ping already carries our challenge. So after two packets in
+/// each direction, both sides are verified and the ping is answered.
 class datagram_handshake {
  public:
   /// `datagram_max`: the largest datagram that we send.
-  datagram_handshake(codec& with, std::size_t datagram_max)
-      : codec_(with), datagram_max_(datagram_max) {}
+  datagram_handshake(codec& coder, std::size_t datagram_max)
+      : codec_(coder), datagram_max_(datagram_max) {}
 
   struct verdict {
     bool deliver = false;     ///< Hand the packet to the protocol.
@@ -51,7 +51,7 @@ class datagram_handshake {
   /// Returns false if no reply fits.
   /// `is_member` says whether our member table has the process that sent that datagram.
   bool encode_reply(const handshake_numbers& reply, const endpoint& to, bool is_member,
-                    std::size_t size, const swim::protocol& machine, base::time_point now,
+                    std::size_t size, const swim::protocol& protocol, base::time_point now,
                     std::vector<std::uint8_t>& out);
 
   /// Returns the handshake numbers to put into a datagram that the protocol sends. Call it once for
@@ -61,9 +61,9 @@ class datagram_handshake {
 
  private:
   template <class Value>
-  struct recent {
+  struct recent_entry {
     endpoint peer;
-    base::time_point until;
+    base::time_point expires;
     Value value;
   };
 
@@ -74,10 +74,10 @@ class datagram_handshake {
   challenger challenger_;
   /// The challenges that we have received recently, oldest first. We echo them in our next packets
   /// too, in case our first echo was lost.
-  std::list<recent<std::uint64_t>> echoes_;
+  std::list<recent_entry<std::uint64_t>> echoes_;
   /// The requests that we have sent recently, oldest first. If a peer answers with a challenge, it
   /// has dropped our request, so we repeat the request together with the echo.
-  std::list<recent<swim::body>> requests_;
+  std::list<recent_entry<swim::body>> requests_;
 };
 
 /// Runs the handshake at one end of a stream. Each end chooses a random challenge, and the other
@@ -93,7 +93,7 @@ class stream_handshake {
   enum class step : std::uint8_t {
     deliver,      ///< Hand the frame to the protocol.
     ignore,       ///< The frame only served the handshake.
-    answer,       ///< The opener's challenge has come: send challenge().
+    answer,       ///< We have the opener's challenge: send a frame with challenge().
     established,  ///< The acceptor has answered: send echo(), then the held frames.
     retry,        ///< End the stream; another one may succeed.
     refuse,       ///< End the stream; the keys differ, or the frame is a replay.
@@ -106,22 +106,22 @@ class stream_handshake {
   handshake_numbers begin();
 
   /// Decides what to do with the frame that the codec has just decoded.
-  step receive(codec& with, const swim::packet& decoded);
+  step receive(codec& coder, const swim::packet& decoded);
 
   /// Whether frames must be held back until the acceptor has answered.
-  bool is_waiting() const noexcept { return ours_ != 0 && theirs_ == 0; }
+  bool is_waiting() const noexcept { return our_challenge_ != 0 && peer_challenge_ == 0; }
 
   /// Whether the peer has echoed our challenge in an encrypted frame. Only that proves that it
   /// holds the key: the opener's first frame could be a recording.
   bool has_proved_key() const noexcept { return has_proved_key_; }
 
-  handshake_numbers challenge() const noexcept { return {ours_, theirs_}; }
-  handshake_numbers echo() const noexcept { return {0, theirs_}; }
+  handshake_numbers challenge() const noexcept { return {our_challenge_, peer_challenge_}; }
+  handshake_numbers echo() const noexcept { return {0, peer_challenge_}; }
 
   /// The numbers for the frame by which an acceptor says that it can't decrypt the opener's frame.
   /// It echoes a random number, which can't be the opener's challenge, so the opener refuses the
   /// stream and reports that the keys differ.
-  static handshake_numbers key_mismatch() { return {0, challenger::draw()}; }
+  static handshake_numbers key_mismatch() { return {0, challenger::random_for_stream()}; }
 
  private:
   step before_challenge(const receipt& frame, bool we_encrypt);
@@ -129,9 +129,9 @@ class stream_handshake {
 
   bool is_opener_;
   bool has_proved_key_ = false;
-  std::uint64_t ours_ = 0;         // The number that the peer must echo; 0 until it is drawn.
-  std::uint64_t theirs_ = 0;       // The number that we echo.
-  std::uint64_t last_number_ = 0;  // The packet number of the peer's latest frame.
+  std::uint64_t our_challenge_ = 0;   // The number that the peer must echo; 0 until it is drawn.
+  std::uint64_t peer_challenge_ = 0;  // The number that we echo.
+  std::uint64_t last_number_ = 0;     // The packet number of the peer's latest frame.
 };
 
 }  // namespace lifering::wire

@@ -16,8 +16,8 @@ std::string_view trimmed(std::string_view line) {
   return line.substr(first, line.find_last_not_of(blanks) - first + 1);
 }
 
-result<std::vector<key_ptr>> wrong(const std::string& path, const std::string& what) {
-  return {{errc::invalid_option, "the key file " + base::quoted_path(path) + " " + what}};
+result<std::vector<key_ptr>> key_file_error(const std::string& path, const std::string& complaint) {
+  return {{errc::invalid_option, "the key file " + base::quoted_path(path) + " " + complaint}};
 }
 
 }  // namespace
@@ -26,25 +26,26 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
   std::vector<key_ptr> keys;
   constexpr std::string_view byte_order_mark = "\xef\xbb\xbf";  // Some editors write it first.
   if (text.starts_with(byte_order_mark)) text.remove_prefix(byte_order_mark.size());
-  for (std::size_t number = 1; !text.empty(); ++number) {
+  for (std::size_t line_number = 1; !text.empty(); ++line_number) {
     const auto end = std::min(text.find('\n'), text.size());
     const auto line = trimmed(text.substr(0, end));
     text.remove_prefix(std::min(end + 1, text.size()));
     if (line.empty() || line.front() == '#') continue;
-    const auto where = "in line " + std::to_string(number);
+    const auto where = "in line " + std::to_string(line_number);
     auto key = secret_key::from_text(line);
     if (!key) {
-      return wrong(path, "has no key " + where + ": 44 characters of base64 or 64 hexadecimal " +
-                             "digits are one");
+      return key_file_error(
+          path,
+          "has no key " + where + ": a key has 44 characters of base64 or 64 hexadecimal digits");
     }
     if (std::ranges::count(keys, key->id(), &secret_key::id) > 0)
-      return wrong(path, "repeats the key " + key->id() + " " + where);
+      return key_file_error(path, "repeats the key " + key->id() + " " + where);
     if (keys.size() == keyring::keys_max) {
-      return wrong(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
+      return key_file_error(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
     }
     keys.push_back(std::move(key));
   }
-  if (keys.empty()) return wrong(path, "holds no key");
+  if (keys.empty()) return key_file_error(path, "holds no key");
   return {{}, std::move(keys)};
 }
 
@@ -58,23 +59,23 @@ result<std::vector<key_ptr>> load_keys(const std::string& path) {
   return parse_keys(path, text.view());
 }
 
-result<> store_keys(const key_set& from, base::replacement how) {
+result<> store_keys(const key_set& from, base::replacement mode) {
   if (from.files.empty()) return {errc::invalid_option, "no key file has been given"};
   const auto& path = from.files.back();
   if (from.files.size() > 1)
-    return wrong(path, "is one of several, which would keep old keys; use one");
-  if (from.keys.empty()) return wrong(path, "would hold no key");
+    return key_file_error(path, "is one of several, which would keep old keys; use one");
+  if (from.keys.empty()) return key_file_error(path, "would hold no key");
   base::secret_text text(key_file_max);
   char* end = text.data();
   for (const auto& key : from.keys) {
     end = std::ranges::copy(key->to_text().view(), end).out;
     *end++ = '\n';
   }
-  const auto error = base::rewrite_file(path, {text.data(), end}, how);
+  const auto error = base::rewrite_file(path, {text.data(), end}, mode);
   if (error == std::errc::too_many_symbolic_link_levels)
-    return wrong(path,
-                 "can't be replaced: it is a symbolic link; give the path of the file itself");
-  if (error) return wrong(path, "can't be replaced: " + error.message());
+    return key_file_error(
+        path, "can't be replaced: it is a symbolic link; give the path of the file itself");
+  if (error) return key_file_error(path, "can't be replaced: " + error.message());
   return {};
 }
 

@@ -22,7 +22,8 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
 /// Reads and parses a key file. Refuses a file that other users could read or change.
 result<std::vector<key_ptr>> load_keys(const std::string& path);
 
-/// Writes the keys into the file from which they were read. Fails unless there is exactly one.
-result<> store_keys(const key_set& from, base::replacement how);
+/// Writes the keys into the file from which they were read. Fails unless they came from exactly one
+/// file.
+result<> store_keys(const key_set& from, base::replacement mode);
 
 }  // namespace lifering::wire

@@ -14,7 +14,7 @@ namespace lifering::wire {
 struct key_set {
   /// The mode that applies while there is a key.
   encryption_mode chosen_mode = encryption_mode::require;
-  std::vector<key_ptr> keys;         ///< The first one encrypts. All are tried to decrypt.
+  std::vector<key_ptr> keys;         ///< The first key encrypts; decryption tries all keys.
   std::vector<std::string> files;    ///< The paths that were given to add_file().
   std::vector<std::string> removed;  ///< Ids of recently removed keys, which reload() refuses.
 

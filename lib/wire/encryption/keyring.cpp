@@ -19,7 +19,7 @@ namespace {
 using wire::key_ptr;
 using wire::key_set;
 
-void refuse(std::string message) {
+void throw_invalid(std::string message) {
   throw_if(problem{errc::invalid_option, std::move(message)});
 }
 
@@ -31,23 +31,23 @@ result<> as_result(auto work) try {
   return {error.code(), error.what()};
 }
 
-bool holds(const std::vector<key_ptr>& keys, std::string_view id) {
+bool contains_key(const std::vector<key_ptr>& keys, std::string_view id) {
   return std::ranges::count(keys, id, &wire::secret_key::id) > 0;
 }
 
 /// The position of the key with this id. Throws if there is none.
 auto find_key(auto& keys, std::string_view id) {
-  if (!holds(keys, id)) refuse("no key with the id " + base::quoted(id) + " is held");
+  if (!contains_key(keys, id)) throw_invalid("no key with the id " + base::quoted(id) + " is held");
   return std::ranges::find(keys, id, &wire::secret_key::id);
 }
 
 void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
   for (const auto& key : more) {
-    if (!holds(keys, key->id())) keys.push_back(key);
+    if (!contains_key(keys, key->id())) keys.push_back(key);
   }
   if (keys.size() > keyring::keys_max)
-    refuse(std::to_string(keyring::keys_max) +
-           " keys are held, which is the most; remove one first");
+    throw_invalid(std::to_string(keyring::keys_max) +
+                  " keys are held, which is the most; remove one first");
 }
 
 }  // namespace
@@ -84,9 +84,11 @@ void keyring::change(Change apply) {
 
 void keyring::add(std::string_view text) {
   const auto key = wire::secret_key::from_text(text);
-  if (!key) refuse("this is no key; 64 hexadecimal digits or 44 characters of base64 are one");
+  if (!key)
+    throw_invalid("this is not a key; a key has 64 hexadecimal digits or 44 characters of base64");
   change([&](key_set& next) {
-    if (holds(next.keys, key->id())) refuse("the key " + key->id() + " is held already");
+    if (contains_key(next.keys, key->id()))
+      throw_invalid("the key " + key->id() + " is held already");
     append_missing(next.keys, {key});
   });
 }
@@ -102,7 +104,7 @@ void keyring::remove(std::string_view id) {
   change([&](key_set& next) {
     const auto key = find_key(next.keys, id);
     if (next.encrypts() && key == next.keys.begin())
-      refuse("the key " + (*key)->id() + " encrypts; use another one first");
+      throw_invalid("the key " + (*key)->id() + " encrypts; use another one first");
     if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
     next.keys.erase(key);
@@ -113,7 +115,7 @@ void keyring::set_mode(encryption_mode mode) {
   change([&](key_set& next) {
     next.chosen_mode = mode;
     if (mode != encryption_mode::off && next.keys.empty())
-      refuse("encryption needs a key, and none is held");
+      throw_invalid("encryption needs a key, and none is held");
   });
 }
 
@@ -123,7 +125,7 @@ encryption_mode keyring::mode() const {
 
 std::vector<std::string> keyring::ids() const {
   std::vector<std::string> all;
-  for (const auto held = snapshot(); const auto& key : held->keys)
+  for (const auto current = snapshot(); const auto& key : current->keys)
     all.push_back(key->id());
   return all;
 }
@@ -141,17 +143,18 @@ result<> keyring::add_file(const std::string& path) {
 result<> keyring::reload() {
   return as_result([&] {
     std::vector<key_ptr> keys;
-    for (const auto held = snapshot(); const auto& path : held->files) {
+    for (const auto current = snapshot(); const auto& path : current->files) {
       // An operator who has added a key from a second file may have deleted that file since.
       std::error_code error;
       const bool is_gone = !std::filesystem::exists(path, error) && !error;
       if (keys.empty() || !is_gone) append_missing(keys, wire::load_keys(path).or_throw());
     }
-    if (keys.empty()) refuse("no key file has been given");
+    if (keys.empty()) throw_invalid("no key file has been given");
     change([&](key_set& next) {
       for (const auto& id : next.removed) {
-        if (holds(keys, id) && !holds(next.keys, id))
-          refuse("the key " + id + " was removed, but is still in a key file; delete it there");
+        if (contains_key(keys, id) && !contains_key(next.keys, id))
+          throw_invalid("the key " + id +
+                        " was removed, but is still in a key file; delete it there");
       }
       next.keys = keys;
     });
@@ -159,8 +162,8 @@ result<> keyring::reload() {
 }
 
 std::string keyring::file() const {
-  const auto held = snapshot();
-  return held->files.empty() ? "" : held->files.front();
+  const auto current = snapshot();
+  return current->files.empty() ? "" : current->files.front();
 }
 
 result<> keyring::save() {
@@ -173,11 +176,11 @@ result<> keyring::check_save() const {
 
 result<> keyring::derive(std::string_view id, std::string_view purpose,
                          std::span<std::uint8_t, 32> derived) const {
-  return as_result([&, held = snapshot()] {
+  return as_result([&, current = snapshot()] {
     const std::string input = std::string("lifering derived key: ").append(purpose);
     crypto_generichash(derived.data(), derived.size(),
                        reinterpret_cast<const std::uint8_t*>(input.data()), input.size(),
-                       (*find_key(held->keys, id))->data(), wire::secret_key::size);
+                       (*find_key(current->keys, id))->data(), wire::secret_key::size);
   });
 }
 

@@ -17,9 +17,9 @@ namespace lifering::wire {
 /// packets to all members in one sequence.
 class replay_window {
  public:
-  /// A packet that arrives out of order is still accepted if fewer than `kept_max` later packets
+  /// A packet that arrives out of order is still accepted if fewer than `recent_max` later packets
   /// have arrived before it, and its number is less than `width` below the highest one.
-  static constexpr std::size_t kept_max = 16;
+  static constexpr std::size_t recent_max = 16;
   static constexpr std::size_t width = 4096;
 
   /// Records a number; false if it was seen before or is older than the window.
@@ -31,28 +31,27 @@ class replay_window {
   std::uint64_t highest() const noexcept { return highest_; }
 
  private:
-  std::uint64_t floor() const noexcept { return highest_ - span_; }
-  std::uint64_t full(std::uint16_t low) const noexcept;
+  std::uint64_t floor() const noexcept { return highest_ - window_size_; }
+  std::uint64_t full_number(std::uint16_t low) const noexcept;
   void advance(std::uint64_t number) noexcept;
   void forget_smallest() noexcept;
 
   std::uint64_t highest_ = 0;
   // The low 16 bits of the received numbers that are above the floor.
-  std::array<std::uint16_t, kept_max> kept_{};
-  std::uint16_t span_ = 0;  // `highest_` minus the floor.
-  std::uint8_t count_ = 0;  // How many entries of `kept_` are in use.
+  std::array<std::uint16_t, recent_max> recent_{};
+  std::uint16_t window_size_ = 0;  // `highest_` minus the floor.
+  std::uint8_t count_ = 0;         // How many entries of `recent_` are in use.
 };
 
-/// Keeps a replay window for each of up to `max` instances (runs of a member's process), and
-/// remembers which of them have passed the handshake. When it is full, it evicts the instance that
-/// was heard least recently, taking unverified instances first. So an attacker can't evict live
-/// members by replaying the packets of many dead instances. An evicted instance must repeat the
-/// handshake.
+/// Keeps a replay window for each of up to `max` senders, and remembers which of them have passed
+/// the handshake. When it is full, it evicts the sender that has been silent longest, taking
+/// unverified senders first. So an attacker can't evict live members by replaying the packets of
+/// many dead processes. An evicted sender must repeat the handshake.
 ///
-/// Instances are identified by a 64-bit hash of name and epoch. Only a holder of the key could
-/// cause a collision on purpose.
+/// A sender is identified by a 64-bit hash of its name and epoch, so a restarted member is a new
+/// sender. Only a holder of the key could cause a collision on purpose.
 ///
-/// Not thread-safe. It takes about 65 bytes per instance, half of what standard containers would
+/// Not thread-safe. It takes about 65 bytes per sender, half of what standard containers would
 /// take.
 class replay_guard {
  public:
@@ -62,20 +61,20 @@ class replay_guard {
   /// Sequence numbers begin at 1.
   bool accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Records that the instance has echoed our challenge in its packet `number`. Its earlier packets
+  /// Records that the sender has echoed our challenge in its packet `number`. Its earlier packets
   /// count as replays from now on.
   void mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Like mark_verified(), but because a verified peer has vouched for the instance. It does
-  /// nothing if that would evict another verified instance.
+  /// Like mark_verified(), but because a verified peer has vouched for the sender. It does
+  /// nothing if that would evict another verified sender.
   void vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
   bool is_verified(std::string_view name, std::uint64_t epoch) const;
 
-  /// The highest sequence number that we know of the instance, or 0 if it is not verified.
+  /// The highest sequence number that we know of the sender, or 0 if it is not verified.
   std::uint64_t last_verified(std::string_view name, std::uint64_t epoch) const;
 
-  std::size_t size() const noexcept { return instances_.size(); }
+  std::size_t size() const noexcept { return senders_.size(); }
 
  private:
   using slot = std::uint16_t;
@@ -88,23 +87,23 @@ class replay_guard {
     slot oldest = none;
   };
 
-  struct instance {
+  struct sender_entry {
     std::uint64_t id = 0;
     [[no_unique_address]] replay_window window;  // The next fields fit into its padding.
     bool verified = false;
     slot newer = none;  ///< The neighbours in `verified_` or `unverified_`.
     slot older = none;
   };
-  static_assert(sizeof(instance) <= 56, "every member holds one for every other");
+  static_assert(sizeof(sender_entry) <= 56, "every member has one entry for each peer");
 
   slot find(std::uint64_t id) const;
   slot add(std::uint64_t id);
   void link(slot which);
   void unlink(slot which);
 
-  std::size_t instances_max_;
+  std::size_t senders_max_;
   // A deque, because a vector would waste a quarter of its memory on average.
-  std::deque<instance> instances_;
+  std::deque<sender_entry> senders_;
   base::slot_index index_;
   lru_list verified_;
   lru_list unverified_;

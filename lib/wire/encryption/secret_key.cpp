@@ -20,7 +20,7 @@ static_assert(sodium_base64_ENCODED_LEN(secret_key::size, base64_variant) == bas
 }  // namespace
 
 // sodium_free() overwrites the memory before it frees it.
-void secret_key::wipe::operator()(std::uint8_t* bytes) const noexcept {
+void secret_key::wiping_deleter::operator()(std::uint8_t* bytes) const noexcept {
   sodium_free(bytes);
 }
 
@@ -30,7 +30,7 @@ secret_key::secret_key() {
   if (!bytes_) throw std::bad_alloc();
 }
 
-void secret_key::finish() {
+void secret_key::finish_construction() {
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   constexpr std::string_view purpose = "lifering key id";
   // Keying the hash with this fixed text makes the id differ from any other hash of the same key.
@@ -43,26 +43,26 @@ void secret_key::finish() {
 }
 
 key_ptr secret_key::generate() {
-  std::shared_ptr<secret_key> made(new secret_key);
-  randombytes_buf(made->bytes_.get(), size);
-  made->finish();
-  return made;
+  std::shared_ptr<secret_key> key(new secret_key);
+  randombytes_buf(key->bytes_.get(), size);
+  key->finish_construction();
+  return key;
 }
 
 key_ptr secret_key::from_text(std::string_view text) {
-  std::shared_ptr<secret_key> made(new secret_key);
+  std::shared_ptr<secret_key> key(new secret_key);
   std::size_t read = 0;
   int failed = -1;
   if (text.size() == hex_length) {
     failed =
-        sodium_hex2bin(made->bytes_.get(), size, text.data(), text.size(), nullptr, &read, nullptr);
+        sodium_hex2bin(key->bytes_.get(), size, text.data(), text.size(), nullptr, &read, nullptr);
   } else if (text.size() == base64_length) {
-    failed = sodium_base642bin(made->bytes_.get(), size, text.data(), text.size(), nullptr, &read,
+    failed = sodium_base642bin(key->bytes_.get(), size, text.data(), text.size(), nullptr, &read,
                                nullptr, base64_variant);
   }
   if (failed != 0 || read != size) return nullptr;
-  made->finish();
-  return made;
+  key->finish_construction();
+  return key;
 }
 
 base::secret_text secret_key::to_text() const {

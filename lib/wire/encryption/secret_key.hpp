@@ -40,14 +40,14 @@ class secret_key {
   const std::uint8_t* data() const noexcept { return bytes_.get(); }
 
  private:
-  struct wipe {
+  struct wiping_deleter {
     void operator()(std::uint8_t* bytes) const noexcept;
   };
 
   secret_key();
-  void finish();  ///< Computes the id and makes the key read-only.
+  void finish_construction();  ///< Computes the id and makes the key read-only.
 
-  std::unique_ptr<std::uint8_t[], wipe> bytes_;
+  std::unique_ptr<std::uint8_t[], wiping_deleter> bytes_;
   std::string id_;
 };
 

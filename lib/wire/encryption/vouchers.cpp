@@ -29,37 +29,38 @@ void for_each_record(const swim::packet& in, Visit visit) {
   }
 }
 
-constexpr std::size_t head_size = 2 + 3;  // Protobuf's tag and length for the list of vouchers.
+/// The bytes of Protobuf's tag and length for the list of vouchers.
+constexpr std::size_t list_header_size = 2 + 3;
 
 }  // namespace
 
-void write_vouchers(const swim::packet& from, const replay_guard& ours, std::size_t size_max,
+void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
                     pb::Packet& to) {
-  std::size_t size = head_size;
+  std::size_t size = list_header_size;
   // A record without a voucher gets a 0, but only if a voucher follows it. This counts the records
   // since the last voucher.
   int zeros = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
-    const auto number = is_present ? ours.last_verified(subject.name(), subject.epoch) : 0;
+    const auto number = is_present ? guard.last_verified(subject.name(), subject.epoch) : 0;
     ++zeros;
     if (number == 0) return;
-    const std::size_t more = static_cast<std::size_t>(zeros - 1) +
-                             google::protobuf::io::CodedOutputStream::VarintSize64(number);
-    if (size + more > size_max) return;
-    size += more;
+    const std::size_t added_size = static_cast<std::size_t>(zeros - 1) +
+                                   google::protobuf::io::CodedOutputStream::VarintSize64(number);
+    if (size + added_size > size_max) return;
+    size += added_size;
     while (--zeros > 0)
-      to.add_heard(0);
-    to.add_heard(number);
+      to.add_vouchers(0);
+    to.add_vouchers(number);
   });
 }
 
 void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
-                     replay_guard& ours) {
+                     replay_guard& guard) {
   if (numbers.empty()) return;
   std::size_t next = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
     const auto number = next < numbers.size() ? numbers[next++] : 0;
-    if (is_present && number != 0) ours.vouch(subject.name(), subject.epoch, number);
+    if (is_present && number != 0) guard.vouch(subject.name(), subject.epoch, number);
   });
 }
 

@@ -1,4 +1,4 @@
-// A set of streams behind a listening port, for tests of such.
+// A stream_set with a listening port, for the tests of streams.
 #pragma once
 
 #include <asio/io_context.hpp>
@@ -27,10 +27,10 @@ inline std::vector<std::uint8_t> frame_of(std::string_view text) {
   return bytes;
 }
 
-/// Writes down what it is told.
-class stream_node final : public stream_handler, public datagram_handler {
+/// Records the calls of its handler functions.
+class stream_host final : public stream_handler, public datagram_handler {
  public:
-  explicit stream_node(asio::io_context& context, std::size_t streams_max = 16,
+  explicit stream_host(asio::io_context& context, std::size_t streams_max = 16,
                        base::duration accepted_deadline = std::chrono::seconds(20),
                        std::size_t per_source_max = 1000)
       : context_(context), pending_(asio::make_strand(context)) {
@@ -51,7 +51,7 @@ class stream_node final : public stream_handler, public datagram_handler {
     carrier_->start();
   }
 
-  ~stream_node() {
+  ~stream_host() {
     stop();
     run_until(context_, [this] { return pending_.count() == 0; });
   }

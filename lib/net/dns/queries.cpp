@@ -1,4 +1,4 @@
-#include "net/dns/questions.hpp"
+#include "net/dns/queries.hpp"
 
 // Newer versions of c-ares deprecate its functions for SRV records, but 1.18 has no others.
 #define CARES_NO_DEPRECATED
@@ -18,8 +18,8 @@
 namespace lifering::net {
 namespace {
 
-/// A channel of c-ares and its sockets. Its destructor calls the callbacks of open questions, so
-/// declare it after what they write to.
+/// A channel of c-ares and its sockets. Its destructor calls the callbacks of pending queries, so
+/// declare it after the variables that those callbacks write to.
 class dns_channel {
  public:
   explicit dns_channel(const lookup_settings& settings) : timeout_(settings.timeout) {
@@ -28,16 +28,16 @@ class dns_channel {
     options.sock_state_cb_data = this;
     // The milliseconds until a query is first repeated. Later repeats wait longer.
     options.timeout = 1000;
-    int given = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
+    int option_mask = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
     char dns_only[] = "b";  // In the notation of c-ares, "f" would add /etc/hosts.
     if (settings.server) {
       options.lookups = dns_only;
       // Some versions of c-ares ignore this flag, so the list of search domains is emptied too.
       options.flags = ARES_FLAG_NOSEARCH;
-      given |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
+      option_mask |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
     }
     ares_channel made = nullptr;
-    int status = ares_init_options(&made, &options, given);
+    int status = ares_init_options(&made, &options, option_mask);
     channel_.reset(made);
     if (status == ARES_SUCCESS && settings.server)
       status = ares_set_servers_ports_csv(made, settings.server->to_string().c_str());
@@ -50,10 +50,10 @@ class dns_channel {
   ares_channel get() const noexcept { return channel_.get(); }
 
   /// Handles answers until `is_over()`, the timeout or the cancellation.
-  void run(const std::atomic<bool>& canceled, auto is_over) {
-    constexpr int poll_milliseconds = 50;  // c-ares repeats its questions only when it is called.
+  void run(const std::atomic<bool>& canceled, auto is_done) {
+    constexpr int poll_milliseconds = 50;  // c-ares repeats its queries only when it is called.
     const auto deadline = std::chrono::steady_clock::now() + timeout_;
-    while (!is_over() && !canceled && std::chrono::steady_clock::now() < deadline) {
+    while (!is_done() && !canceled && std::chrono::steady_clock::now() < deadline) {
       auto polled = sockets_;  // A copy, because c-ares opens and closes sockets during the loop.
       ::poll(polled.data(), polled.size(), poll_milliseconds);
       for (const pollfd& each : polled) {
@@ -76,7 +76,7 @@ class dns_channel {
   std::unique_ptr<ares_channeldata, void (*)(ares_channeldata*)> channel_{nullptr, ares_destroy};
 };
 
-/// What c-ares has answered to one question. `status` is empty while the question is open.
+/// What c-ares has answered to one query. `status` is empty while the query is pending.
 template <class Record>
 struct dns_answer {
   std::optional<int> status;
@@ -91,7 +91,7 @@ struct dns_answer {
   }
 };
 
-void host_answered(void* to, int status, int, ares_addrinfo* reply) {
+void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
   auto& answer = *static_cast<dns_answer<endpoint>*>(to);
   answer.status = status;
   if (reply == nullptr) return;
@@ -102,8 +102,8 @@ void host_answered(void* to, int status, int, ares_addrinfo* reply) {
   ares_freeaddrinfo(reply);
 }
 
-void service_answered(void* to, int status, int, unsigned char* reply, int size) {
-  auto& answer = *static_cast<dns_answer<service_target>*>(to);
+void on_service_reply(void* to, int status, int, unsigned char* reply, int size) {
+  auto& answer = *static_cast<dns_answer<srv_target>*>(to);
   ares_srv_reply* first = nullptr;
   answer.status = status == ARES_SUCCESS ? ares_parse_srv_reply(reply, size, &first) : status;
   std::vector<const ares_srv_reply*> records;
@@ -129,40 +129,40 @@ lookup_result result_of(const base::resolved_host& found) {
 
 }  // namespace
 
-lookup_result ask_for_host(const std::string& host, std::uint16_t port,
-                           const lookup_settings& settings, const std::atomic<bool>& canceled) {
+lookup_result query_host(const std::string& host, std::uint16_t port,
+                         const lookup_settings& settings, const std::atomic<bool>& canceled) {
   if (!settings.server) return result_of(base::resolve_host(host, port, settings.family));
   dns_answer<endpoint> answer;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
   const ares_addrinfo_hints hints{0, AF_UNSPEC, SOCK_DGRAM, 0};
-  ares_getaddrinfo(channel.get(), host.c_str(), nullptr, &hints, host_answered, &answer);
+  ares_getaddrinfo(channel.get(), host.c_str(), nullptr, &hints, on_host_reply, &answer);
   channel.run(canceled, [&] { return answer.status.has_value(); });
   for (endpoint& each : answer.records)
     each.port = port;
   return {answer.records, answer.error()};
 }
 
-lookup_result ask_for_target(const service_target& target, const lookup_settings& settings,
-                             const std::atomic<bool>& canceled) {
-  const auto absolute = ask_for_host(target.host + '.', target.port, settings, canceled);
+lookup_result query_target(const srv_target& target, const lookup_settings& settings,
+                           const std::atomic<bool>& canceled) {
+  const auto absolute = query_host(target.host + '.', target.port, settings, canceled);
   if (absolute.error != asio::error::host_not_found || settings.server || canceled) return absolute;
-  // /etc/hosts lists its names without the final dot. An answer about a longer name comes from a
-  // search domain.
+  // /etc/hosts lists its names without the final dot, so try that form too. If the answer is for a
+  // longer name, it came from a search domain, and is ignored.
   const auto listed = base::resolve_host(target.host, target.port, settings.family);
   return listed.canonical_name == target.host ? result_of(listed) : absolute;
 }
 
-service_result ask_for_service(const std::string& name, const lookup_settings& settings,
-                               const std::atomic<bool>& canceled) {
-  dns_answer<service_target> searched;
-  dns_answer<service_target> exact;
+srv_result query_service(const std::string& name, const lookup_settings& settings,
+                         const std::atomic<bool>& canceled) {
+  dns_answer<srv_target> searched;
+  dns_answer<srv_target> exact;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
   // Unlike the system's resolver, c-ares ends its search at a domain whose server fails. So we also
   // ask for the name as it is written, and use that answer if the search finds nothing.
-  ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, service_answered, &searched);
-  ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, service_answered, &exact);
+  ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &searched);
+  ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &exact);
   channel.run(canceled,
               [&] { return !searched.records.empty() || (searched.status && exact.status); });
   const auto& best = exact.records.empty() || !searched.records.empty() ? searched : exact;
