@@ -1,6 +1,6 @@
 # lifering::balancer, which moves tenants by their load: a library of its own on top of lifering::lifering.
 
-# The decisions, which need no socket and no thread. The simulator links this alone.
+# The state machine, which needs no socket and no thread. The simulator links only this layer.
 lifering_layer(balancer_machine SOURCES machine.cpp)
 
 lifering_layer(balancer SOURCES balancer.cpp LINKS lifering)

@@ -1,4 +1,5 @@
-// The shell around the machine: a thread for the rounds, listeners for peers and rings, metrics.
+// The balancer's I/O driver. It runs the rounds of the state machine on a thread, passes it the
+// questions of peers and new rings, and reports metrics.
 #include <algorithm>
 #include <condition_variable>
 #include <functional>
@@ -40,20 +41,20 @@ class balancer::shell : part {
         interval_(options.interval),
         question_timeout_(
             balancer_detail::question_timeout(monitor(member).settings().protocol.probe_timeout)),
-        max_width_(options.max_width),
+        max_fan_out_(options.max_width),
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
     extension(member).attach(*this);
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
-                                   [this](const incoming_query& asked) { answer(asked); }),
+                                   [this](const incoming_query& query) { answer(query); }),
         messenger(member).on_query(std::string(balancer_detail::operator_topic),
-                                   [this](const incoming_query& asked) { answer_operator(asked); }),
+                                   [this](const incoming_query& query) { answer_operator(query); }),
         member.on_event([this](const event&) {
           const base::unique_lock lock(mutex_);
           if (!machine_.awaits_ring()) return;
           machine_.ring_changed(ring());
-          publish();
+          publish_claims();
         })};
     thread_ = base::start_thread("lifering-weigh", [this] { run(); });
   }
@@ -68,8 +69,8 @@ class balancer::shell : part {
     }
     wake_.notify_one();
     thread_.join();
-    // This fails only if the member has stopped.
-    if (published_ != balancer_detail::wanted_claims{})
+    // Withdraw our claims. That fails only if the member has stopped, and then they don't matter.
+    if (published_claims_ != balancer_detail::wanted_claims{})
       static_cast<void>(extension(cluster_).claim(ring_name_, {}));
   }
 
@@ -85,7 +86,7 @@ class balancer::shell : part {
 
  private:
   using clock = std::chrono::steady_clock;
-  static constexpr std::size_t hottest_shown = 10;
+  static constexpr std::size_t hottest_tenants_shown = 10;
 
   struct tenant {
     std::uint32_t segment;
@@ -93,9 +94,10 @@ class balancer::shell : part {
     double load;
   };
 
-  /// Asks for the operator's order as soon as we have peers. A rollout can replace all members
-  /// before the first of them has had a round, and a pause would then end with the last old one.
-  void fetch_order(clock::time_point first_round) {
+  /// Asks our peers whether the operator has paused the cluster, as soon as we have any. A rollout
+  /// can replace all members before the first of them has had a round, and a pause would then end
+  /// with the last old one.
+  void fetch_pause_command(clock::time_point first_round) {
     std::chrono::milliseconds retry_after{100};
     base::unique_lock lock(mutex_);
     const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
@@ -104,11 +106,11 @@ class balancer::shell : part {
       for (const member& each : cluster_.members())
         if (each.name != name_) peers.push_back(each.name);
       if (!peers.empty()) {
-        question asked = machine_.ask_for_order(std::move(peers));
+        question request = machine_.ask_for_pause_command(std::move(peers));
         lock.unlock();
-        const auto replies = messenger(cluster_).query(std::move(asked), question_timeout_);
+        const auto replies = messenger(cluster_).query(std::move(request), question_timeout_);
         lock.lock();
-        if (machine_.learn_order(replies.value)) return;
+        if (machine_.learn_pause_command(replies.value)) return;
         retry_after *= 2;  // Perhaps no peer has a balancer.
       }
       if (wake_.wait_until(lock, std::min(clock::now() + retry_after, first_round), is_stopping))
@@ -117,28 +119,28 @@ class balancer::shell : part {
   }
 
   void run() {
-    auto began = clock::now();
-    fetch_order(began + interval_);
+    auto round_start = clock::now();
+    fetch_pause_command(round_start + interval_);
     base::unique_lock lock(mutex_);
     const auto is_stopping = [this]() LIFERING_REQUIRES(mutex_) { return is_stopping_; };
-    while (!wake_.wait_until(lock, began + interval_, is_stopping)) {
+    while (!wake_.wait_until(lock, round_start + interval_, is_stopping)) {
       const auto now = clock::now();
-      const std::chrono::duration<double> elapsed = now - std::exchange(began, now);
+      const std::chrono::duration<double> elapsed = now - std::exchange(round_start, now);
       auto counted = counter_.collect(elapsed.count());
       if (follow_default_ring()) continue;
-      note_hottest(counted);
+      update_hottest_tenants(counted);
       update_pause();
       machine_.set_warming_up(extension(cluster_).warming_up());
-      const bool was_barred = machine_.own_trust().barred_rounds() > 0;
-      auto asked = machine_.begin_round(ring(), counted.loads);
+      const bool was_refusing = machine_.backoff().refusing_rounds() > 0;
+      auto request = machine_.begin_round(ring(), counted.loads);
       // Runbook: did not arrive
-      if (!was_barred && machine_.own_trust().barred_rounds() > 0)
-        extension(cluster_).log(log_level::warning, "The balancer " + describe_trust());
-      for (publish(); asked && !is_stopping_; publish()) {
+      if (!was_refusing && machine_.backoff().refusing_rounds() > 0)
+        extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
+      for (publish_claims(); request && !is_stopping_; publish_claims()) {
         lock.unlock();  // We go on answering peers while we wait for their answers.
-        const auto replies = messenger(cluster_).query(*std::move(asked), question_timeout_);
+        const auto replies = messenger(cluster_).query(*std::move(request), question_timeout_);
         lock.lock();
-        asked = machine_.resume(ring(), replies ? replies.value : query_result{});
+        request = machine_.resume(ring(), replies ? replies.value : query_result{});
       }
     }
   }
@@ -147,23 +149,24 @@ class balancer::shell : part {
     return routing(cluster_, ring_name_).snapshot();
   }
 
-  /// Begins anew, and returns true, if the application now places its keys by another ring. That is
-  /// the ring of `ownership`, whose keys can't be shared.
+  /// If the application now places its keys by another ring, starts anew on that ring and returns
+  /// true. The only such service ring is that of `ownership`, whose keys can't be shared.
   bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
     const std::string name = extension(cluster_).default_ring();
     const placement_options placement = routing(cluster_, name).snapshot().placement();
     if (name == ring_name_ && counter_.is_for(placement)) return false;
     static_cast<void>(extension(cluster_).claim(ring_name_, {}));  // It fails only after stop().
-    published_ = {};
+    published_claims_ = {};
     hottest_.clear();
     ring_name_ = name;
     counter_.change_to(placement);
-    machine_.change_ring(name.empty() ? max_width_ : 1);
+    machine_.change_ring(name.empty() ? max_fan_out_ : 1);
     return true;
   }
 
-  /// Ownership doesn't follow our claims while its store is slow. New ones would only misdirect
-  /// clients, and we would take the load that doesn't arrive for a fault of ours.
+  /// Pauses the state machine if the application asks for it, or if the lease store is slow.
+  /// Ownership then doesn't follow our claims. New claims would only misdirect clients, and we
+  /// would back off because the accepted load doesn't arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
     const auto reports = extension(cluster_).service_reports();
     const auto found = reports.find(ring_name_);
@@ -171,58 +174,62 @@ class balancer::shell : part {
                         (found != reports.end() && found->second.moves_are_slow));
   }
 
-  void answer(const incoming_query& asked) {
+  void answer(const incoming_query& query) {
     const base::unique_lock lock(mutex_);
     update_pause();
-    const std::uint64_t taken_before = machine_.offers_taken();
-    const auto reply = machine_.answer(ring(), asked.from, asked.payload);
-    // If our record has no room for the claim, we decline, and the giver keeps the segment. The
-    // machine forgets a claim that doesn't appear in the ring.
-    if (reply && (machine_.offers_taken() == taken_before || publish())) asked.respond(*reply);
+    const std::uint64_t accepted_before = machine_.accepted_offers();
+    const auto reply = machine_.answer(ring(), query.from, query.payload);
+    // If our member record has no room for the new claim, we don't reply, so the peer keeps the
+    // segment. The state machine forgets a claim that doesn't appear in the ring.
+    if (reply && (machine_.accepted_offers() == accepted_before || publish_claims()))
+      query.respond(*reply);
   }
 
-  void answer_operator(const incoming_query& asked) {
+  void answer_operator(const incoming_query& query) {
     const base::unique_lock lock(mutex_);
-    if (asked.payload == "pause" || asked.payload == "resume") {
-      machine_.order_pause(asked.payload == "pause");
+    if (query.payload == "pause" || query.payload == "resume") {
+      machine_.set_cluster_paused(query.payload == "pause");
       // Runbook: Control request
       extension(cluster_).log(log_level::warning, "Control request from the member " +
-                                                      base::quoted(asked.from) + " at " +
-                                                      asked.source.to_string() + ": balancer " +
-                                                      asked.payload);
-    } else if (asked.payload != "status") {
+                                                      base::quoted(query.from) + " at " +
+                                                      query.source.to_string() + ": balancer " +
+                                                      query.payload);
+    } else if (query.payload != "status") {
       return;
     }
-    if (machine_.is_paused_by_order())
-      return asked.respond("is paused until lifering balancer resume");
-    if (is_paused_by_application_) return asked.respond("is paused by the application");
-    if (machine_.is_paused()) return asked.respond("is paused while the lease store is slow");
-    asked.respond(machine_.own_trust().is_impaired() ? describe_trust() : "");
+    if (machine_.is_cluster_paused())
+      return query.respond("is paused until lifering balancer resume");
+    if (is_paused_by_application_) return query.respond("is paused by the application");
+    if (machine_.is_paused()) return query.respond("is paused while the lease store is slow");
+    query.respond(machine_.backoff().is_limited() ? describe_backoff() : "");
   }
 
-  std::string describe_trust() const LIFERING_REQUIRES(mutex_) {
-    const unsigned rounds = machine_.own_trust().barred_rounds();
+  std::string describe_backoff() const LIFERING_REQUIRES(mutex_) {
+    const unsigned rounds = machine_.backoff().refusing_rounds();
     const auto time = std::chrono::ceil<std::chrono::seconds>(rounds * interval_);
     return (rounds > 0 ? "takes no tenants for " + std::to_string(time.count()) + " s"
                        : "takes only small tenants") +
            ", because the load of those that it took did not arrive";
   }
 
-  /// Writes the machine's claims to our record. The lock orders the writes.
-  bool publish() LIFERING_REQUIRES(mutex_) {
+  /// Writes the state machine's claims to our member record, and returns whether that succeeded.
+  /// The mutex keeps the writes in order.
+  bool publish_claims() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
-    if (wanted == published_) return true;
+    if (wanted == published_claims_) return true;
     if (!extension(cluster_).claim(ring_name_, wanted.segments, wanted.claims_only)) return false;
-    published_ = std::move(wanted);
+    published_claims_ = std::move(wanted);
     return true;
   }
 
-  void note_hottest(balancer_detail::counter::harvest& counted) LIFERING_REQUIRES(mutex_) {
-    std::vector<balancer_detail::segment_load> top(std::min(hottest_shown, counted.loads.size()));
+  void update_hottest_tenants(balancer_detail::counter::round_totals& counted)
+      LIFERING_REQUIRES(mutex_) {
+    std::vector<balancer_detail::segment_load> top(
+        std::min(hottest_tenants_shown, counted.loads.size()));
     std::ranges::partial_sort_copy(counted.loads, top, std::greater{},
                                    &balancer_detail::segment_load::load,
                                    &balancer_detail::segment_load::load);
-    // A segment whose name was not noted in this round keeps the name that it had.
+    // If the counter has no key for a segment in this round, we keep showing the previous one.
     for (const tenant& before : std::exchange(hottest_, {}))
       counted.names.emplace(before.segment, before.name);
     for (const auto& [segment, load] : top)
@@ -236,8 +243,9 @@ class balancer::shell : part {
   void add_metrics(std::vector<metric>& metrics) override {
     const base::unique_lock lock(mutex_);
     using labels = decltype(metric::labels);
-    const auto gauge = [&](const char* name, const char* help, double value, labels given = {}) {
-      metrics.push_back({name, help, std::move(given), false, value});
+    const auto gauge = [&](const char* name, const char* help, double value,
+                           labels label_values = {}) {
+      metrics.push_back({name, help, std::move(label_values), false, value});
     };
     auto loads = machine_.peer_loads();
     loads[name_] = machine_.load();
@@ -254,33 +262,33 @@ class balancer::shell : part {
     gauge("balancer_relative_load", "This member's load divided by what is usual for its weight.",
           machine_.relative_load());
     gauge("balancer_claims", "Segments that this member claims.",
-          static_cast<double>(published_.segments.size()));
+          static_cast<double>(published_claims_.segments.size()));
     gauge("balancer_shedding", "1 while this member serves only its claims and pins.",
-          published_.claims_only);
+          published_claims_.claims_only);
     gauge("balancer_paused", "1 while this member's balancer is paused.", machine_.is_paused());
     gauge("balancer_barred", "1 while this member takes nothing, because load did not arrive.",
-          machine_.own_trust().barred_rounds() > 0);
+          machine_.backoff().refusing_rounds() > 0);
     gauge("balancer_move_cost", "How many times its usual load a tenant has just after a move.",
           machine_.move_cost_factor());
     metrics.push_back({"balancer_offers_taken",
                        "Segments that this member has taken from peers.",
                        {},
                        true,
-                       static_cast<double>(machine_.offers_taken())});
+                       static_cast<double>(machine_.accepted_offers())});
   }
 
   cluster& cluster_;
   const std::string name_;
   const std::chrono::milliseconds interval_;
   const std::chrono::milliseconds question_timeout_;
-  const std::uint32_t max_width_;
+  const std::uint32_t max_fan_out_;
   balancer_detail::counter counter_;
 
   base::mutex mutex_;
   balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
   std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the cluster ring.
-  balancer_detail::wanted_claims published_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< The hottest comes first.
+  balancer_detail::wanted_claims published_claims_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< Sorted by falling load.
   bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;
 
@@ -293,9 +301,8 @@ balancer::balancer(cluster& member, balancer_options options) {
   throw_if(options.validate());
   if (member.ring().placement().kind != placement_kind::slots) {
     const std::string kind(to_string(member.ring().placement().kind));
-    result<>{errc::invalid_placement,
-             "a balancer needs the placement slots, but the cluster has " + kind}
-        .or_throw();
+    throw_if(problem{errc::invalid_placement,
+                     "a balancer needs the placement slots, but the cluster has " + kind});
   }
   shell_ = std::make_unique<shell>(member, options);
 }

@@ -32,20 +32,20 @@ namespace lifering::balancer_detail {
 
 class counter {
  public:
-  static constexpr std::size_t name_max = 100;
+  static constexpr std::size_t key_bytes_max = 100;  ///< Longer keys are cut in the metrics.
 
   explicit counter(const placement_options& placement)
       : empty_ring_(hash_ring(placement).snapshot()),
         sums_(std::size_t{1} << std::max(placement.segments, named_ring_bits_max)) {}
 
-  /// From now on counts by the segments of another ring of the cluster. That has either the first
-  /// placement, or `slots` with the usual hash. What has been counted so far is dropped.
+  /// Drops all counts, and from now on counts by the segments of another ring. Its placement must
+  /// be the one given to the constructor, or `slots` with the default hash function.
   void change_to(const placement_options& placement) {
-    named_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
+    service_ring_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
     collect(1);
   }
   bool is_for(const placement_options& placement) const {
-    return named_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
+    return service_ring_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
   }
 
   void add(std::string_view key, std::uint64_t cost) noexcept {
@@ -53,7 +53,7 @@ class counter {
     const std::uint64_t random = random_bits();
     if ((random & (step - 1)) >= cost) return;
     cost = std::max(cost, step);
-    const unsigned bits = named_bits_.load(std::memory_order_relaxed);
+    const unsigned bits = service_ring_bits_.load(std::memory_order_relaxed);
     const std::uint32_t segment =
         bits == 0 ? empty_ring_.segment(key) : mix32(crc32(key)) >> (32 - bits);
     sums_[segment].fetch_add(cost, std::memory_order_relaxed);
@@ -67,20 +67,21 @@ class counter {
       step_.store(std::bit_floor(total / steps_per_total), std::memory_order_relaxed);
   }
 
-  struct harvest {
+  struct round_totals {
     std::vector<segment_load> loads;
-    std::map<std::uint32_t, std::string> names;  ///< A key of some of the segments.
+    std::map<std::uint32_t, std::string> names;  ///< One sample key each, for some segments.
   };
 
   /// Returns the costs since the last call, divided by `seconds`. Only one thread may call it.
-  harvest collect(double seconds) {
-    harvest result;
-    for (name& each : names_) {
+  round_totals collect(double seconds) {
+    round_totals result;
+    for (name_slot& each : names_) {
       if (each.state.load(std::memory_order_acquire) != slot_state::filled) continue;  // (3)
       result.names[each.segment].assign(each.bytes.data(), each.size);
       each.state.store(slot_state::vacant, std::memory_order_release);  // (4)
     }
-    const unsigned bits = named_bits_ != 0 ? named_bits_.load() : empty_ring_.placement().segments;
+    const unsigned bits =
+        service_ring_bits_ != 0 ? service_ring_bits_.load() : empty_ring_.placement().segments;
     for (std::uint32_t segment = 0; segment < 1U << bits; ++segment) {
       if (sums_[segment].load(std::memory_order_relaxed) == 0) continue;
       const std::uint64_t cost = sums_[segment].exchange(0, std::memory_order_relaxed);
@@ -92,15 +93,17 @@ class counter {
   }
 
  private:
+  /// The sampling step is about the round's total cost divided by this number.
   static constexpr std::uint64_t steps_per_total = 8192;
 
   enum class slot_state : std::uint8_t { vacant, filling, filled };
 
-  struct name {
+  /// A sample key of one segment, which the metrics show as the name of its tenant.
+  struct name_slot {
     std::atomic<slot_state> state;
     std::uint32_t segment;
     std::size_t size;
-    std::array<char, name_max> bytes;
+    std::array<char, key_bytes_max> bytes;
   };
 
   static std::uint64_t random_bits() noexcept {
@@ -109,10 +112,10 @@ class counter {
     return random.next();
   }
 
-  /// The metrics name the hottest tenants. Many segments share a slot for a name, and in each round
-  /// the first that arrives keeps it. A hot segment is nearly always the first.
+  /// Stores a key, so that the metrics can name the hottest tenants. Many segments share each slot,
+  /// and the first request of a round fills it. That request is nearly always for a hot segment.
   void remember_name(std::uint32_t segment, std::string_view key) noexcept {
-    name& slot = names_[segment % names_.size()];
+    name_slot& slot = names_[segment % names_.size()];
     slot_state state = slot.state.load(std::memory_order_relaxed);
     // (1) The acquire pairs with (4): collect() has finished reading the previous name.
     if (state != slot_state::vacant ||
@@ -121,16 +124,18 @@ class counter {
       return;
     }
     slot.segment = segment;
-    slot.size = key.copy(slot.bytes.data(), name_max);
+    slot.size = key.copy(slot.bytes.data(), key_bytes_max);
     slot.state.store(slot_state::filled, std::memory_order_release);  // (2) Pairs with (3).
   }
 
-  const ring_snapshot empty_ring_;  ///< Finds a key's segment without the cost of taking a view.
-  std::vector<std::atomic<std::uint64_t>> sums_;      ///< By segment.
-  std::atomic<unsigned> named_bits_ = 0;              ///< Of a service ring's segments, or 0.
-  std::atomic<std::uint64_t> step_ = 1;               ///< A power of two.
-  alignas(64) std::atomic<std::uint64_t> total_ = 0;  ///< Often written, so it lies apart.
-  alignas(64) std::array<name, 1024> names_{};
+  const ring_snapshot empty_ring_;  ///< Maps keys to segments without the cost of taking a view.
+  std::vector<std::atomic<std::uint64_t>> sums_;  ///< The counted cost of each segment.
+  /// The base-2 logarithm of the number of segments while we count for a service ring, or else 0.
+  std::atomic<unsigned> service_ring_bits_ = 0;
+  std::atomic<std::uint64_t> step_ = 1;  ///< The sampling threshold, which is a power of two.
+  /// An estimate of this round's total cost. It is written often, so it has its own cache line.
+  alignas(64) std::atomic<std::uint64_t> total_ = 0;
+  alignas(64) std::array<name_slot, 1024> names_{};
 };
 
 }  // namespace lifering::balancer_detail

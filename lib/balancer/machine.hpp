@@ -1,9 +1,22 @@
-// The decisions of one member's balancer, without clock, thread or socket. lib/protocols.md has the
-// rules.
+// The state machine of one member's balancer. It has no clock, thread or socket. lib/protocols.md
+// gives an overview of its rules.
 //
-// The driver calls begin_round() at regular intervals. While it gets a question back, it asks that
-// question and passes the replies to resume(). It passes the questions of peers to answer(), and
-// each new ring to ring_changed(). After every call it publishes claims(), if they have changed.
+// The I/O driver calls begin_round() at regular intervals. As long as it gets a question back, it
+// sends that question and passes the replies to resume(). It passes the questions of peers to
+// answer(), and each new ring to ring_changed(). After every call it publishes claims(), if they
+// have changed.
+//
+// Terms:
+//   - A *load* is a cost per second.
+//   - A member's *capacity* is its weight divided by the mean weight. Its *normalized load* is its
+//     load divided by its capacity, which makes members of different weights comparable.
+//   - The *usual load* is the normalized load of a typical member. A member's *fair load* is the
+//     usual load times its capacity.
+//   - The *assignees* of a segment are the members that serve it, and their number is its
+//     *fan-out*. Each of them gets an equal *share* of the segment's load.
+//   - The *source* of an offer asks its *target* to become an assignee.
+//   - A member *evacuates* by serving only its claims and pins. The ring then gives all its other
+//     segments to its peers.
 #pragma once
 
 #include <algorithm>
@@ -21,19 +34,19 @@
 #include <string_view>
 #include <vector>
 
+#include "balancer/backoff.hpp"
 #include "balancer/messages.hpp"
-#include "balancer/trust.hpp"
 #include "base/rng.hpp"
 
 namespace lifering::balancer_detail {
 
-/// The topic of all questions. Another format of the messages would need another topic.
+/// The topic of all questions between balancers. A new message format would need a new topic.
 inline constexpr std::string_view topic = "lifering.balancer";
-/// The control address asks "status", "pause" or "resume" with this topic, and gets a phrase for
-/// the operator, which is empty if there is nothing to say. lib/control is the other end.
+/// The topic on which lib/control sends the operator's "status", "pause" or "resume". The answer is
+/// a phrase for the operator, which is empty if the balancer is working normally.
 inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
 
-/// For how long a question waits for its answers. That allows for a repetition on a slow path.
+/// For how long a question waits for its answers. The time allows for one retry on a slow network.
 constexpr std::chrono::milliseconds question_timeout(std::chrono::milliseconds probe_timeout) {
   return std::max(std::chrono::milliseconds{500}, probe_timeout * 5 / 2);
 }
@@ -44,7 +57,7 @@ struct segment_load {
   double load;
 };
 
-/// What the machine wants in its member's record; see ring_claims.
+/// The claims that the balancer wants its member to publish; see ring_claims.
 struct wanted_claims {
   std::vector<std::uint32_t> segments;
   bool claims_only = false;
@@ -56,13 +69,14 @@ class machine {
  public:
   machine(std::string name, const balancer_options& options, base::rng random);
 
-  /// The question by which a member that has just started learns the operator's order from a few
-  /// of these peers, of which there must be one at least.
-  question ask_for_order(std::vector<std::string> peers);
-  /// Takes the operator's order from any replies. Returns whether a balancer has answered.
-  bool learn_order(const query_result& replies);
+  /// Returns a question to a few of these peers, from whose replies a member that has just started
+  /// learns whether the operator has paused the cluster. `peers` must not be empty.
+  question ask_for_pause_command(std::vector<std::string> peers);
+  /// Adopts the newest pause command in the replies. Returns whether any balancer has answered.
+  bool learn_pause_command(const query_result& replies);
 
-  /// Takes the loads of the round that has just ended, and returns the question to some peers.
+  /// Takes the loads of the round that has just ended. Returns the question that asks some peers
+  /// for their loads, if there are any peers.
   std::optional<question> begin_round(const ring_table& ring, std::span<const segment_load> loads);
 
   /// Takes the replies to the last question, and returns the next offer, if there is one.
@@ -72,174 +86,203 @@ class machine {
   std::optional<std::string> answer(const ring_table& ring, std::string_view from,
                                     std::string_view payload);
 
-  /// Drops the claims that we have kept only until the ring showed those of their new holders.
+  /// Drops our claim on each segment that we have handed over, if this ring shows its new assignee.
   void ring_changed(const ring_table& ring);
   bool awaits_ring() const { return !handed_over_.empty(); }
 
-  /// Forgets all but the pauses, because the segments of another ring mean other keys.
-  void change_ring(std::uint32_t max_width);
+  /// Starts anew on another ring, whose segments hold other keys. A pause stays in effect.
+  void change_ring(std::uint32_t max_fan_out);
 
-  /// Pauses this member alone.
-  void set_paused(bool is_paused) { is_paused_here_ = is_paused; }
-  /// Obeys the operator, and passes the order on to all peers that have an older one.
-  void order_pause(bool is_paused) { order_ = {order_.generation + 1, is_paused}; }
+  /// Pauses or resumes only this member.
+  void set_paused(bool is_paused) { is_paused_locally_ = is_paused; }
+  /// Pauses or resumes the whole cluster for the operator. Our replies spread the command.
+  void set_cluster_paused(bool is_paused) { pause_ = {pause_.generation + 1, is_paused}; }
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
 
   wanted_claims claims() const;
-  bool is_paused() const { return is_paused_here_ || order_.is_paused; }
-  bool is_paused_by_order() const { return order_.is_paused; }
-  const trust& own_trust() const { return trust_; }
-  double load() const { return rounds_ >= 2 ? average_load_ : counted_load_; }
+  bool is_paused() const { return is_paused_locally_ || pause_.is_paused; }
+  bool is_cluster_paused() const { return pause_.is_paused; }
+  const offer_backoff& backoff() const { return backoff_; }
+  double load() const { return has_measured() ? average_load_ : counted_load_; }
   double move_cost_factor() const { return move_cost_.factor; }
-  double usual_load() const { return usual_; }
-  /// Our load divided by what is usual for our weight. It is 0 while we take no part.
-  double relative_load() const { return usual_ > 0 ? average_load_ / (usual_ * capacity_) : 0; }
-  std::size_t tracked_segments() const { return held_.size(); }
-  std::uint64_t offers_taken() const { return offers_taken_; }
+  double usual_load() const { return usual_load_; }
+  /// Our load divided by our fair load. It is 0 while we are joining, draining or dedicated.
+  double relative_load() const { return usual_load_ > 0 ? average_load_ / fair_load() : 0; }
+  std::size_t tracked_segments() const { return tracked_.size(); }
+  std::uint64_t accepted_offers() const { return accepted_offers_; }
 
-  /// The load that each peer in the ring has last told us.
+  /// The load that each peer in the ring has last reported.
   const std::map<std::string, double>& peer_loads() const { return peer_loads_; }
 
  private:
   /// A moving average that starts anew when the load jumps.
-  struct average {
+  struct moving_average {
     double value = 0;
-    unsigned samples = 0;
+    unsigned samples = 0;  ///< How many samples `value` averages. It is 0 just after a jump.
     void add(double sample, double least_jump);
   };
 
-  /// The state of a segment that we have taken, until we count about the load that was offered.
-  struct arrival {
-    unsigned low_rounds = 0;     ///< Whole rounds in which we have counted far less.
-    unsigned costly_rounds = 0;  ///< Whole rounds in which we have counted far more.
+  /// The state of a segment that we have accepted, until we count about the load that was offered.
+  struct pending_arrival {
+    /// For how many more rounds we wait for our ring to show the new claim; 0 once it has.
+    unsigned claim_wait_rounds = 2;
+    unsigned low_rounds = 0;     ///< Whole rounds in which we counted far less than was offered.
+    unsigned costly_rounds = 0;  ///< Whole rounds in which we counted far more than was offered.
   };
 
-  /// A segment that we serve, and that is claimed or has a notable load.
-  struct held_segment {
-    average load;  ///< Of the whole segment, over all of its holders.
-    std::size_t width = 1;
-    std::size_t greatest_width = 1;
+  /// A segment that we serve, and that we claim or that has enough load to be measured by itself.
+  struct tracked_segment {
+    /// The load of the whole segment, over all of its assignees. While `arrival` is set, this is
+    /// the value from the offer.
+    moving_average load;
+    std::size_t fan_out = 1;
+    std::size_t greatest_fan_out = 1;  ///< The highest `fan_out` since we began to track it.
     bool is_claimed = false;
     bool is_pinned = false;
-    bool is_rising = false;  ///< The last round had far more than `load`, or began a jump.
-    std::optional<arrival> arriving{};  ///< Meanwhile `load` is what the giver has told us.
-    unsigned settling = 0;  ///< For how many more rounds our ring may lack our new claim.
-    unsigned cold_rounds = 0;
-    unsigned giant_rounds = 0;  ///< For how long it has been a reason to shed.
-    double part() const { return load.value / static_cast<double>(width); }
+    bool is_load_rising = false;  ///< The last round had far more than `load`, or began a jump.
+    std::optional<pending_arrival> arrival{};
+    unsigned cold_rounds = 0;  ///< Consecutive rounds in which is_cold() was true.
+    unsigned hot_rounds = 0;   ///< Consecutive rounds in which it was a reason to evacuate.
+    double share() const { return load.value / static_cast<double>(fan_out); }
   };
 
-  /// A peer that takes offers in this round.
+  /// A peer that we have polled in this round, and that accepts offers.
   struct peer {
     std::string name;
     std::string zone;
     double capacity;  ///< Its weight divided by the mean weight.
     double load;
-    double large_load;
+    double large_load;  ///< The part of `load` that comes from its large segments.
     bool is_warming_up;
-    std::optional<std::uint32_t> last_offered{};
-    bool has_taken = false;  ///< Whether it has accepted that offer.
+    std::optional<std::uint32_t> last_offered_segment{};
+    bool has_accepted = false;  ///< Whether it has accepted `last_offered_segment`.
   };
 
-  /// Something to try in this round: move our part of a segment, or recruit further holders.
-  struct step {
+  enum class offer_kind : std::uint8_t {
+    share,     ///< The target becomes a further assignee of the segment.
+    move,      ///< The target replaces us as an assignee.
+    displace,  ///< The target replaces us, and must then pass on smaller segments to make room.
+  };
+
+  /// A segment that we will offer to peers in this round.
+  struct planned_offer {
+    offer_kind kind;
     std::uint32_t segment;
-    std::size_t takers;         ///< How many peers must still accept.
-    std::size_t new_width = 0;  ///< The width that recruiting aims at, or 0 for a move.
-    bool displaces = false;     ///< The taker is to make room by passing its smaller segments on.
+    std::size_t targets_needed = 1;  ///< How many peers must still accept.
+    std::size_t wanted_fan_out = 0;  ///< Used only by offer_kind::share.
   };
 
+  // Measuring our own load and that of our peers.
   void measure(const ring_table& ring, std::span<const segment_load> loads);
   void check_arrivals(const ring_table& ring, const std::map<std::uint32_t, double>& counted);
   void note_move_cost(double factor);
-  void doubt_move_cost();
+  void decay_stale_move_cost();
   void shorten_waits();
-  bool is_cold(const held_segment& held) const;
-  bool is_surplus(const held_segment& held, std::size_t rank) const;
-  std::optional<question> poll(const ring_table& ring);
+  bool is_cold(const tracked_segment& tracked) const;
+  bool should_withdraw(const tracked_segment& tracked, std::size_t rank) const;
+  std::optional<question> poll_peers(const ring_table& ring);
   void learn_loads(const ring_table& ring, const query_result& replies);
-  void plan(const ring_table& ring);
-  bool is_too_heavy(const ring_table& ring, std::uint32_t segment) const;
-  void shed_or_return(const ring_table& ring);
-  void shed_small_segments();
-  double busiest_peer_level(const ring_table& ring) const;
-  std::optional<double> taker_limit(const step& next, const held_segment& held) const;
-  bool is_probing() const;
-  double assumed_cost() const;
-  double peak_limit() const;
-  peer* choose_taker(const ring_table& ring, const step& next, double part, double limit);
-  std::optional<question> offer(const ring_table& ring, const step& next);
-  void note_reply(const query_result& replies);
-  bool takes_offers() const;
-  bool dares_to_take(double part) const;
-  double capacity_of(const ring_node& node) const;
 
-  /// The average lags behind a change, and the latest round is noisy. So we take on load only if
-  /// both leave room, and shed load only if both are too high.
+  // Planning a round. `segments` is always the result of segments_worth_a_claim().
+  void plan(const ring_table& ring);
+  std::vector<std::uint32_t> segments_worth_a_claim() const;
+  void plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments);
+  void plan_moves(std::span<const std::uint32_t> segments);
+  void plan_escalation(const ring_table& ring, std::span<const std::uint32_t> segments);
+  bool is_better_on_heavier_assignees(const ring_table& ring, std::uint32_t segment) const;
+  void update_evacuation(const ring_table& ring);
+  void evacuate();
+  double busiest_peer_normalized_load(const ring_table& ring) const;
+
+  // Making and accepting offers.
+  std::optional<double> target_limit(offer_kind kind, const tracked_segment& tracked) const;
+  double cold_cache_limit() const;
+  peer* choose_target(const ring_table& ring, const planned_offer& planned, double share,
+                      double limit);
+  std::optional<question> make_offer(const ring_table& ring, const planned_offer& planned);
+  void note_offer_reply(const query_result& replies);
+  bool accepts_offers() const;
+  bool may_await(double share) const;
+  std::string make_reply(double load, bool has_accepted) const;
+
+  /// Whether we have measured a whole round since we began to serve.
+  bool has_measured() const { return rounds_ >= 2; }
+
+  /// Two estimates of our load. The average lags behind a change, and the latest round is noisy. So
+  /// we accept load only if the higher one leaves room, and offer load only if the lower one is too
+  /// high.
   double high_load() const;
-  double low_load() const;
+  double low_load() const { return std::min(average_load_, latest_load_); }
   void add_load(double change);
 
-  /// The load that we have taken and not yet seen.
-  double awaited_load() const;
-  /// Our level without that load, relative to the usual load.
-  double proven_level() const { return (low_load() - awaited_load()) / (usual_ * capacity_); }
-
-  /// The load of our large segments, which are those that we keep when we shed.
-  double large_load() const;
-  double large_level() const { return large_load() / capacity_; }
-  bool is_large(const held_segment& held) const;
+  double capacity_of(const ring_node& node) const;
+  double fair_load() const { return usual_load_ * capacity_; }
+  /// Whether our load exceeds our fair load by more than this many times the tolerance.
+  bool is_overloaded_by(double tolerances) const;
+  /// Whether we are still well overloaded although we have made offers for some rounds.
   bool is_stuck() const;
+  /// Normalized loads that differ by less than this count as equal.
+  double margin() const { return options_.tolerance / 2 * usual_load_; }
 
-  /// A *level* is a load divided by a capacity. Levels that differ by less than this count as
-  /// equal.
-  double margin() const { return options_.tolerance / 2 * usual_; }
-  std::string reply(double load, bool has_taken) const;
+  /// The load that we have accepted and not yet counted.
+  double awaited_load() const;
+  /// Our load without the awaited load, as a fraction of our fair load.
+  double proven_relative_load() const { return (low_load() - awaited_load()) / fair_load(); }
+
+  /// Large segments are those that we keep when we evacuate.
+  bool is_large(const tracked_segment& tracked) const;
+  double large_load() const;
+  double normalized_large_load() const { return large_load() / capacity_; }
+
+  bool is_testing_move_cost() const;
+  double assumed_move_cost() const;
 
   std::string name_;
   balancer_options options_;
   base::rng random_;
-  bool is_paused_here_ = false;
-  pause_order order_;
+  bool is_paused_locally_ = false;
+  pause_command pause_;
   bool is_warming_up_ = false;
 
-  // What we have measured.
-  unsigned rounds_ = 0;  ///< Since we last began to serve, or traffic returned.
-  std::map<std::uint32_t, held_segment> held_;
-  average rest_;             ///< The load of all segments that are too small for `held_`.
-  double counted_load_ = 0;  ///< Of the last round, also for segments that are not ours.
+  // Our own measurements.
+  unsigned rounds_ = 0;  ///< Rounds since we last began to serve, or since traffic returned.
+  std::map<std::uint32_t, tracked_segment> tracked_;
+  moving_average untracked_load_;  ///< The load of all segments that are too small for `tracked_`.
+  double counted_load_ = 0;        ///< All load of the last round, even for segments of others.
   double average_load_ = 0;
   double latest_load_ = 0;
-  double surcharge_ = 0;  ///< What new segments cost on top of that, while their caches are cold.
+  double cold_cache_load_ = 0;  ///< The extra load of new segments while their caches are cold.
 
-  // What we know about the cluster.
-  std::size_t serving_ = 0;
+  // Our knowledge of the cluster.
+  std::size_t serving_members_ = 0;
   double mean_weight_ = 1;
-  double capacity_ = 1;  ///< Our weight divided by the mean weight.
-  double usual_ = 0;     ///< The load of a typical member of mean weight.
+  double capacity_ = 1;    ///< Our weight divided by the mean weight.
+  double usual_load_ = 0;  ///< The load of a typical member of mean weight.
   move_cost move_cost_;
-  std::vector<std::string> unpolled_;
+  std::vector<std::string> unpolled_peers_;
   std::map<std::string, double> peer_loads_;
 
-  // The round that is under way.
+  // The state of the current round.
   std::vector<peer> peers_;
-  std::deque<step> steps_;
-  std::optional<std::size_t> asked_;  ///< The index of the peer that has our offer.
+  std::deque<planned_offer> planned_offers_;
+  std::optional<std::size_t> asked_peer_;  ///< The index in `peers_` of our open offer's target.
   unsigned offers_left_ = 0;
 
-  // What we have decided.
-  std::map<std::uint32_t, std::string> handed_over_;  ///< Our claims that have a new holder.
-  unsigned overloaded_rounds_ = 0;
-  unsigned probing_rounds_ = 0;
-  std::uint64_t doubted_generation_ = 0;
-  unsigned doubting_rounds_ = 0;  ///< Overloaded rounds with that generation of `move_cost_`.
-  trust trust_;
-  unsigned costly_rounds_max_;
-  std::optional<double> shed_;  ///< The load that we have shed, divided by our fair load.
-  unsigned rounds_until_shedding_;
-  unsigned calm_rounds_ = 0;
-  unsigned uneventful_rounds_ = 0;  ///< Without shedding, and without a costly segment.
-  std::uint64_t offers_taken_ = 0;
+  // Decisions and counts that last for several rounds.
+  /// The segments that a peer has accepted but that we still claim, with the name of that peer.
+  std::map<std::uint32_t, std::string> handed_over_;
+  unsigned overloaded_rounds_ = 0;  ///< Consecutive rounds in which we were overloaded.
+  unsigned move_cost_test_rounds_ = 0;
+  std::uint64_t seen_cost_generation_ = 0;  ///< `move_cost_.generation` in the last round.
+  unsigned stale_cost_rounds_ = 0;          ///< Overloaded rounds since that generation changed.
+  offer_backoff backoff_;
+  unsigned cache_wait_rounds_;  ///< For how many rounds we wait for a new segment's cache to warm.
+  /// While we evacuate, the load that we have evacuated, divided by our fair load.
+  std::optional<double> evacuated_load_;
+  unsigned evacuation_wait_rounds_;  ///< For how many rounds a hot segment must last beforehand.
+  unsigned rounds_with_room_ = 0;    ///< Consecutive rounds with room for the evacuated load.
+  unsigned uneventful_rounds_ = 0;   ///< Consecutive rounds without evacuation or a cold cache.
+  std::uint64_t accepted_offers_ = 0;
 };
 
 }  // namespace lifering::balancer_detail

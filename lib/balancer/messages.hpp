@@ -1,6 +1,6 @@
-// What balancers tell each other. An empty question asks for the load, and any other is an offer.
-// Each message is a row of 64-bit little-endian words, with loads in thousandths. Further words
-// are ignored, so that a later version can add some.
+// The messages between balancers. An empty question asks for the load, and any other is an offer.
+// Each message is a sequence of 64-bit little-endian words, with loads in thousandths. Further
+// words are ignored, so that a later version can add some.
 #pragma once
 
 #include <algorithm>
@@ -18,26 +18,26 @@ namespace lifering::balancer_detail {
 
 struct offer_message {
   std::uint32_t segment;
-  std::uint64_t width;  ///< The number of holders that the segment is to have.
-  double load;          ///< Of the whole segment.
-  double limit;         ///< The taker refuses if its own load would exceed this.
+  std::uint64_t fan_out;  ///< The number of members that are to share the segment.
+  double load;            ///< The load of the whole segment.
+  double limit;           ///< The receiver refuses if its own load would exceed this.
 };
 
 /// The operator's last `lifering balancer pause` or `resume`. Every reply carries it, so it also
-/// reaches members that have missed the command or have started later. The greater value wins.
-struct pause_order {
+/// reaches members that have missed the command or have started later. The higher generation wins.
+struct pause_command {
   std::uint64_t generation = 0;
   bool is_paused = false;
 
-  friend auto operator<=>(const pause_order&, const pause_order&) = default;
+  friend auto operator<=>(const pause_command&, const pause_command&) = default;
 };
 
-/// How many times its usual cost a segment has had just after a move, as the takers have seen it.
-/// Every reply carries it, and the greater value wins.
+/// The factor by which a segment's load exceeds its normal load just after a move, as measured by
+/// members that have accepted segments. Every reply carries it, and the higher generation wins.
 struct move_cost {
   static constexpr double factor_max = 50;
 
-  std::uint64_t generation = 0;  ///< 0 until somebody has seen a move.
+  std::uint64_t generation = 0;  ///< 0 until some member has measured a move.
   double factor = 1;
 
   friend auto operator<=>(const move_cost&, const move_cost&) = default;
@@ -45,11 +45,13 @@ struct move_cost {
 
 struct reply_message {
   double load;
-  bool is_typical;  ///< False until the member has served a whole round, and while it is barred.
-  bool takes_offers;
-  bool has_taken = false;
-  double large_load = 0;  ///< The part of `load` that comes from large segments.
-  pause_order order{};
+  /// Whether `load` may count towards the usual load. That is false until the member has served a
+  /// whole round, and while it backs off.
+  bool is_representative;
+  bool accepts_offers;
+  bool has_accepted = false;  ///< Whether the member has accepted the offer that this answers.
+  double large_load = 0;      ///< The part of `load` that comes from large segments.
+  pause_command pause{};
   move_cost cost{};
   bool is_warming_up = false;
 };
@@ -65,7 +67,7 @@ inline std::uint64_t word_at(std::string_view bytes, std::size_t index) {
   return base::read_little_endian(bytes.substr(8 * index, 8));
 }
 
-inline std::uint64_t word_of(double load) {
+inline std::uint64_t to_thousandths(double load) {
   return static_cast<std::uint64_t>(std::clamp(load * 1000, 0.0, 1e19));
 }
 
@@ -74,13 +76,15 @@ inline double load_at(std::string_view bytes, std::size_t index) {
 }
 
 inline std::string encode(const offer_message& offer) {
-  return encode_words({offer.segment, offer.width, word_of(offer.load), word_of(offer.limit)});
+  return encode_words(
+      {offer.segment, offer.fan_out, to_thousandths(offer.load), to_thousandths(offer.limit)});
 }
 
 inline std::string encode(const reply_message& reply) {
-  return encode_words({word_of(reply.load), reply.is_typical, reply.takes_offers, reply.has_taken,
-                       word_of(reply.large_load), reply.order.generation, reply.order.is_paused,
-                       reply.cost.generation, word_of(reply.cost.factor), reply.is_warming_up});
+  return encode_words({to_thousandths(reply.load), reply.is_representative, reply.accepts_offers,
+                       reply.has_accepted, to_thousandths(reply.large_load), reply.pause.generation,
+                       reply.pause.is_paused, reply.cost.generation,
+                       to_thousandths(reply.cost.factor), reply.is_warming_up});
 }
 
 inline std::optional<offer_message> decode_offer(std::string_view bytes) {
@@ -93,9 +97,9 @@ inline std::optional<reply_message> decode_reply(std::string_view bytes) {
   if (bytes.size() < 80) return {};
   reply_message reply{load_at(bytes, 0), word_at(bytes, 1) == 1, word_at(bytes, 2) == 1,
                       word_at(bytes, 3) == 1, load_at(bytes, 4)};
-  // A generation that could not be raised would last for good.
+  // We ignore a generation that is close to overflowing, because no later one could replace it.
   if (std::max(word_at(bytes, 5), word_at(bytes, 7)) > UINT64_MAX / 2) return reply;
-  reply.order = {word_at(bytes, 5), word_at(bytes, 6) == 1};
+  reply.pause = {word_at(bytes, 5), word_at(bytes, 6) == 1};
   reply.cost = {word_at(bytes, 7), std::clamp(load_at(bytes, 8), 1.0, move_cost::factor_max)};
   reply.is_warming_up = word_at(bytes, 9) == 1;
   return reply;

@@ -49,10 +49,10 @@ struct two_members {
     given.log = log.sink();
     return given;
   }
-  /// Sends a command of the operator from b.
-  std::string order(const char* what, const char* whom) {
-    auto replies = messenger(b).query({"lifering.balancer.operator", what, {whom}}, 120s);
-    return replies.value.answers.emplace(whom, "no answer").first->second;
+  /// Sends an operator's command from b, and returns the answer.
+  std::string send_command(const char* command, const char* receiver) {
+    auto replies = messenger(b).query({"lifering.balancer.operator", command, {receiver}}, 120s);
+    return replies.value.answers.emplace(receiver, "no answer").first->second;
   }
 
   lifering_test::log_memory log;
@@ -63,35 +63,37 @@ struct two_members {
 TEST_CASE_METHOD(two_members, "a hot tenant is named, shared after a pause, and given back at last",
                  "[balancer]") {
   const balancer_options settings{.max_width = 2, .interval = 50ms};
-  std::optional<balancer> of_a(std::in_place, a, settings), of_b(std::in_place, b, settings);
-  of_a->pause();
+  std::optional<balancer> balancer_a(std::in_place, a, settings),
+      balancer_b(std::in_place, b, settings);
+  balancer_a->pause();
 
   const auto serve_until = [&](auto condition) {
     return testing::eventually(
         [&] {
           for (std::uint64_t i = 0; i < 2; ++i) {
             const auto ring = a.ring();
-            (ring.route("acme", i)->name == "a" ? of_a : of_b)->count("acme", 1'000'000);
+            (ring.route("acme", i)->name == "a" ? balancer_a : balancer_b)
+                ->count("acme", 1'000'000);
           }
           return condition();
         },
         120s);
   };
-  const std::string home_name = a.ring().with({"b"}).owner("acme")->name;
-  cluster& home = home_name == "a" ? a : b;
-  cluster& other = home_name == "a" ? b : a;
-  CHECK(serve_until([&] { return value_of(home, "balancer_tenant_load", "acme") > 0.0; }));
-  CHECK(serve_until([&] { return value_of(other, "balancer_load", home_name) > 0.0; }));
+  const std::string owner_name = a.ring().with({"b"}).owner("acme")->name;
+  cluster& owner = owner_name == "a" ? a : b;
+  cluster& other = owner_name == "a" ? b : a;
+  CHECK(serve_until([&] { return value_of(owner, "balancer_tenant_load", "acme") > 0.0; }));
+  CHECK(serve_until([&] { return value_of(other, "balancer_load", owner_name) > 0.0; }));
   CHECK(value_of(a, "balancer_paused") == 1.0);
   CHECK(value_of(a, "balancer_offers_taken") == 0.0);
 
-  of_a->resume();
+  balancer_a->resume();
   CHECK(serve_until([&] {
     const auto ring = b.ring();
     return ring.route("acme", 0) != ring.route("acme", 1);
   }));
-  of_a.reset();
-  of_b.reset();
+  balancer_a.reset();
+  balancer_b.reset();
   CHECK_FALSE(value_of(a, "balancer_paused"));
   CHECK(testing::eventually([&] { return a.ring().claims().empty(); }, 120s));
 }
@@ -102,48 +104,48 @@ TEST_CASE("peers are told of the load per second, of a slow start and of a pause
   const bool warms_up = GENERATE(false, true);
   if (warms_up) given.warm_up = 24h;
   cluster member(given);
-  balancer own(member.start(), {.interval = 20ms});
-  const auto tells = [&](auto is_expected) {
+  balancer load_balancer(member.start(), {.interval = 20ms});
+  const auto replies_with = [&](auto is_expected) {
     return testing::eventually([&] {
-      own.count("acme", 1000);  // Every few milliseconds.
+      load_balancer.count("acme", 1000);  // eventually() repeats this every few milliseconds.
       const auto replies = messenger(member).query({std::string(balancer_detail::topic)}).value;
       return !replies.answers.empty() &&
              is_expected(balancer_detail::decode_reply(replies.answers.at("a")).value());
     });
   };
-  CHECK(tells([&](const auto& reply) {
-    return reply.is_typical && reply.takes_offers && reply.is_warming_up == warms_up;
+  CHECK(replies_with([&](const auto& reply) {
+    return reply.is_representative && reply.accepts_offers && reply.is_warming_up == warms_up;
   }));
-  CHECK(tells([](const auto& reply) { return reply.load > 2e4 && reply.load < 2e6; }));
-  CHECK(tells([&](const auto&) { return value_of(member, "balancer_load", "a") > 0.0; }));
-  own.pause();
-  CHECK(tells([](const auto& reply) { return !reply.takes_offers; }));
+  CHECK(replies_with([](const auto& reply) { return reply.load > 2e4 && reply.load < 2e6; }));
+  CHECK(replies_with([&](const auto&) { return value_of(member, "balancer_load", "a") > 0.0; }));
+  load_balancer.pause();
+  CHECK(replies_with([](const auto& reply) { return !reply.accepts_offers; }));
 }
 
 TEST_CASE_METHOD(two_members, "the operator's pause is its own switch, and reaches late balancers",
                  "[balancer]") {
-  balancer of_a(a, {.interval = 10ms});
-  of_a.pause();
-  CHECK(order("status", "a") == "is paused by the application");
+  balancer balancer_a(a, {.interval = 10ms});
+  balancer_a.pause();
+  CHECK(send_command("status", "a") == "is paused by the application");
   const auto streams = [](const std::vector<metric>& rows) {
     return std::ranges::find(rows, "streams_opened", &metric::name)->value;
   };
   const double before = streams(monitor(b).stats());
-  order("pause", "a");
-  CHECK(testing::eventually([&] { return streams(monitor(b).stats()) > before; }));  // No datagram.
+  send_command("pause", "a");  // It changes the member, so it must go over a stream.
+  CHECK(testing::eventually([&] { return streams(monitor(b).stats()) > before; }));
   CHECK(testing::eventually([&] { return log.says("Control request from the member \"b\""); }));
-  of_a.resume();
-  CHECK(order("status", "a") == "is paused until lifering balancer resume");
-  const balancer of_b(b, {.interval = 10ms});
+  balancer_a.resume();
+  CHECK(send_command("status", "a") == "is paused until lifering balancer resume");
+  const balancer balancer_b(b, {.interval = 10ms});
   CHECK(testing::eventually([&] { return value_of(b, "balancer_paused") == 1.0; }, 120s));
-  CHECK(order("resume", "b").empty());
+  CHECK(send_command("resume", "b").empty());
   CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 0.0; }, 120s));
-  CHECK(order("nonsense", "a") == "no answer");
+  CHECK(send_command("nonsense", "a") == "no answer");
 }
 
 TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't arrive",
                  "[balancer][long]") {
-  const balancer of_a(a, {.interval = 100ms}), of_b(b, {.interval = 100ms});
+  const balancer balancer_a(a, {.interval = 100ms}), balancer_b(b, {.interval = 100ms});
   std::uint32_t segment = 0;
   while (a.ring().owner_at(segment << 22)->name != "b")
     ++segment;
@@ -156,7 +158,7 @@ TEST_CASE_METHOD(two_members, "a member says so if the load that it took doesn't
   CHECK(value_of(a, "balancer_offers_taken") > 0.0);
   CHECK(offer_until([&] { return value_of(a, "balancer_barred") == 1.0; }));
   CHECK(offer_until([&] { return log.says("The balancer takes no tenants for 1 s, because"); }));
-  CHECK(offer_until([&] { return order("status", "a").starts_with("takes only small"); }));
+  CHECK(offer_until([&] { return send_command("status", "a").starts_with("takes only small"); }));
   CHECK(value_of(a, "balancer_usual_load") == 50.0);
   CHECK(value_of(a, "balancer_move_cost") == 1.0);
   CHECK(value_of(a, "balancer_shedding") == 0.0);
@@ -166,10 +168,10 @@ TEST_CASE("a new member learns of a pause before its first round, as a fast roll
           "[balancer]") {
   testing::network network;
   cluster old(with_few_segments(network.options("old")));
-  const balancer of_old(old.start(), {.interval = 10min});
+  const balancer old_balancer(old.start(), {.interval = 10min});
   messenger(old).query({"lifering.balancer.operator", "pause", {"old"}}, 120s).or_throw();
   cluster next(with_few_segments(network.options("new")));
-  const balancer of_next(next, {.interval = 10min});
+  const balancer new_balancer(next, {.interval = 10min});
   next.start();
   CHECK(testing::eventually([&] { return value_of(next, "balancer_paused") == 1.0; }, 120s));
 }
@@ -177,14 +179,14 @@ TEST_CASE("a new member learns of a pause before its first round, as a fast roll
 TEST_CASE("the ten hottest tenants are named, even after a stop or without a start", "[balancer]") {
   testing::network network;
   cluster member(with_few_segments(network.options("a")));
-  balancer own(member, {.interval = 10ms});
+  balancer load_balancer(member, {.interval = 10ms});
   if (GENERATE(false, true)) {
     member.start();
     member.stop();
   }
   CHECK(testing::eventually([&] {
     for (std::uint32_t letter = 'a'; letter <= 'k'; ++letter)
-      own.count(std::string(101, static_cast<char>(letter)), letter);
+      load_balancer.count(std::string(101, static_cast<char>(letter)), letter);
     std::string shown;
     for (const metric& each : extension(member).service_metrics()) {
       if (each.name == "balancer_tenant_load" && each.labels[0].second.size() == 100)
@@ -238,25 +240,26 @@ struct slow_store final : lease_store {
   std::atomic<timeout> write_time{};
 };
 
-TEST_CASE_METHOD(two_members, "it is paused while the lease store is slow", "[balancer][long]") {
+TEST_CASE_METHOD(two_members, "the balancer is paused while the lease store is slow",
+                 "[balancer][long]") {
   const auto store = std::make_shared<slow_store>();
   const ownership keys(a, store, {}, {.lease = 600ms});
   const balancer loads(a, {.interval = 50ms});
   store->write_time = 200ms;
   CHECK(testing::eventually([&] { return value_of(a, "balancer_paused") == 1.0; }, 120s));
-  CHECK(order("status", "a") == "is paused while the lease store is slow");
+  CHECK(send_command("status", "a") == "is paused while the lease store is slow");
   store->write_time = 0ms;
-  CHECK(testing::eventually([&] { return order("status", "a").empty(); }, 120s));
+  CHECK(testing::eventually([&] { return send_command("status", "a").empty(); }, 120s));
 }
 
 TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants and shares none",
                  "[balancer][long]") {
   const auto store = std::make_shared<testing::memory_lease_store>();
   const balancer_options settings{.max_width = 2, .interval = 200ms};
-  balancer loads_of_a(a, settings), loads_of_b(b, settings);
+  balancer balancer_a(a, settings), balancer_b(b, settings);
   ownership keys_of_a(a, store, {}), keys_of_b(b, store, {});
   REQUIRE(testing::eventually([&] { return a.ring("ownership").size() == 2; }, 120s));
-  std::vector<std::string> tenants;  // The hash gives all of them to a.
+  std::vector<std::string> tenants;  // Without claims, all of them belong to a.
   for (int i = 0; tenants.size() < 6; ++i) {
     if (a.ring("ownership").owns("a", std::to_string(i))) tenants.push_back(std::to_string(i));
   }
@@ -264,9 +267,9 @@ TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants a
       [&] {
         int moved = 0;
         for (const std::string& tenant : tenants) {
-          if (keys_of_a.enter(tenant).value.guard) loads_of_a.count(tenant, 1000);
+          if (keys_of_a.enter(tenant).value.guard) balancer_a.count(tenant, 1000);
           if (!keys_of_b.enter(tenant).value.guard) continue;
-          loads_of_b.count(tenant, 1000);
+          balancer_b.count(tenant, 1000);
           ++moved;
         }
         return moved >= 2 && keys_of_a.status().released > 0 &&
@@ -279,7 +282,7 @@ TEST_CASE_METHOD(two_members, "with ownership, the balancer moves held tenants a
     const std::string half = encode(balancer_detail::offer_message{segment, 2, 1, 1e9});
     const question asked{std::string(balancer_detail::topic), half, {"b"}};
     const std::string reply = messenger(a).query(asked, 120s).value.answers.at("b");
-    CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_taken);
+    CHECK_FALSE(balancer_detail::decode_reply(reply).value().has_accepted);
   }
 }
 #endif

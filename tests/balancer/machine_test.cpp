@@ -1,4 +1,4 @@
-// The counter, and what one machine does with hostile keys and messages.
+// The load counter, and the state machine of a single member, also with hostile keys and messages.
 #include "balancer/machine.hpp"
 
 #include <algorithm>
@@ -17,7 +17,7 @@ namespace machine_test {
 using namespace lifering;
 using namespace lifering::balancer_detail;
 
-/// The machine of member "a", which has had a load of 1000 for some rounds.
+/// The state machine of member "a", which has had a load of 1000 for some rounds.
 struct measured_member {
   measured_member() {
     ring.assign({{"a"}, {"b"}, {"c"}});
@@ -25,19 +25,20 @@ struct measured_member {
     for (int round = 0; round < 3; ++round)
       run_round({});
   }
-  /// Counts these loads besides our own, and hears that both peers have 1000 and moves are cheap.
+  /// Runs a round with these loads besides our own 1000. Both peers report 1000, and that moves
+  /// cost nothing.
   std::optional<question> run_round(std::vector<segment_load> loads) {
     loads.push_back({own_segment, 1000});
-    own.begin_round(ring.view(), loads);
-    const std::string peer = encode(
-        reply_message{.load = 1000, .is_typical = true, .takes_offers = false, .cost = {1, 1}});
-    return own.resume(ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}});
+    balancer.begin_round(ring.view(), loads);
+    const std::string peer = encode(reply_message{
+        .load = 1000, .is_representative = true, .accepts_offers = false, .cost = {1, 1}});
+    return balancer.resume(ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}});
   }
-  /// Takes the segment from "b", and shows our claim in the ring.
-  bool takes_load(std::uint32_t segment, double load) {
-    const bool is_taken = takes("b", encode(offer_message{segment, 1, load, 2000}));
-    ring.assign({{.name = "a", .claims = {.segments = own.claims().segments}}, {"b"}, {"c"}});
-    return is_taken;
+  /// Lets "b" offer the segment, puts our claims into the ring, and returns whether we accepted.
+  bool accepts_load(std::uint32_t segment, double load) {
+    const bool has_accepted = accepts("b", encode(offer_message{segment, 1, load, 2000}));
+    ring.assign({{.name = "a", .claims = {.segments = balancer.claims().segments}}, {"b"}, {"c"}});
+    return has_accepted;
   }
   std::uint32_t segment_of(const std::string& name, std::uint32_t first = 0) const {
     const auto view = ring.view();
@@ -45,14 +46,14 @@ struct measured_member {
       ++first;
     return first;
   }
-  bool takes(const std::string& from, const std::string& payload) {
-    const auto reply = own.answer(ring.view(), from, payload);
-    return reply && decode_reply(*reply).value().has_taken;
+  bool accepts(const std::string& from, const std::string& payload) {
+    const auto reply = balancer.answer(ring.view(), from, payload);
+    return reply && decode_reply(*reply).value().has_accepted;
   }
 
   hash_ring ring{placement_options::slots()};
   std::uint32_t own_segment = 0;
-  machine own{"a", {.max_width = 2}, base::rng(1)};
+  machine balancer{"a", {.max_width = 2}, base::rng(1)};
 };
 
 // Members of different versions read each other's messages, so these recordings are never changed.
@@ -61,53 +62,54 @@ TEST_CASE("recorded messages keep their meaning, also with the words of a later 
   const std::string later = GENERATE("", "a word..and more");
   const std::string offer = lifering_test::bytes_from_hex(
       "7011010000000000 0200000000000000 dc05000000000000 2823000000000000");
-  CHECK(encode(offer_message{.segment = 70000, .width = 2, .load = 1.5, .limit = 9}) == offer);
+  CHECK(encode(offer_message{.segment = 70000, .fan_out = 2, .load = 1.5, .limit = 9}) == offer);
   CHECK(encode(decode_offer(offer + later).value()) == offer);
 
   const std::string reply = lifering_test::bytes_from_hex(
       "c409000000000000 0100000000000000 0000000000000000 0100000000000000 f401000000000000 "
       "0300000000000000 0100000000000000 0400000000000000 7017000000000000 0100000000000000");
   CHECK(encode(reply_message{.load = 2.5,
-                             .is_typical = true,
-                             .takes_offers = false,
-                             .has_taken = true,
+                             .is_representative = true,
+                             .accepts_offers = false,
+                             .has_accepted = true,
                              .large_load = 0.5,
-                             .order = {3, true},
+                             .pause = {3, true},
                              .cost = {4, 6},
                              .is_warming_up = true}) == reply);
   CHECK(encode(decode_reply(reply + later).value()) == reply);
 }
 
-TEST_CASE("an offer is taken only if it is valid, fits, and comes from a holder", "[balancer]") {
+TEST_CASE("an offer is accepted only if it is valid, fits, and comes from an assignee",
+          "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
   const std::string good = encode(offer_message{segment, 1, 100, 1150});
   for (std::size_t size = 1; size < good.size(); ++size)
-    CHECK_FALSE(a.takes("b", good.substr(0, size)));
-  CHECK_FALSE(a.takes("c", good));
-  CHECK_FALSE(a.takes("nobody", good));
-  CHECK_FALSE(a.takes("b", encode(offer_message{segment + (1 << 18), 1, 100, 1150})));
-  CHECK_FALSE(a.takes("b", encode_words({segment + (std::uint64_t{1} << 32), 1, 1, UINT64_MAX})));
-  CHECK_FALSE(a.takes("b", encode(offer_message{segment, 0, 100, 1150})));
-  CHECK_FALSE(a.takes("b", encode(offer_message{segment, 3, 100, 1150})));
-  CHECK_FALSE(a.takes("b", encode(offer_message{segment, 1, 200, 1150})));
-  CHECK(a.own.claims().segments.empty());
+    CHECK_FALSE(a.accepts("b", good.substr(0, size)));
+  CHECK_FALSE(a.accepts("c", good));
+  CHECK_FALSE(a.accepts("nobody", good));
+  CHECK_FALSE(a.accepts("b", encode(offer_message{segment + (1 << 18), 1, 100, 1150})));
+  CHECK_FALSE(a.accepts("b", encode_words({segment + (std::uint64_t{1} << 32), 1, 1, UINT64_MAX})));
+  CHECK_FALSE(a.accepts("b", encode(offer_message{segment, 0, 100, 1150})));
+  CHECK_FALSE(a.accepts("b", encode(offer_message{segment, 3, 100, 1150})));
+  CHECK_FALSE(a.accepts("b", encode(offer_message{segment, 1, 200, 1150})));
+  CHECK(a.balancer.claims().segments.empty());
 
-  CHECK(a.takes("b", good));
-  CHECK_FALSE(a.takes("b", good));
-  CHECK_FALSE(a.takes("b", encode(offer_message{a.segment_of("b", segment + 1), 1, 100, 1150})));
-  CHECK(a.own.claims().segments == std::vector{segment});
+  CHECK(a.accepts("b", good));
+  CHECK_FALSE(a.accepts("b", good));
+  CHECK_FALSE(a.accepts("b", encode(offer_message{a.segment_of("b", segment + 1), 1, 100, 1150})));
+  CHECK(a.balancer.claims().segments == std::vector{segment});
 }
 
-TEST_CASE("a member claims its segment before it recruits a second holder", "[balancer]") {
+TEST_CASE("a member claims its segment before it offers a share of it", "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("a");
-  a.own.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
-  const std::string idle =
-      encode(reply_message{.load = 0, .is_typical = true, .takes_offers = true, .cost = {1, 1}});
-  const auto asked = a.own.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
-  CHECK(decode_offer(asked.value().payload).value().width == 2);
-  CHECK(a.own.claims().segments == std::vector{segment});
+  a.balancer.begin_round(a.ring.view(), std::vector{segment_load{segment, 1000}});
+  const std::string idle = encode(
+      reply_message{.load = 0, .is_representative = true, .accepts_offers = true, .cost = {1, 1}});
+  const auto asked = a.balancer.resume(a.ring.view(), {{{"b", idle}, {"c", idle}}, {}, {}});
+  CHECK(decode_offer(asked.value().payload).value().fan_out == 2);
+  CHECK(a.balancer.claims().segments == std::vector{segment});
 }
 
 TEST_CASE("load that is a round late is kept, and load that never comes is given back",
@@ -115,52 +117,53 @@ TEST_CASE("load that is a round late is kept, and load that never comes is given
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
   const bool arrives = GENERATE(false, true);
-  REQUIRE(a.takes_load(segment, 100));
+  REQUIRE(a.accepts_load(segment, 100));
   a.run_round({});  // The round of the move.
   a.run_round({});
-  CHECK(a.own.claims().segments == std::vector{segment});
+  CHECK(a.balancer.claims().segments == std::vector{segment});
   a.run_round({{segment, arrives ? 90.0 : 5.0}});
-  CHECK(a.own.claims().segments.empty() != arrives);
-  CHECK(a.takes_load(a.segment_of("b", segment + 1), 10) == arrives);
+  CHECK(a.balancer.claims().segments.empty() != arrives);
+  CHECK(a.accepts_load(a.segment_of("b", segment + 1), 10) == arrives);
 }
 
 TEST_CASE("a member whose load never arrives waits longer each time, and recovers", "[balancer]") {
   measured_member a;
   std::uint32_t segment = 0;
-  std::vector<unsigned> bars;
+  std::vector<unsigned> backoff_lengths;
   for (int round = 0; round < 150; ++round) {
-    const bool was_barred = a.own.own_trust().barred_rounds() > 0;
-    a.takes_load(segment = a.segment_of("b", segment + 1), 50);
+    const bool was_refusing = a.balancer.backoff().refusing_rounds() > 0;
+    a.accepts_load(segment = a.segment_of("b", segment + 1), 50);
     a.run_round({});
-    if (!was_barred && a.own.own_trust().barred_rounds() > 0)
-      bars.push_back(a.own.own_trust().barred_rounds());
+    if (!was_refusing && a.balancer.backoff().refusing_rounds() > 0)
+      backoff_lengths.push_back(a.balancer.backoff().refusing_rounds());
   }
-  CHECK(bars == std::vector<unsigned>{6, 12, 24, 48, 96});
+  CHECK(backoff_lengths == std::vector<unsigned>{6, 12, 24, 48, 96});
   for (int round = 0; round < 150; ++round)
     a.run_round({});
-  CHECK_FALSE(a.own.own_trust().is_impaired());
+  CHECK_FALSE(a.balancer.backoff().is_limited());
 }
 
-TEST_CASE("a segment that is costly after its move stays, and its taker takes no more",
+TEST_CASE("a segment that is costly after its move stays, and its new assignee accepts no more",
           "[balancer]") {
   measured_member a;
   const std::uint32_t segment = a.segment_of("b");
-  REQUIRE(a.takes_load(segment, 100));
+  REQUIRE(a.accepts_load(segment, 100));
   for (int round = 0; round < 20; ++round)
     a.run_round({{segment, 1000}});
-  CHECK(a.own.load() == 1100);
-  CHECK(a.own.move_cost_factor() == 10);
-  CHECK_FALSE(a.takes_load(a.segment_of("b", segment + 1), 10));
+  CHECK(a.balancer.load() == 1100);
+  CHECK(a.balancer.move_cost_factor() == 10);
+  CHECK_FALSE(a.accepts_load(a.segment_of("b", segment + 1), 10));
   for (int round = 0; round < 40; ++round)
     a.run_round({{segment, 1000}});
-  CHECK(a.own.load() == 2000);  // It was no cold cache after all.
+  CHECK(a.balancer.load() == 2000);  // The high load has lasted too long to be a cold cache.
 }
 
-TEST_CASE("a member that is offered only a giant also waits longer each time", "[balancer]") {
-  trust blocked;
+TEST_CASE("a member that is offered only one hot tenant also waits longer each time",
+          "[balancer]") {
+  offer_backoff blocked;
   for (const unsigned expected : {6U, 12U, 24U}) {
     blocked.end_round(0, 1.5);
-    CHECK(blocked.barred_rounds() == expected);
+    CHECK(blocked.refusing_rounds() == expected);
     while (!blocked.allows(1.5))
       blocked.end_round(0, 0);
   }
@@ -168,32 +171,33 @@ TEST_CASE("a member that is offered only a giant also waits longer each time", "
   for (int round = 0; round < 10; ++round)
     blocked.end_round(0, 0);
   blocked.end_round(0, 1.5);
-  CHECK(blocked.barred_rounds() == 6);
+  CHECK(blocked.refusing_rounds() == 6);
 }
 
-TEST_CASE("the wait for a cold cache doubles, and is short again after a calm", "[balancer]") {
+TEST_CASE("the wait for a cold cache doubles, and is short again after a quiet time",
+          "[balancer]") {
   measured_member a;
   const int calm_rounds = GENERATE(10, 800);
   const std::uint32_t first = a.segment_of("b"), second = a.segment_of("b", first + 1);
-  REQUIRE(a.takes_load(first, 100));
+  REQUIRE(a.accepts_load(first, 100));
   for (int round = 0; round < 60 + calm_rounds; ++round)
     a.run_round({{first, 300}});
-  REQUIRE(a.takes_load(second, 100));
+  REQUIRE(a.accepts_load(second, 100));
   for (int round = 0; round < 70; ++round)
     a.run_round({{first, 300}, {second, 300}});
-  CHECK(std::round(a.own.load()) == (calm_rounds == 800 ? 1600 : 1400));
+  CHECK(std::round(a.balancer.load()) == (calm_rounds == 800 ? 1600 : 1400));
 }
 
 TEST_CASE("a cost of moves that forbids every move doesn't last", "[balancer]") {
   measured_member a;
   // One segment is enough to be overloaded, but too large to be shared at this cost.
   const std::vector<segment_load> loads{{a.own_segment, 3000}};
-  const std::string peer = encode(
-      reply_message{.load = 1000, .is_typical = true, .takes_offers = true, .cost = {100, 20}});
+  const std::string peer = encode(reply_message{
+      .load = 1000, .is_representative = true, .accepts_offers = true, .cost = {100, 20}});
   int rounds = 0;
   for (; rounds < 1000; ++rounds) {
-    a.own.begin_round(a.ring.view(), loads);
-    if (a.own.resume(a.ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}})) break;
+    a.balancer.begin_round(a.ring.view(), loads);
+    if (a.balancer.resume(a.ring.view(), {{{"b", peer}, {"c", peer}}, {}, {}})) break;
   }
   CHECK(rounds > 90);
   CHECK(rounds < 400);
@@ -203,14 +207,15 @@ TEST_CASE("claims are limited, and those that never reach the ring are forgotten
   measured_member a;
   for (std::uint32_t i = 0, segment = 0; i < 100; ++i) {
     segment = a.segment_of("b", segment + 1);
-    CHECK(a.takes("b", encode(offer_message{segment, 1, 1, 1e9})) == (i < claimed_segments_max));
+    CHECK(a.accepts("b", encode(offer_message{segment, 1, 1, 1e9})) == (i < claimed_segments_max));
   }
   for (int round = 0; round < 3; ++round)
-    a.own.begin_round(a.ring.view(), {});
-  CHECK(a.own.claims().segments.empty());
+    a.balancer.begin_round(a.ring.view(), {});
+  CHECK(a.balancer.claims().segments.empty());
 }
 
-TEST_CASE("random replies and ever new keys leave the machine bounded", "[balancer]") {
+TEST_CASE("random replies and ever new keys leave the state machine's memory bounded",
+          "[balancer]") {
   measured_member a;
   base::rng random(2);
   const auto junk = [&] {
@@ -225,16 +230,17 @@ TEST_CASE("random replies and ever new keys leave the machine bounded", "[balanc
     for (std::uint32_t i = 0; i < 800; ++i)
       loads.push_back({1000 + round * 800 + i, 10});
     int questions = 0;
-    for (auto asked = a.own.begin_round(a.ring.view(), loads); asked; ++questions) {
+    for (auto asked = a.balancer.begin_round(a.ring.view(), loads); asked; ++questions) {
       REQUIRE(questions <= 32);
       offers += asked->payload.empty() ? 0 : 1;
-      asked = a.own.resume(a.ring.view(), {{{"b", junk()}, {"c", junk()}, {"x", junk()}}, {}, {}});
+      asked =
+          a.balancer.resume(a.ring.view(), {{{"b", junk()}, {"c", junk()}, {"x", junk()}}, {}, {}});
     }
-    REQUIRE(a.own.tracked_segments() < 3000);
-    REQUIRE(a.own.peer_loads().size() <= 2);
+    REQUIRE(a.balancer.tracked_segments() < 3000);
+    REQUIRE(a.balancer.peer_loads().size() <= 2);
   }
   CAPTURE(offers);
-  CHECK(a.own.claims().segments.size() <= claimed_segments_max);
+  CHECK(a.balancer.claims().segments.size() <= claimed_segments_max);
 }
 
 namespace {
@@ -242,7 +248,7 @@ namespace {
 const placement_options few_segments = placement_options::slots(12);
 const ring_snapshot empty_ring = hash_ring(few_segments).snapshot();
 
-/// Another key whose segment has the same slot for its name.
+/// Returns a key of another segment that uses the same name slot in the counter.
 std::string colliding_with(std::string_view key) {
   for (int i = 0;; ++i) {
     if ((empty_ring.segment(std::to_string(i)) ^ empty_ring.segment(key)) == 1024)
@@ -250,7 +256,7 @@ std::string colliding_with(std::string_view key) {
   }
 }
 
-double load_of(const counter::harvest& counted, std::string_view key) {
+double load_of(const counter::round_totals& counted, std::string_view key) {
   const auto found =
       std::ranges::find(counted.loads, empty_ring.segment(key), &segment_load::segment);
   return found != counted.loads.end() ? found->load : 0;
@@ -297,7 +303,7 @@ TEST_CASE("the sample of a busy round is small, and true for any mix of costs", 
   CHECK(counted.loads.size() < 50);  // Most of the late keys were skipped.
 }
 
-TEST_CASE("the counter loses nothing and tears no name while threads count", "[balancer]") {
+TEST_CASE("the counter loses nothing and mixes up no key while threads count", "[balancer]") {
   const auto costs = std::make_unique<counter>(few_segments);
   const std::string keys[] = {"aaaaaaaa", colliding_with("aaaaaaaa")};
   double total = 0;
@@ -312,7 +318,7 @@ TEST_CASE("the counter loses nothing and tears no name while threads count", "[b
   std::vector<std::jthread> threads;
   for (int thread = 0; thread < 3; ++thread) {
     threads.emplace_back([&] {
-      for (int i = 0; i < 1500; ++i) {  // So few that none is skipped.
+      for (int i = 0; i < 1500; ++i) {  // The counter doesn't sample so few requests.
         for (const std::string& key : keys)
           costs->add(key, 1);
         if (i % 50 == 0) std::this_thread::yield();

@@ -93,7 +93,7 @@ void still(const balancing_setup& setup) {
   std::printf(" load_moved=%.2f", 100 * (all.load_moved - before) * 60 / measured_minutes);
   all.jump(all.tenants().size() - 1, 1);
   std::printf(" jump=%d", all.seconds_until_balanced(240));
-  all.net.stop(all.holders(0)[0], presence::refusing);
+  all.net.stop(all.assignees(0)[0], presence::refusing);
   std::printf(" crash=%d", all.seconds_until_balanced(240));
 }
 
@@ -103,7 +103,7 @@ void print_trace(const balancing_setup& setup) {
   std::printf(" trace=");
   for (int second = 0; second < 360; ++second) {
     if (second == 120) all.jump(all.tenants().size() - 1, 1);
-    if (second == 240) all.net.stop(all.holders(0)[0], presence::refusing);
+    if (second == 240) all.net.stop(all.assignees(0)[0], presence::refusing);
     std::printf("%.2f,", all.run(1).busiest);
   }
 }
@@ -118,7 +118,7 @@ void compare_with_ring(const hardship& kind, node_id members) {
     for (std::uint64_t seed = 1; seed <= seeds; ++seed) {
       std::optional options = balancer_options{.max_width = scheme == "shared" ? members : 1};
       if (scheme == "ring") options.reset();
-      const hardship_figures run = endure(kind, members, seed, options);
+      const hardship_figures run = run_hardship(kind, members, seed, options);
       if (scheme == "ring") ring.push_back(run);
       worst_ratio = std::max(worst_ratio, run.p95 / ring[seed - 1].p95);
       mean.p95 += run.p95 / seeds;

@@ -53,7 +53,7 @@ balanced_cluster::balanced_cluster(const balancing_setup& setup)
   net.watch(*this);
   net.start_formed();
   for (router& each : routers_) {
-    each.holders.resize(tenants().size());
+    each.assignees.resize(tenants().size());
     follow_ring(each);
   }
   load_moved = tenants_moved = 0;
@@ -108,17 +108,17 @@ void balanced_cluster::round(node_id at) {
     const double mean =
         std::exchange(each.requests, 0) + each.rate * seconds_of(net.world.now() - each.since);
     each.since = net.world.now();
-    // Independent arrivals. For rare requests that noise would be negative or fractional.
+    // Add the noise of independent arrivals, unless requests are so rare that it could go negative.
     const double count = mean < 4 ? mean : mean + std::sqrt(mean) * normal(random_);
     const double load = count * self.cost / seconds_of(setup_.options->interval);
     if (load > 0) loads.push_back({each.segment, load});
   }
   std::erase_if(self.flows, [](const flow& each) { return each.rate < 1e-9; });
   self.machine->set_warming_up(net.at(at).machine().self()->weight != net.initial(at).weight);
-  carry_out(at, self.machine->begin_round(ring_of(at), loads));
+  apply_effects(at, self.machine->begin_round(ring_of(at), loads));
 }
 
-void balanced_cluster::carry_out(node_id at, std::optional<question> asked) {
+void balanced_cluster::apply_effects(node_id at, std::optional<question> asked) {
   member& self = members_[at];
   if (auto wanted = self.machine->claims(); wanted != self.published) {
     self.published = std::move(wanted);
@@ -162,13 +162,14 @@ void balanced_cluster::restart(node_id at, int warm_up_seconds) {
   });
 }
 
-// A machine of the protocol must not be called from its own effects, so these three act later.
+// The protocol's state machine must not be called from its own effects, so the next three functions
+// defer their work.
 
 void balanced_cluster::on_event(node_id at, const swim::member_changed&) {
   if (at > setup_.members || !members_[at].machine || !machine(at).awaits_ring()) return;
   later(at, std::chrono::milliseconds(300), [this, at] {
     machine(at).ring_changed(ring_of(at));
-    carry_out(at, std::nullopt);
+    apply_effects(at, std::nullopt);
   });
 }
 
@@ -177,23 +178,23 @@ void balanced_cluster::on_query(node_id at, const swim::query_received& query) {
     // A question for the load needs no ring, and building rings is most of our work.
     const ring_snapshot ring = query.payload.empty() ? empty_ring_ : ring_of(at);
     auto reply = machine(at).answer(ring, query.from, query.payload);
-    carry_out(at, std::nullopt);
+    apply_effects(at, std::nullopt);
     net.at(at).tell(swim::answer_command{query.ticket, std::move(reply)});
   });
 }
 
 void balanced_cluster::on_query_ended(node_id at, const swim::query_ended& ended) {
   later(at, {}, [this, at, replies = ended.result] {
-    carry_out(at, machine(at).resume(ring_of(at), replies));
+    apply_effects(at, machine(at).resume(ring_of(at), replies));
   });
 }
 
 // The requests.
 
-void balanced_cluster::add_rate(const std::vector<node_id>& holders, std::size_t tenant,
+void balanced_cluster::add_rate(const std::vector<node_id>& assignees, std::size_t tenant,
                                 double rate) {
-  for (const node_id at : holders) {
-    const double part = rate / static_cast<double>(routers_.size() * holders.size());
+  for (const node_id at : assignees) {
+    const double part = rate / static_cast<double>(routers_.size() * assignees.size());
     std::vector<flow>& flows = members_[at].flows;
     auto found = std::ranges::lower_bound(flows, tenant, {}, &flow::tenant);
     if (found == flows.end() || found->tenant != tenant)
@@ -206,8 +207,7 @@ void balanced_cluster::add_rate(const std::vector<node_id>& holders, std::size_t
   }
 }
 
-/// Adds to the counts what the member's cold tenants cost on top in one second, and returns the
-/// sum.
+/// Adds one second's extra cost of the member's cold tenants to their counts, and returns the sum.
 double balanced_cluster::charge_cold_flows(member& at) {
   if (setup_.cold_seconds == 0) return 0;
   double sum = 0;
@@ -222,10 +222,10 @@ double balanced_cluster::charge_cold_flows(member& at) {
 void balanced_cluster::rate_changed(std::size_t tenant, double before) {
   const double change = tenants()[tenant].rate() - before;
   total_rate_ += change;
-  if (routers_[0].holders[tenant] == routers_[1].holders[tenant])
-    return add_rate(holders(tenant), tenant, 2 * change);
+  if (routers_[0].assignees[tenant] == routers_[1].assignees[tenant])
+    return add_rate(assignees(tenant), tenant, 2 * change);
   for (const router& each : routers_)
-    add_rate(each.holders[tenant], tenant, change);
+    add_rate(each.assignees[tenant], tenant, change);
 }
 
 void balanced_cluster::jump(std::size_t tenant, double members) {
@@ -244,7 +244,7 @@ void balanced_cluster::scale(double factor) {
 
 void balanced_cluster::reroute(router& which, std::size_t tenant) {
   const workload::tenant& subject = tenants()[tenant];
-  std::vector<node_id>& before = which.holders[tenant];
+  std::vector<node_id>& before = which.assignees[tenant];
   std::vector<node_id> now;
   if (const claimed_segment* claim = which.ring.claim_of(subject.segment)) {
     for (const ring_node* each : claim->claimants)

@@ -1,4 +1,4 @@
-// A simulated cluster in which every member runs the balancer's machine. Questions and claims
+// A simulated cluster in which every member runs the balancer's state machine. Questions and claims
 // travel by the real protocol, and each member builds the real ring from its own view. Only the
 // requests are a model: they flow at their tenants' rates, and members count them with random
 // noise.
@@ -19,7 +19,7 @@
 namespace lifering::sim {
 
 struct balancing_setup {
-  node_id members = 5;  ///< Without the routers.
+  node_id members = 5;  ///< The number of members, not counting the two routers.
   int tenants = 1000;
   double skew = 1;
   double rate = 1000;  ///< Requests a second for each member, in the mean.
@@ -28,9 +28,9 @@ struct balancing_setup {
   std::uint32_t segments = 18;
   ppm loss = 0;
   bool spans_continents = false;  ///< The profile `wan`, with round trips of 0.6 to 1 s.
-  std::optional<balancer_options> options = balancer_options{};  ///< None: the plain ring.
+  std::optional<balancer_options> options = balancer_options{};  ///< If empty, no balancer runs.
   std::vector<int> weights{};                                    ///< Given to the members in turn.
-  std::vector<std::string> zones{};                              ///< Likewise.
+  std::vector<std::string> zones{};                              ///< Given to the members in turn.
   /// A tenant costs `cold_cost` times as much for this long after it has come to a member.
   int cold_seconds = 0;
   double cold_cost = 10;
@@ -40,7 +40,7 @@ class balanced_cluster final : private observer {
  public:
   explicit balanced_cluster(const balancing_setup& setup);
 
-  /// What was true in a span of time. Loads are relative to the member's fair share by its weight.
+  /// The measurements of one run(). Loads are relative to the member's fair share by its weight.
   struct figures {
     double busiest = 0;  ///< The load of the busiest member.
     double bound = 1;    ///< The load of the largest tenant on the heaviest member, or else 1.
@@ -66,8 +66,8 @@ class balanced_cluster final : private observer {
   void restart(node_id at, int warm_up_seconds);
 
   /// The members that the first router sends a tenant's requests to.
-  const std::vector<node_id>& holders(std::size_t tenant) const {
-    return routers_[0].holders[tenant];
+  const std::vector<node_id>& assignees(std::size_t tenant) const {
+    return routers_[0].assignees[tenant];
   }
   /// Changes a member's claims as an operator would, for example to pin a key.
   void set_claims(node_id at, const ring_claims& claims);
@@ -85,7 +85,7 @@ class balanced_cluster final : private observer {
     std::size_t tenant = 0;
     std::uint32_t segment = 0;
     double rate = 0;
-    double requests = 0;  ///< From the member's last round until `since`.
+    double requests = 0;  ///< The requests between the member's last round and `since`.
     time_point since{};
     time_point cold_until{};
   };
@@ -99,7 +99,7 @@ class balanced_cluster final : private observer {
   };
   struct router {
     ring_snapshot ring;
-    std::vector<std::vector<node_id>> holders;  ///< By tenant.
+    std::vector<std::vector<node_id>> assignees;  ///< Indexed by tenant.
   };
 
   void on_started(node_id at) override;
@@ -110,21 +110,21 @@ class balanced_cluster final : private observer {
   /// Runs an action later, unless the member's process has ended by then.
   void later(node_id at, duration wait, world::action action);
   void round(node_id at);
-  void carry_out(node_id at, std::optional<question> asked);
+  void apply_effects(node_id at, std::optional<question> asked);
   void follow_ring(router& which);
   void reroute(router& which, std::size_t tenant);
-  void add_rate(const std::vector<node_id>& holders, std::size_t tenant, double rate);
+  void add_rate(const std::vector<node_id>& assignees, std::size_t tenant, double rate);
   double charge_cold_flows(member& at);
   void rate_changed(std::size_t tenant, double before);
 
   balancing_setup setup_;
   hash_ring builder_;
   const ring_snapshot empty_ring_ = builder_.snapshot();
-  std::map<std::uint64_t, ring_snapshot> rings_;  ///< Of recent views, which members share.
+  std::map<std::uint64_t, ring_snapshot> rings_;  ///< A cache of the rings of recent views.
   workload workload_;
-  std::map<std::uint32_t, std::size_t> tenant_at_;  ///< By segment.
+  std::map<std::uint32_t, std::size_t> tenant_at_;  ///< The tenant of each segment.
   base::rng random_;
-  std::vector<member> members_;  ///< By node_id.
+  std::vector<member> members_;  ///< Indexed by node_id.
   std::array<router, 2> routers_;
   std::size_t second_ = 0;
   double total_rate_ = 0;

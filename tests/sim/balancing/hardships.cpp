@@ -7,42 +7,42 @@ namespace {
 
 /// Three tenants for every four members run a job in turn. Each adds `size` times a member's load,
 /// for two fifths of a period.
-void run_jobs(balanced_cluster& all, node_id members, int second, int period, double size) {
+void run_jobs(balanced_cluster& simulation, node_id members, int second, int period, double size) {
   const int jobs = static_cast<int>(members) * 3 / 4;
   for (int job = 0; job < jobs; ++job) {
     const int phase = (second + job * period / jobs) % period;
-    const std::size_t tenant = all.tenants().size() - 1 - static_cast<std::size_t>(job);
-    all.jump(tenant, phase < period * 2 / 5 ? size : 0);
+    const std::size_t tenant = simulation.tenants().size() - 1 - static_cast<std::size_t>(job);
+    simulation.jump(tenant, phase < period * 2 / 5 ? size : 0);
   }
 }
 
-void bursts(balanced_cluster& all, node_id members, int second) {
-  run_jobs(all, members, second, 100, 0.6);
+void bursts(balanced_cluster& simulation, node_id members, int second) {
+  run_jobs(simulation, members, second, 100, 0.6);
 }
 
-void large_bursts(balanced_cluster& all, node_id members, int second) {
-  run_jobs(all, members, second, 60, 1.5);
+void large_bursts(balanced_cluster& simulation, node_id members, int second) {
+  run_jobs(simulation, members, second, 60, 1.5);
 }
 
-/// These last just long enough for a member to shed.
-void long_bursts(balanced_cluster& all, node_id members, int second) {
-  run_jobs(all, members, second, 400, 0.8);
+/// Bursts that last just long enough for a member to evacuate.
+void long_bursts(balanced_cluster& simulation, node_id members, int second) {
+  run_jobs(simulation, members, second, 400, 0.8);
 }
 
-void fails_fast(balanced_cluster& all, node_id, int) {
-  all.set_cost(1, 0.05);
+void fails_fast(balanced_cluster& simulation, node_id, int) {
+  simulation.set_cost(1, 0.05);
 }
 
-void port_blocked(balanced_cluster& all, node_id, int) {
-  all.set_cost(1, 0);
+void port_blocked(balanced_cluster& simulation, node_id, int) {
+  simulation.set_cost(1, 0);
 }
 
 void nothing(balanced_cluster&, node_id, int) {}
 
 /// One of eight members is restarted every ten seconds, and warms up for ninety.
-void rollout(balanced_cluster& all, node_id members, int second) {
+void rollout(balanced_cluster& simulation, node_id members, int second) {
   for (node_id at = 1; at <= members; ++at) {
-    if (static_cast<int>((at - 1) * 80 / members) == second) all.restart(at, 90);
+    if (static_cast<int>((at - 1) * 80 / members) == second) simulation.restart(at, 90);
   }
 }
 
@@ -68,24 +68,24 @@ double quantile(std::vector<double> values, double fraction) {
   return values[static_cast<std::size_t>(fraction * static_cast<double>(values.size() - 1) + 0.5)];
 }
 
-hardship_figures endure(const hardship& kind, node_id members, std::uint64_t seed,
-                        const std::optional<balancer_options>& options) {
-  balanced_cluster all({.members = members,
-                        .tenants = kind.tenants_per_member * static_cast<int>(members),
-                        .skew = kind.skew,
-                        .drifts = kind.drifts,
-                        .seed = seed,
-                        .segments = members > 12 ? 16U : 14U,
-                        .options = options,
-                        .cold_seconds = kind.cold_seconds});
-  if (kind.settling_seconds > 0) all.run(kind.settling_seconds);
-  const double moved_before = all.tenants_moved;
+hardship_figures run_hardship(const hardship& kind, node_id members, std::uint64_t seed,
+                              const std::optional<balancer_options>& options) {
+  balanced_cluster simulation({.members = members,
+                               .tenants = kind.tenants_per_member * static_cast<int>(members),
+                               .skew = kind.skew,
+                               .drifts = kind.drifts,
+                               .seed = seed,
+                               .segments = members > 12 ? 16U : 14U,
+                               .options = options,
+                               .cold_seconds = kind.cold_seconds});
+  if (kind.quiet_seconds > 0) simulation.run(kind.quiet_seconds);
+  const double moved_before = simulation.tenants_moved;
   std::vector<double> peaks;
   for (int second = 0; second < kind.seconds; ++second) {
-    kind.act(all, members, second);
-    peaks.push_back(all.run(1).busiest);
+    kind.act(simulation, members, second);
+    peaks.push_back(simulation.run(1).busiest);
   }
-  return {quantile(peaks, 0.95), std::ranges::max(peaks), all.tenants_moved - moved_before};
+  return {quantile(peaks, 0.95), std::ranges::max(peaks), simulation.tenants_moved - moved_before};
 }
 
 }  // namespace lifering::sim

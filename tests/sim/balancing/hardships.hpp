@@ -15,9 +15,10 @@ struct hardship {
   const char* name;
   int tenants_per_member;
   double skew;
-  int settling_seconds;  ///< These pass quietly, and are not measured.
+  int quiet_seconds;  ///< Seconds before the first `act`, which are not measured.
   int seconds;
-  void (*act)(balanced_cluster& all, node_id members, int second);  ///< Called in every second.
+  void (*act)(balanced_cluster& simulation, node_id members,
+              int second);  ///< Called in every second.
   int cold_seconds = 0;
   bool drifts = false;
 };
@@ -25,14 +26,14 @@ struct hardship {
 std::span<const hardship> hardships();
 
 struct hardship_figures {
-  double p95 = 0;            ///< Of the busiest member's load over the mean.
-  double worst = 0;          ///< The same in the worst second.
+  double p95 = 0;            ///< The 95th percentile of the busiest member's load over the mean.
+  double worst = 0;          ///< The busiest member's load over the mean in the worst second.
   double tenants_moved = 0;  ///< How often a tenant has moved, in the mean.
 };
 
 /// Without `options` there is no balancer.
-hardship_figures endure(const hardship& kind, node_id members, std::uint64_t seed,
-                        const std::optional<balancer_options>& options);
+hardship_figures run_hardship(const hardship& kind, node_id members, std::uint64_t seed,
+                              const std::optional<balancer_options>& options);
 
 double quantile(std::vector<double> values, double fraction);
 
