@@ -1,7 +1,6 @@
 #include "arguments.hpp"
 
 #include <fstream>
-#include <lifering/cluster/options.hpp>
 #include <utility>
 
 #include "common/member_flags.hpp"

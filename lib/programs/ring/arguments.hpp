@@ -19,27 +19,19 @@ using programs::usage_error;
 using arguments = std::span<const char* const>;
 
 /// Reads a command's own `flags` and the flags of the placement, and validates the placement.
-/// Returns the words that are no flags, or nothing if it has printed the help or the version.
-/// Throws usage_error, also if there are such words and `takes_words` is false.
+/// Returns the arguments that are not flags, or nothing if it has printed the help or the version.
+/// Throws usage_error, also if there are such arguments and `takes_words` is false.
 std::optional<std::vector<std::string>> read_arguments(arguments args, std::vector<flag> flags,
                                                        lifering::placement_options& placement,
                                                        bool takes_words = false);
 
-/// The lines of a file, without their ends. Throws usage_error if the file can't be read.
+/// The lines of a file, without their line breaks. Throws usage_error if the file can't be read.
 std::vector<std::string> read_lines(const std::string& file);
 
-class key_list;
-
-/// Whether the placement is Kafka's, for which `owner` without nodes prints the keys' partitions.
-bool has_partitions(const lifering::placement_options& placement);
-
-/// Prints key<TAB>slot a line. The placement must have slots.
-void print_slots(const lifering::placement_options& placement, const key_list& keys);
-
-// The commands. Each returns the exit code.
-int run_owner(arguments args);
-int run_slot(arguments args);
-int run_report(arguments args);
-int run_diff(arguments args);
+// The commands. They throw usage_error if the arguments are wrong.
+void run_owner(arguments args);
+void run_slot(arguments args);
+void run_report(arguments args);
+void run_diff(arguments args);
 
 }  // namespace ring_tool

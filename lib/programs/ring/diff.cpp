@@ -9,7 +9,7 @@
 
 namespace ring_tool {
 
-int run_diff(arguments args) {
+void run_diff(arguments args) {
   lifering::placement_options placement;
   std::optional<node_list> before;
   std::optional<node_list> after;
@@ -19,12 +19,12 @@ int run_diff(arguments args) {
       {"to", "NODES", "", [&](const flag_value& given) { after = split_nodes(given.text); }},
       {"to-file", "F", "", [&](const flag_value& given) { after = read_nodes(given.text); }},
   };
-  if (!read_arguments(args, flags, placement)) return 0;
+  if (!read_arguments(args, flags, placement)) return;
   if (!before || !after)
     throw usage_error("diff compares two sets of nodes; use --from a,b --to a,b,c");
 
   const auto ring_of = [&](const node_list& list) {
-    return make_ring(placed(placement, list), list.nodes).snapshot();
+    return make_ring(with_servers_of(placement, list), list.nodes).snapshot();
   };
   const auto name_of = [](const auto* node) { return node ? escape(node->name) : ""; };
   const auto change = lifering::diff(ring_of(*before), ring_of(*after));
@@ -33,10 +33,9 @@ int run_diff(arguments args) {
     moves[name_of(range.old_owner) + '\t' + name_of(range.new_owner)] += range.size();
   const auto share = [](std::uint64_t size) { return static_cast<double>(size) / 0x1p32; };
   std::cout << std::fixed << std::setprecision(6);
-  for (const auto& [between, size] : moves)
-    std::cout << share(size) << '\t' << between << '\n';
+  for (const auto& [old_and_new_owner, size] : moves)
+    std::cout << share(size) << '\t' << old_and_new_owner << '\n';
   std::cout << share(change.moved()) << "\ttotal\n";
-  return 0;
 }
 
 }  // namespace ring_tool

@@ -1,4 +1,3 @@
-// Reading nodes, and saying what is wrong with them.
 #include "nodes.hpp"
 
 #include <algorithm>
@@ -18,78 +17,83 @@ namespace {
 /// Unescapes a field, and refuses bytes that should have been escaped. That catches a space instead
 /// of a tab, which would make the whole line one name, and a space after a comma, which would give
 /// a name that no member has.
-std::string unescaped(const std::string& text, const std::string& where) {
-  const auto raw =
-      std::find_if(text.begin(), text.end(), [](char c) { return c <= ' ' || c > '~'; });
+std::string unescaped(const std::string& text, const std::string& location) {
+  const auto raw = std::ranges::find_if(text, [](char c) { return c <= ' ' || c > '~'; });
   if (raw != text.end()) {
-    throw usage_error(where + ": \"" + escape(text) + "\" holds a byte that must be written " +
+    throw usage_error(location + ": \"" + escape(text) + "\" holds a byte that must be written " +
                       escape({&*raw, 1}));
   }
-  if (auto bytes = unescape(text)) {
-    return *std::move(bytes);
+  std::string bytes = text;
+  for (auto at = bytes.find('\\'); at != bytes.npos; at = bytes.find('\\', at + 1)) {
+    const bool is_escape = at + 4 <= bytes.size() && bytes[at + 1] == 'x';
+    const auto byte = is_escape ? from_hex(bytes.substr(at + 2, 2)) : std::nullopt;
+    if (!byte)
+      throw usage_error(location + ": \"" + text + "\" has a backslash that doesn't begin \\xHH");
+    bytes.replace(at, 4, *byte);
   }
-  throw usage_error(where + ": \"" + text + "\" has a backslash that doesn't begin \\xHH");
+  return bytes;
+}
+
+std::vector<std::string> split(const std::string& text, char separator) {
+  std::vector<std::string> parts;
+  for (std::size_t start = 0; start <= text.size(); start += parts.back().size() + 1) {
+    parts.push_back(text.substr(start, text.find(separator, start) - start));
+  }
+  return parts;
 }
 
 }  // namespace
 
 node_list split_nodes(const std::string& text) {
   node_list list;
-  for (std::size_t start = 0; start <= text.size();) {
-    const std::size_t comma = std::min(text.find(',', start), text.size());
-    list.nodes.push_back({unescaped(text.substr(start, comma - start), "--nodes")});
-    start = comma + 1;
+  for (const std::string& name : split(text, ',')) {
+    list.nodes.push_back({unescaped(name, "--nodes")});
   }
   return list;
 }
 
 node_list read_nodes(const std::string& file) {
   node_list list;
-  std::size_t number = 0;
+  std::size_t line_number = 0;
   for (std::string line : read_lines(file)) {
     if (line.ends_with('\r')) {
       line.pop_back();
     }
     constexpr std::string_view byte_order_mark = "\xef\xbb\xbf";
-    if (number == 0 && line.starts_with(byte_order_mark)) {
+    if (line_number == 0 && line.starts_with(byte_order_mark)) {
       line.erase(0, byte_order_mark.size());
     }
-    const std::string where = file + ", line " + std::to_string(++number);
-    std::vector<std::string> fields;
-    for (std::size_t start = 0; start <= line.size();) {
-      const std::size_t tab = std::min(line.find('\t', start), line.size());
-      fields.push_back(line.substr(start, tab - start));
-      start = tab + 1;
-    }
+    const std::string location = file + ", line " + std::to_string(++line_number);
+    const std::vector<std::string> fields = split(line, '\t');
     if (fields.size() > 4) {
-      throw usage_error(where + ": " + std::to_string(fields.size()) +
+      throw usage_error(location + ": " + std::to_string(fields.size()) +
                         " fields; write name, weight, zone and id, or fewer, with tabs between");
     }
-    lifering::ring_node node{unescaped(fields[0], where)};
+    lifering::ring_node node{unescaped(fields[0], location)};
     if (node.name.empty()) {
-      throw usage_error(where + ": a node's name is empty; use 1 to 255 bytes");
+      throw usage_error(location + ": a node's name is empty; use 1 to 255 bytes");
     }
     if (fields.size() > 1) {
       const auto weight = lifering::weight::parse(fields[1]);
       if (!weight) {
-        throw usage_error(where + ": weight is \"" + escape(fields[1]) +
+        throw usage_error(location + ": weight is \"" + escape(fields[1]) +
                           "\"; use 0, or 0.01 to 1000000 with at most three places");
       }
       node.weight = *weight;
     }
     if (fields.size() > 2) {
-      node.zone = unescaped(fields[2], where);
+      node.zone = unescaped(fields[2], location);
     }
     if (fields.size() > 3 && !fields[3].empty()) {
-      list.ids.emplace_back(node.name, unescaped(fields[3], where));
+      list.ids.emplace_back(node.name, unescaped(fields[3], location));
     }
     list.nodes.push_back(std::move(node));
   }
   return list;
 }
 
-lifering::placement_options placed(const lifering::placement_options& placement,
-                                   [[maybe_unused]] const node_list& list) {
+lifering::placement_options with_servers_of(const lifering::placement_options& placement,
+                                            [[maybe_unused]] const node_list& list) {
 #if defined(LIFERING_COMPAT)
   if (placement.foreign) {
     std::vector<std::string> order;

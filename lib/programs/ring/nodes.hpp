@@ -8,24 +8,26 @@
 namespace ring_tool {
 
 struct node_list {
-  /// In the order in which they were given. Some placements of other systems depend on it.
+  /// The nodes in the order in which they were given. Some placements of other systems depend on
+  /// that order.
   std::vector<lifering::ring_node> nodes;
 
   /// Pairs of name and id, from the fourth column of a nodes file.
   std::vector<std::pair<std::string, std::string>> ids;
 };
 
-/// Reads names with commas between them. Throws usage_error.
+/// Reads a comma-separated list of node names. Throws usage_error.
 node_list split_nodes(const std::string& list);
 
-/// Reads name[<TAB>weight[<TAB>zone[<TAB>id]]] a line. Throws usage_error.
+/// Reads a file with one line name[<TAB>weight[<TAB>zone[<TAB>id]]] for each node. Throws
+/// usage_error.
 node_list read_nodes(const std::string& file);
 
 /// A copy of the placement that knows the list's order and ids, if the placement uses them.
-lifering::placement_options placed(const lifering::placement_options& placement,
-                                   const node_list& list);
+lifering::placement_options with_servers_of(const lifering::placement_options& placement,
+                                            const node_list& list);
 
-/// A ring of the nodes. Throws usage_error if a node is invalid, and prints the placement's
+/// Builds a ring of the nodes. Throws usage_error if a node is invalid, and prints the placement's
 /// warnings on stderr.
 lifering::hash_ring make_ring(const lifering::placement_options& placement,
                               const std::vector<lifering::ring_node>& nodes);

@@ -1,4 +1,3 @@
-// Drawing the circle and the shares as SVG.
 #include "plot.hpp"
 
 #include <fcntl.h>
@@ -7,12 +6,10 @@
 #include <algorithm>
 #include <cmath>
 #include <iomanip>
-#include <map>
 #include <numbers>
 #include <sstream>
 
 #include "arguments.hpp"
-#include "text.hpp"
 
 namespace ring_tool {
 
@@ -22,22 +19,31 @@ constexpr int sectors = 1440;
 constexpr double width = 1000;
 constexpr double height = 520;
 
-struct spot {
+std::string xml_escaped(std::string_view text) {
+  std::string result;
+  for (const char c : text) {
+    result += c == '<' ? "&lt;" : c == '&' ? "&amp;" : std::string(1, c);
+  }
+  return result;
+}
+
+struct position {
   double x;
   double y;
 };
 
-spot on_circle(double turn, double radius) {
+/// The position at this fraction of a clockwise turn from the top of the circle.
+position on_circle(double turn, double radius) {
   const double angle = 2 * std::numbers::pi * turn - std::numbers::pi / 2;
   return {260 + radius * std::cos(angle), 270 + radius * std::sin(angle)};
 }
 
-void sector(std::ostream& out, double from, double to, double inner, double outer,
-            const std::string& fill) {
-  const spot a = on_circle(from, inner);
-  const spot b = on_circle(from, outer);
-  const spot c = on_circle(to, outer);
-  const spot d = on_circle(to, inner);
+void draw_sector(std::ostream& out, double from, double to, double inner, double outer,
+                 const std::string& fill) {
+  const position a = on_circle(from, inner);
+  const position b = on_circle(from, outer);
+  const position c = on_circle(to, outer);
+  const position d = on_circle(to, inner);
   const int large = to - from > 0.5 ? 1 : 0;
   out << "<path fill='" << fill << "' d='M" << a.x << ' ' << a.y << 'L' << b.x << ' ' << b.y << 'A'
       << outer << ' ' << outer << " 0 " << large << " 1 " << c.x << ' ' << c.y << 'L' << d.x << ' '
@@ -45,23 +51,19 @@ void sector(std::ostream& out, double from, double to, double inner, double oute
       << "Z'/>\n";
 }
 
-const lifering::ring_node* busiest(const lifering::ring_table& ring) {
+const lifering::ring_node* busiest_node(const lifering::ring_table& ring) {
   const auto shares = ring.shares();
-  const auto most = std::max_element(shares.begin(), shares.end());
+  const auto most = std::ranges::max_element(shares);
   if (most == shares.end() || *most == 0) return nullptr;
   return ring.nodes()[static_cast<std::size_t>(most - shares.begin())];
 }
 
 void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
-  const auto* top = busiest(ring);
+  const auto* busiest = busiest_node(ring);
   const auto owner_of = [&ring](int i) {
-    const double token = (i + 0.5) / sectors * 4294967296.0;
-    return ring.owner_at(static_cast<std::uint32_t>(token));
+    const double hash = (i + 0.5) / sectors * 4294967296.0;
+    return ring.owner_at(static_cast<std::uint32_t>(hash));
   };
-  std::map<std::string, std::size_t> number;
-  for (const auto* node : ring.nodes()) {
-    number.emplace(node->name, number.size());
-  }
   for (int i = 0; i < sectors;) {
     const auto* owner = owner_of(i);
     int end = i + 1;
@@ -70,11 +72,12 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
     }
     const double from = static_cast<double>(i) / sectors;
     const double to = std::min(static_cast<double>(end) / sectors, from + 0.9999);
+    const auto index = std::ranges::find(ring.nodes(), owner) - ring.nodes().begin();
     // Hues are the golden angle apart, so that neighbours in the list of nodes differ clearly.
-    const double hue = std::fmod(static_cast<double>(number[owner->name]) * 222.49, 360.0);
-    sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
-    if (owner == top) {
-      sector(out, from, to, 196, 216, "#c0392b");
+    const double hue = std::fmod(static_cast<double>(index) * 222.49, 360.0);
+    draw_sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
+    if (owner == busiest) {
+      draw_sector(out, from, to, 196, 216, "#c0392b");
     }
     i = end;
   }
@@ -84,7 +87,7 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
          "red: the busiest one</text>\n";
 }
 
-void draw_shares(std::ostream& out, const summary& report) {
+void draw_shares(std::ostream& out, const share_statistics& report) {
   constexpr double left = 560;
   constexpr double right = 960;
   constexpr double bottom = 440;
@@ -116,29 +119,30 @@ void draw_shares(std::ostream& out, const summary& report) {
       << "<text x='" << left << "' y='" << bottom + 30
       << "' font-size='13'>shares of all nodes, sorted; standard deviation " << report.deviation
       << ",</text>\n<text x='" << left << "' y='" << bottom + 48
-      << "' font-size='13'>where random placement of that size gives " << report.theory
+      << "' font-size='13'>where random placement of that size gives " << report.expected_deviation
       << "</text>\n";
 }
 
 }  // namespace
 
-void plot(const std::string& file, const summary& report, const lifering::ring_table& ring) {
+void plot(const std::string& file, const share_statistics& report,
+          const lifering::ring_table& ring) {
   std::ostringstream out;
   out << std::fixed << std::setprecision(3);
   out << "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 " << width << ' ' << height
       << "' font-family='sans-serif'>\n<rect width='100%' height='100%' fill='white'/>\n"
-      << "<text x='40' y='36' font-size='20'>Placement " << in_xml(report.placement) << ": "
-      << report.nodes << " nodes</text>\n";
+      << "<text x='40' y='36' font-size='20'>Placement " << xml_escaped(ring.placement().text())
+      << ": " << ring.size() << " nodes</text>\n";
   draw_ring(out, ring);
   draw_shares(out, report);
   out << "</svg>\n";
 
   // O_NOFOLLOW, because in a shared folder somebody may have planted a link to a file of ours.
   const std::string text = out.str();
-  const int written = ::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0666);
+  const int descriptor = ::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0666);
   const bool is_complete =
-      written >= 0 && ::write(written, text.data(), text.size()) == std::ssize(text);
-  if (written >= 0) ::close(written);
+      descriptor >= 0 && ::write(descriptor, text.data(), text.size()) == std::ssize(text);
+  if (descriptor >= 0) ::close(descriptor);
   if (!is_complete) {
     throw usage_error(
         "file \"" + file +

@@ -1,23 +1,22 @@
-// The picture of a report.
+// The SVG picture that `lifering ring report --plot` writes.
 #pragma once
 
-#include <cstdint>
 #include <lifering/ring.hpp>
 #include <string>
 #include <vector>
 
 namespace ring_tool {
 
-struct summary {
-  std::string placement;
-  std::uint32_t nodes;
-  std::vector<double> shares;  ///< Each divided by the fair share; the greatest first.
-  double deviation;
-  double theory;
+/// How evenly a ring divides the hashes. All values are relative to a node's fair share.
+struct share_statistics {
+  std::vector<double> shares;     ///< The share of each node, the greatest first.
+  double deviation = 0;           ///< The standard deviation of the shares.
+  double expected_deviation = 0;  ///< The standard deviation that theory predicts.
 };
 
 /// Writes an SVG: the circle with the busiest node's arcs highlighted, and all shares as bars
 /// against the fair one. Throws usage_error if the file can't be written.
-void plot(const std::string& file, const summary& report, const lifering::ring_table& ring);
+void plot(const std::string& file, const share_statistics& report,
+          const lifering::ring_table& ring);
 
 }  // namespace ring_tool

@@ -5,10 +5,10 @@
 #include <cmath>
 #include <iostream>
 #include <map>
+#include <random>
 
 #include "arguments.hpp"
 #include "common/json.hpp"
-#include "names.hpp"
 #include "nodes.hpp"
 #include "plot.hpp"
 
@@ -18,20 +18,41 @@ namespace {
 
 using clock = std::chrono::steady_clock;
 
-constexpr double circle = 4294967296.0;
+constexpr double all_hashes = 4294967296.0;
 
-std::vector<lifering::ring_node> as_nodes(std::vector<std::string> names) {
-  std::sort(names.begin(), names.end());
-  std::vector<lifering::ring_node> nodes;
-  for (std::string& name : names) {
-    nodes.push_back({std::move(name)});
+std::string random_text(std::mt19937& random, std::size_t length, std::string_view alphabet) {
+  std::string text;
+  while (text.size() < length) {
+    text += alphabet[random() % alphabet.size()];
   }
-  return nodes;
+  return text;
 }
 
-// Milliseconds to build the ring of all nodes in one batch, the best of three.
-double build_time(const lifering::placement_options& placement,
-                  const std::vector<lifering::ring_node>& nodes) {
+/// Returns the i-th name of a family, as real clusters have them. Another `set` gives other names.
+std::string make_name(const std::string& family, std::uint32_t i, std::uint32_t set,
+                      std::mt19937& random) {
+  using std::to_string;
+  if (family == "ip") {  // Such as 10.0.3.17:6379.
+    return "10." + to_string((set + i / 62500) % 256) + '.' + to_string(i / 250 % 250) + '.' +
+           to_string(i % 250) + ":6379";
+  }
+  if (family == "padded") {  // Such as node-0042.
+    const std::string digits = to_string(i + set * 10000);
+    return "node-" + std::string(4 - std::min<std::size_t>(digits.size(), 4), '0') + digits;
+  }
+  if (family == "pod") {  // Such as cache-7d9fkx2bq-x8vzn.
+    return "cache-" + random_text(random, 14, "bcdfghjklmnpqrstvwxz2456789").insert(9, "-");
+  }
+  std::string uuid = random_text(random, 32, "0123456789abcdef");
+  for (const std::size_t dash : {8U, 13U, 18U, 23U}) {
+    uuid.insert(dash, "-");
+  }
+  return uuid;
+}
+
+/// The time to build the ring of all nodes in one change. It is the best of three runs.
+double build_milliseconds(const lifering::placement_options& placement,
+                          const std::vector<lifering::ring_node>& nodes) {
   double best = 0;
   for (int i = 0; i < 3; ++i) {
     lifering::hash_ring ring{placement};
@@ -44,116 +65,120 @@ double build_time(const lifering::placement_options& placement,
   return best;
 }
 
-// The standard deviation of a share over the fair one, for random points (papers of Karger and of
-// Lamping and Veach) and for the ranks of `slots`: the variance of the number of segments is
-// S (N - 1) / (N (2 N - 1)). Another system's ring is compared with the same number of random
-// points.
-double theory(const lifering::placement_options& placement, double nodes, double ring_points) {
-  if (placement.kind == lifering::placement_kind::slots) {
-    return std::sqrt(nodes * (nodes - 1) / (2 * nodes - 1) / std::exp2(placement.segments));
+/// The standard deviation of a node's share, relative to its fair share, that theory predicts.
+///
+/// With `slots`, S segments and N nodes, the number of a node's segments has the variance S (N - 1)
+/// / (N (2 N - 1)). For all other placements we assume random points, as Karger et al. and Lamping
+/// and Veach do.
+double expected_deviation(const lifering::ring_table& ring) {
+  const auto nodes = static_cast<double>(ring.size());
+  const auto points = static_cast<double>(ring.points());
+  if (ring.placement().kind == lifering::placement_kind::slots) {
+    return std::sqrt(nodes * (nodes - 1) / (2 * nodes - 1) / points);
   }
-  double points = placement.vnodes == 0 ? 150 : placement.vnodes;
-  if (placement.foreign) {
-    points = ring_points / nodes;
-  }
-  return std::sqrt((nodes - 1) / (nodes * points + 1));
+  return std::sqrt((nodes - 1) / (points + 1));
 }
 
-// Fractions of all keys that get another owner, except for top_heir.
+/// How many keys get another owner when one node is added or removed, as fractions of all keys.
 struct movement {
   double on_add = 0;
   double on_remove = 0;
-  double of_others = 0;  ///< The part of on_remove that the removed node didn't own.
-  double top_heir = 0;   ///< The largest part of the removed node's keys that one other node got.
+  double of_others = 0;  ///< The part of `on_remove` that the removed node didn't own.
+  /// The largest fraction of the removed node's own keys that went to a single other node.
+  double largest_successor = 0;
 };
 
-// Adds one node; removes up to twenty, one at a time, and takes the mean.
-movement measure_movement(lifering::hash_ring& ring, const std::vector<std::string>& names,
-                          const std::string& newcomer) {
+/// Measures the addition of `newcomer`, and the mean over the removals of about twenty nodes, one
+/// at a time.
+movement measure_movement(lifering::hash_ring& ring, const std::vector<lifering::ring_node>& nodes,
+                          const lifering::ring_node& newcomer) {
   movement result;
-  result.on_add = ring.add({newcomer}).moved_share();
-  ring.remove(newcomer);
-  const std::size_t step = std::max<std::size_t>(1, names.size() / 20);
+  result.on_add = ring.add(newcomer).moved_share();
+  ring.remove(newcomer.name);
+  const std::size_t step = std::max<std::size_t>(1, nodes.size() / 20);
   int removals = 0;
-  for (std::size_t i = 0; i < names.size(); i += step, ++removals) {
+  for (std::size_t i = 0; i < nodes.size(); i += step, ++removals) {
     const auto before = ring.snapshot();
-    result.on_remove += ring.remove(names[i]).moved_share();
-    std::map<std::string, double> heirs;
-    double all = 0;
+    result.on_remove += ring.remove(nodes[i].name).moved_share();
+    std::map<const lifering::ring_node*, double> gained_by_node;
+    double lost = 0;
+    double largest_gain = 0;
     const auto moves = diff(before, ring.snapshot());
-    for (const auto& range : moves.moved_from(names[i])) {
+    for (const auto& range : moves.moved_from(nodes[i].name)) {
+      const auto size = static_cast<double>(range.size());
       if (range.new_owner != nullptr) {
-        heirs[range.new_owner->name] += static_cast<double>(range.size());
+        largest_gain = std::max(largest_gain, gained_by_node[range.new_owner] += size);
       }
-      all += static_cast<double>(range.size());
+      lost += size;
     }
-    double top = 0;
-    for (const auto& [name, gained] : heirs) {
-      top = std::max(top, gained);
-    }
-    result.of_others += static_cast<double>(moves.moved()) / circle - all / circle;
-    result.top_heir += all > 0 ? top / all : 0;
-    ring.add({names[i]});
+    result.of_others += (static_cast<double>(moves.moved()) - lost) / all_hashes;
+    result.largest_successor += lost > 0 ? largest_gain / lost : 0;
+    ring.add(nodes[i]);
   }
   result.on_remove /= removals;
   result.of_others /= removals;
-  result.top_heir /= removals;
+  result.largest_successor /= removals;
   return result;
 }
 
 }  // namespace
 
-int run_report(arguments args) {
+void run_report(arguments args) {
   lifering::placement_options placement;
-  name_family family = name_family::ip;
+  std::string family = "ip";
   std::uint32_t count = 0;
   std::uint32_t set = 0;
   std::string plot_file;
+  const auto read_family = [&family](const flag_value& given) {
+    family = given.text;
+    if (family != "ip" && family != "pod" && family != "padded" && family != "uuid")
+      given.reject("ip, pod, padded or uuid");
+  };
   const std::vector<flag> flags{
       {"nodes", "N", "", [&](const flag_value& given) { count = given.number(1, 100'000); }},
-      {"names", "FAMILY", "", [&](const flag_value& given) { family = read_family(given); }},
+      {"names", "FAMILY", "", read_family},
       {"set", "S", "", [&](const flag_value& given) { set = given.number(); }},
       {"plot", "FILE", "", programs::store(plot_file)},
   };
-  if (!read_arguments(args, flags, placement)) return 0;
+  if (!read_arguments(args, flags, placement)) return;
   if (count == 0) throw usage_error("the number of nodes is missing; use --nodes N, 1 to 100000");
 
-  // One more name is made for the node that joins.
-  std::vector<std::string> names = make_names(family, count + 1, set);
-  const std::string newcomer = names.back();
-  names.pop_back();
-  const auto nodes = as_nodes(names);
+  std::mt19937 random{set};  // It gives the same numbers on every machine.
+  std::vector<lifering::ring_node> nodes;
+  for (std::uint32_t i = 0; i < count; ++i) {
+    nodes.push_back({make_name(family, i, set, random)});
+  }
+  const lifering::ring_node newcomer{make_name(family, count, set, random)};
 
   lifering::hash_ring ring = make_ring(placement, nodes);
   const auto full = ring.snapshot();
-  const auto points = static_cast<double>(full.points());
-  summary s{placement.text(), count, {}, 0, theory(placement, count, points)};
-  for (const std::uint64_t tokens : full.shares()) {
-    const double share = static_cast<double>(tokens) / circle * count;
-    s.shares.push_back(share);
-    s.deviation += (share - 1) * (share - 1);
+  share_statistics statistics{.shares = {}, .expected_deviation = expected_deviation(full)};
+  double squares = 0;
+  for (const std::uint64_t hashes : full.shares()) {
+    const double share = static_cast<double>(hashes) / all_hashes * count;
+    statistics.shares.push_back(share);
+    squares += (share - 1) * (share - 1);
   }
-  std::sort(s.shares.begin(), s.shares.end(), std::greater{});
-  s.deviation = std::sqrt(s.deviation / count);
+  std::ranges::sort(statistics.shares, std::greater{});
+  statistics.deviation = std::sqrt(squares / count);
   if (!plot_file.empty()) {
-    plot(plot_file, s, full);
+    plot(plot_file, statistics, full);
   }
 
-  const movement m = measure_movement(ring, names, newcomer);
-  std::cout << programs::json_line({{"placement", s.placement},
+  const movement moved = measure_movement(ring, nodes, newcomer);
+  std::cout << programs::json_line({{"placement", placement.text()},
                                     {"nodes", count},
-                                    {"share_max", s.shares.front()},
-                                    {"share_min", s.shares.back()},
-                                    {"share_sd", s.deviation},
-                                    {"share_sd_theory", s.theory},
-                                    {"moved_on_add", m.on_add},
-                                    {"moved_on_remove", m.on_remove},
-                                    {"moved_others", m.of_others},
+                                    {"share_max", statistics.shares.front()},
+                                    {"share_min", statistics.shares.back()},
+                                    {"share_sd", statistics.deviation},
+                                    {"share_sd_theory", statistics.expected_deviation},
+                                    {"moved_on_add", moved.on_add},
+                                    {"moved_on_remove", moved.on_remove},
+                                    {"moved_others", moved.of_others},
                                     {"ideal_move", 1.0 / (count + 1)},
-                                    {"top_heir", m.top_heir},
-                                    {"build_ms", build_time(placement, nodes)},
+                                    {"top_heir", moved.largest_successor},
+                                    {"build_ms", build_milliseconds(placement, ring.nodes())},
                                     {"bytes", full.bytes()}});
-  return 0;
 }
 
 }  // namespace ring_tool

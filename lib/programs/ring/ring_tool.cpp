@@ -2,7 +2,6 @@
 
 #include <exception>
 #include <iostream>
-#include <stdexcept>
 #include <string>
 #include <string_view>
 
@@ -13,7 +12,7 @@
 namespace ring_tool {
 namespace {
 
-int run_command(arguments words) {
+void run_command(arguments words) {
   const std::string choices = "owner, slot, report or diff (--help)";
   if (words.empty()) throw usage_error("a command is missing: " + choices);
   const std::string command = words[0];
@@ -22,10 +21,10 @@ int run_command(arguments words) {
   if (command == "report") return run_report(words.subspan(1));
   if (command == "diff") return run_diff(words.subspan(1));
   if (command == "help" || command == "-h" || command == "--help" || command == "--version") {
-    const char* const question[] = {command == "--version" ? "--version" : "--help"};
+    const char* const flag_only[] = {command == "--version" ? "--version" : "--help"};
     lifering::placement_options placement;
-    read_arguments(question, {}, placement);
-    return programs::exit_ok;
+    read_arguments(flag_only, {}, placement);
+    return;
   }
   throw usage_error("command \"" + command + "\" is unknown; use " + choices);
 }
@@ -38,8 +37,8 @@ int fail(int exit_code, std::string_view message) {
 }  // namespace
 
 int run(std::span<const char* const> words) try {
-  const int exit_code = run_command(words);
-  if (std::cout.flush()) return exit_code;
+  run_command(words);
+  if (std::cout.flush()) return programs::exit_ok;
   return fail(programs::exit_failed, "what was asked for can't be written to stdout");
 } catch (const usage_error& error) {
   return fail(programs::exit_usage, error.what());

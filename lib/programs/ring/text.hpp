@@ -1,4 +1,4 @@
-// Bytes as text: \xHH for what a terminal or a tab-separated line can't carry, and hexadecimal.
+// Two ways to write arbitrary bytes in a tab-separated line: with \xHH escapes, and in hexadecimal.
 #pragma once
 
 #include <optional>
@@ -14,15 +14,9 @@ inline std::string escape(std::string_view bytes) {
   return programs::escape(bytes, programs::escaping::reversible);
 }
 
-/// The inverse of escape(); nothing if a backslash doesn't begin \xHH.
-std::optional<std::string> unescape(std::string_view text);
-
 std::string to_hex(std::string_view bytes);
 
-/// Nothing unless the text is pairs of hexadecimal digits.
+/// The inverse of to_hex(). Returns nothing unless the text is pairs of hexadecimal digits.
 std::optional<std::string> from_hex(std::string_view text);
-
-/// Printable text as it must be written between the tags of XML.
-std::string in_xml(std::string_view text);
 
 }  // namespace ring_tool

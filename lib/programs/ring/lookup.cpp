@@ -1,0 +1,122 @@
+// The commands `lifering ring owner` and `lifering ring slot`, which print one line for each key.
+#include <iostream>
+#include <utility>
+
+#include "arguments.hpp"
+#include "nodes.hpp"
+#include "text.hpp"
+
+#if defined(LIFERING_COMPAT)
+#include <lifering/compat.hpp>
+#endif
+
+namespace ring_tool {
+namespace {
+
+/// The keys to look up, from the command line or from a file, as bytes or in hexadecimal.
+struct key_list {
+  /// The flags --keys-file and --hex, which store their values in this object.
+  std::vector<flag> flags() {
+    const auto read_file = [this](const flag_value& path) {
+      for (std::string& line : read_lines(path.text)) {
+        keys.push_back(std::move(line));
+      }
+      has_file = true;
+    };
+    return {{"keys-file", "F", "", read_file}, {"hex", "", "", programs::store(is_hex)}};
+  }
+
+  /// Adds the keys from the command line, and decodes all keys if --hex was given. Throws
+  /// usage_error if there are neither words nor a file, or if a key isn't hexadecimal.
+  void add_and_decode(const std::vector<std::string>& words) {
+    if (!has_file && words.empty()) {
+      throw usage_error("no keys are given; name some, or use --keys-file FILE");
+    }
+    keys.insert(keys.end(), words.begin(), words.end());
+    if (!is_hex) return;
+    for (std::string& key : keys) {
+      // The file may have CRLF line ends. We drop the CR only here, since a plain key may end in
+      // one.
+      const auto bytes = from_hex(key.substr(0, key.size() - key.ends_with('\r')));
+      if (!bytes)
+        throw usage_error("key \"" + escape(key) + "\" isn't pairs of hexadecimal digits");
+      key = *bytes;
+    }
+  }
+
+  std::string printable(const std::string& key) const { return is_hex ? to_hex(key) : escape(key); }
+
+  std::vector<std::string> keys;
+  bool is_hex = false;
+  bool has_file = false;
+};
+
+/// Prints each key and its slot. The placement must be a foreign one that has slots.
+void print_slots([[maybe_unused]] const lifering::placement_options& placement,
+                 [[maybe_unused]] const key_list& list) {
+#if defined(LIFERING_COMPAT)
+  for (const std::string& key : list.keys) {
+    std::cout << list.printable(key) << '\t' << *lifering::compat::slot(placement, key) << '\n';
+  }
+#endif
+}
+
+}  // namespace
+
+void run_owner(arguments args) {
+  lifering::placement_options placement;
+  std::optional<node_list> nodes;
+  key_list list;
+  std::uint32_t replicas = 1;
+  const auto set_nodes = [&nodes](node_list given) {
+    if (nodes) throw usage_error("nodes are given twice; use one --nodes or one --nodes-file");
+    nodes = std::move(given);
+  };
+  std::vector<flag> flags{
+      {"nodes", "NODES", "", [&](const flag_value& given) { set_nodes(split_nodes(given.text)); }},
+      {"nodes-file", "F", "", [&](const flag_value& given) { set_nodes(read_nodes(given.text)); }},
+      {"replicas", "R", "", [&](const flag_value& given) { replicas = given.number(1); }},
+  };
+  for (flag& row : list.flags())
+    flags.push_back(std::move(row));
+  const auto words = read_arguments(args, flags, placement, /*takes_words=*/true);
+  if (!words) return;
+  // With Kafka's placement and no nodes, we print the keys' partitions instead of their owners.
+  if (!nodes && !placement.text().starts_with("kafka:")) {
+    throw usage_error("no nodes are given; use --nodes a,b,c or --nodes-file FILE");
+  }
+  list.add_and_decode(*words);
+  if (!nodes) return print_slots(placement, list);
+
+  const auto ring = make_ring(with_servers_of(placement, *nodes), nodes->nodes).snapshot();
+  for (const std::string& key : list.keys) {
+    std::cout << list.printable(key);
+    const auto owners = ring.owners(key, replicas);
+    if (owners.empty()) {
+      std::cout << '\t';
+    }
+    for (const auto* node : owners) {
+      std::cout << '\t' << escape(node->name);
+    }
+    std::cout << '\n';
+  }
+}
+
+void run_slot([[maybe_unused]] arguments args) {
+#if defined(LIFERING_COMPAT)
+  auto placement = lifering::compat::redis_slots{}.placement();
+  key_list list;
+  const auto words = read_arguments(args, list.flags(), placement, /*takes_words=*/true);
+  if (!words) return;
+  if (!lifering::compat::slot(placement, "")) {
+    throw usage_error("placement " + placement.text() +
+                      " has no slots; use redis_slots, kafka:partitions=N or maglev");
+  }
+  list.add_and_decode(*words);
+  print_slots(placement, list);
+#else
+  throw usage_error("slots are other systems', whose placements this program was built without");
+#endif
+}
+
+}  // namespace ring_tool
