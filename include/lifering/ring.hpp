@@ -294,8 +294,8 @@ class LIFERING_API ring_view : public ring_table {
 
   void release() noexcept {
     if (hazard_ != nullptr) {
-      // (3) This release store pairs with the acquire load (4) in hazard_pointers::collect(). It
-      // ensures that our reads of the state are complete before a writer frees the state.
+      // (3) This release store pairs with the acquire load (4) in any_points_to(). It ensures
+      // that our reads of the state are complete before a writer frees the state.
       hazard_->store(nullptr, std::memory_order_release);
       hazard_ = nullptr;
     }

@@ -3,7 +3,6 @@
 // that tests can look up the raw hashes that Envoy's own tests use.
 #pragma once
 
-#include <algorithm>
 #include <cstdint>
 #include <lifering/compat.hpp>
 #include <optional>
@@ -21,46 +20,40 @@ namespace lifering::compat {
 /// The greatest weight that a server may have in Envoy's placements.
 inline constexpr std::uint32_t envoy_weight_max = 100'000'000;
 
-/// Refuses weights that Envoy can't be configured with, and hash keys that two servers share.
-inline std::optional<problem> refuse_servers(std::string_view system, ring_detail::node_span nodes,
-                                             const std::vector<server>& servers,
-                                             std::uint32_t unit) {
-  if (auto found = refuse_weights(system, nodes, unit, envoy_weight_max)) return found;
-  return refuse_equal(system, servers, [](const server& each) { return std::string{each.id}; });
+/// Returns a problem if Envoy would not accept a weight, or if two servers have the same id.
+inline std::optional<problem> validate_envoy_servers(std::string_view system,
+                                                     ring_detail::node_span nodes,
+                                                     const std::vector<server>& servers,
+                                                     std::uint32_t unit) {
+  if (auto found = validate_weights(system, nodes, unit, envoy_weight_max)) return found;
+  return validate_distinct(system, servers,
+                           [](const server& each) { return std::string{each.id}; });
 }
 
-struct normal_weights {
-  std::vector<double> parts;  ///< Each server's weight divided by the sum.
-  double least = 1;
-  double greatest = 0;
-};
-
-inline normal_weights normalise(const std::vector<server>& servers) {
-  normal_weights result;
+/// Each server's weight divided by the sum of all weights.
+inline std::vector<double> weight_fractions(const std::vector<server>& servers) {
+  std::vector<double> fractions;
   const auto sum = static_cast<double>(total_weight(servers));
   for (const server& each : servers) {
-    const double part = static_cast<double>(each.weight) / sum;
-    result.parts.push_back(part);
-    result.least = std::min(result.least, part);
-    result.greatest = std::max(result.greatest, part);
+    fractions.push_back(static_cast<double>(each.weight) / sum);
   }
-  return result;
+  return fractions;
 }
 
 class envoy_table final : public ring_detail::foreign_table {
  public:
-  envoy_table(envoy_ring::hashes hash, wide_circle circle)
-      : hash_(hash), circle_(std::move(circle)) {}
+  envoy_table(envoy_ring::hashes function, wide_circle circle)
+      : function_(function), circle_(std::move(circle)) {}
 
-  std::uint32_t token(std::string_view key) const noexcept override;
+  std::uint32_t hash_of(std::string_view key) const noexcept override;
 
-  /// The token of a key whose 64-bit hash is already known.
-  std::uint32_t token_of(std::uint64_t hash) const noexcept { return circle_.token(hash); }
+  /// The position on our circle of a key whose 64-bit hash is already known.
+  std::uint32_t narrow(std::uint64_t wide_hash) const noexcept { return circle_.narrow(wide_hash); }
 
   std::size_t bytes() const noexcept override { return sizeof *this + circle_.bytes(); }
 
  private:
-  envoy_ring::hashes hash_;
+  envoy_ring::hashes function_;
   wide_circle circle_;
 };
 

@@ -15,11 +15,11 @@ namespace {
 
 constexpr std::uint64_t envoy_seed = 0xc70f'6907;
 
-std::uint64_t point_hash(envoy_ring::hashes hash, std::string_view text) noexcept {
+std::uint64_t envoy_hash(envoy_ring::hashes hash, std::string_view text) noexcept {
   return hash == envoy_ring::hashes::murmur2 ? murmur2_64(text, envoy_seed) : xxhash64(text, 0);
 }
 
-constexpr std::uint64_t ring_max = 8'388'608;
+constexpr std::uint64_t ring_size_max = 8'388'608;
 
 /// ceil() without libm, for values that fit in an integer.
 double ceiling(double value) {
@@ -32,21 +32,20 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
   static constexpr std::string_view name = "envoy_ring";
   using system_rule::system_rule;
 
-  template <class Visitor>
-  static void describe(envoy_ring& o, Visitor& visit) {
-    visit.number("min", o.minimum, std::uint64_t{1}, ring_max);
-    visit.number("max", o.maximum, std::uint64_t{1}, ring_max);
-    visit.word("hash", o.hash);
-    visit.number("unit", o.unit, 1U, 1000U);
-    visit.order(o.order);
-    visit.ids(o.ids);
+  static void describe(envoy_ring& options, auto& visit) {
+    visit.number("min", options.minimum, std::uint64_t{1}, ring_size_max);
+    visit.number("max", options.maximum, std::uint64_t{1}, ring_size_max);
+    visit.enumeration("hash", options.hash);
+    visit.number("unit", options.unit, 1U, 1000U);
+    visit.order(options.order);
+    visit.ids(options.ids);
   }
 
-  std::optional<problem> refuse(node_span nodes) const override {
-    return refuse_servers(name, nodes, servers(nodes), options().unit);
+  std::optional<problem> validate_nodes(node_span nodes) const override {
+    return validate_envoy_servers(name, nodes, servers(nodes), options().unit);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     std::vector<point> points;
     build(nodes, points);
     std::vector<bool> owns(nodes.size() + 1);
@@ -55,9 +54,9 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
     }
     for (std::size_t i = 0; i < nodes.size(); ++i) {
       if (!owns[i + 1] && !nodes[i]->weight.owns_nothing()) {
-        found.push_back("envoy_ring: " + base::quoted(nodes[i]->name) + " gets none of " +
-                        std::to_string(points.size()) + " points and so no key; raise max, " +
-                        std::to_string(options().maximum));
+        warnings.push_back("envoy_ring: " + base::quoted(nodes[i]->name) + " gets none of " +
+                           std::to_string(points.size()) + " points and so no key; raise max, " +
+                           std::to_string(options().maximum));
       }
     }
   }
@@ -69,20 +68,19 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
     const auto all = servers(nodes);
     std::vector<wide_point> wide;
     if (!all.empty()) {
-      const auto weights = normalise(all);
-      const double wanted = ceiling(weights.least * static_cast<double>(options().minimum));
-      const double scale = std::min(wanted / weights.least, static_cast<double>(options().maximum));
+      const auto fractions = weight_fractions(all);
+      const double least = std::ranges::min(fractions);
+      const double wanted = ceiling(least * static_cast<double>(options().minimum));
+      const double scale = std::min(wanted / least, static_cast<double>(options().maximum));
+      // Each server gets points until their total reaches the running sum of the scaled weights.
       double current = 0;
       double target = 0;
       for (std::size_t server = 0; server < all.size(); ++server) {
-        const double more = scale * weights.parts[server];
-        target += more;
-        std::string label = std::string{all[server].id} + '_';
-        const std::size_t number_at = label.size();
+        target += scale * fractions[server];
+        const std::string prefix = std::string{all[server].id} + '_';
         for (std::uint64_t i = 0; current < target; ++i, current += 1) {
-          label.resize(number_at);
-          label += std::to_string(i);
-          wide.push_back({point_hash(options().hash, label), all[server].owner});
+          const std::string label = prefix + std::to_string(i);
+          wide.push_back({envoy_hash(options().hash, label), all[server].owner});
         }
       }
     }
@@ -105,12 +103,12 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
 
 }  // namespace
 
-std::uint32_t envoy_table::token(std::string_view key) const noexcept {
-  return token_of(point_hash(hash_, key));
+std::uint32_t envoy_table::hash_of(std::string_view key) const noexcept {
+  return narrow(envoy_hash(function_, key));
 }
 
 placement_options envoy_ring::placement() const {
-  return placement_by(std::make_shared<const envoy_ring_rule>(*this));
+  return placement_from(std::make_shared<const envoy_ring_rule>(*this));
 }
 
 }  // namespace lifering::compat

@@ -1,5 +1,5 @@
-// Maps the numbered slots of another system onto our circle of 2^32 tokens. Each slot gets one
-// range of tokens, and the ranges are as equal in size as possible.
+// Maps the numbered slots of another system onto our circle of 2^32 hashes. Each slot gets one
+// range of hashes, and the ranges are as equal in size as possible.
 #pragma once
 
 #include <cstdint>
@@ -16,9 +16,9 @@ class even_slots {
 
   std::uint32_t count() const noexcept { return count_; }
 
-  /// The first token of a slot, which must be below count(). That is slot / count of the way around
+  /// The first hash of a slot, which must be below count(). That is slot / count of the way around
   /// the circle; a multiplication replaces the division.
-  constexpr std::uint32_t token(std::uint32_t slot) const noexcept {
+  constexpr std::uint32_t first_hash(std::uint32_t slot) const noexcept {
     return static_cast<std::uint32_t>((slot * step_) >> 32);
   }
 
@@ -27,11 +27,11 @@ class even_slots {
   template <class Owner>
   void append(std::vector<ring_detail::point>& points, Owner owner) const {
     for (std::uint32_t slot = 0; slot < count_; ++slot) {
-      const std::uint32_t own = owner(slot);
+      const std::uint32_t current = owner(slot);
       if (slot + 1 == count_) {
-        points.push_back({~std::uint32_t{0}, own});
-      } else if (own != owner(slot + 1)) {
-        points.push_back({token(slot + 1) - 1, own});
+        points.push_back({~std::uint32_t{0}, current});
+      } else if (current != owner(slot + 1)) {
+        points.push_back({first_hash(slot + 1) - 1, current});
       }
     }
   }

@@ -24,20 +24,20 @@ constexpr std::uint32_t number_max = 0x7fff'ffff;
 
 /// Only the low 20 bits of a server's number affect its points. This is the mask for those bits,
 /// and also how many different non-zero values they can have.
-constexpr std::uint32_t distinct_numbers = 0x000f'ffff;
+constexpr std::uint32_t number_mask = 0x000f'ffff;
 
 class haproxy_table final : public foreign_table {
  public:
   haproxy_table(const haproxy& options, const std::vector<server>& servers)
       : hash_(options.hash), avalanche_(options.avalanche), weights_(servers.size()) {
     for (const server& each : servers) {
-      const std::uint64_t own = std::uint64_t{each.weight} * points_per_weight;
-      weights_[each.owner - 1] = {own, sum_};
-      sum_ += own;
+      const std::uint64_t weight = std::uint64_t{each.weight} * points_per_weight;
+      weights_[each.owner - 1] = {weight, weight_sum_};
+      weight_sum_ += weight;
     }
   }
 
-  std::uint32_t token(std::string_view key) const noexcept override {
+  std::uint32_t hash_of(std::string_view key) const noexcept override {
     const std::uint32_t hash = haproxy_hash(hash_, key);
     return avalanche_ ? haproxy_mix(hash) : hash;
   }
@@ -47,12 +47,13 @@ class haproxy_table final : public foreign_table {
   /// configured order.
   std::optional<std::uint64_t> load_limit(ring_detail::node_number node, std::uint64_t total,
                                           std::uint32_t factor) const noexcept override {
-    LIFERING_CHECK(sum_ > 0);  // pick() asks only about nodes of positive weight.
-    const auto [own, before] = weights_[node - 1];
+    LIFERING_CHECK(weight_sum_ > 0);  // pick() asks only about nodes of positive weight.
+    const auto [weight, before] = weights_[node - 1];
     const std::uint64_t capacity = ((total + 1) * factor + 999) / 1000;
-    const std::uint64_t rest = capacity % sum_;
-    const std::uint64_t limit =
-        own * (capacity / sum_) + (before + own) * rest / sum_ - before * rest / sum_;
+    const std::uint64_t remainder = capacity % weight_sum_;
+    const std::uint64_t limit = weight * (capacity / weight_sum_) +
+                                (before + weight) * remainder / weight_sum_ -
+                                before * remainder / weight_sum_;
     return std::max<std::uint64_t>(limit, 1);
   }
 
@@ -62,14 +63,14 @@ class haproxy_table final : public foreign_table {
 
  private:
   struct server_weight {
-    std::uint64_t own;
+    std::uint64_t weight;
     std::uint64_t before;  ///< The sum over the servers that precede it in the configuration.
   };
 
   haproxy::hashes hash_;
   bool avalanche_;
-  std::uint64_t sum_ = 0;
-  std::vector<server_weight> weights_;  ///< In the order of names.
+  std::uint64_t weight_sum_ = 0;
+  std::vector<server_weight> weights_;  ///< Indexed by node number minus one.
 };
 
 /// Reads a server's id as its number. Returns nothing unless it is a number that HAProxy accepts.
@@ -81,26 +82,26 @@ std::optional<std::uint32_t> read_number(std::string_view text) {
 
 /// Returns each server's number. Numbers that are given in `ids` are reserved first, and the other
 /// servers then get free ones. If `ids` gives two servers the same number, both keep it here, and
-/// refuse() reports that.
+/// validate_nodes() reports that.
 std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<server>& servers) {
   const bool by_name = options.number == haproxy::numbers::name;
   std::vector<std::uint32_t> numbers(servers.size());
   std::set<std::uint32_t> taken;
-  std::vector<std::size_t> rest;
+  std::vector<std::size_t> unnumbered;
   for (std::size_t i = 0; i < servers.size(); ++i) {
     if (const auto given = servers[i].has_id ? read_number(servers[i].id) : std::nullopt) {
       numbers[i] = *given;
       taken.insert(*given);
     } else {
-      rest.push_back(i);
+      unnumbered.push_back(i);
     }
   }
   // If two names hash to the same number, the smaller name gets it, whatever the servers' order.
-  if (by_name) std::ranges::sort(rest, {}, [&](std::size_t i) { return servers[i].owner; });
+  if (by_name) std::ranges::sort(unnumbered, {}, [&](std::size_t i) { return servers[i].owner; });
   std::uint32_t next = 1;
-  for (const std::size_t i : rest) {
+  for (const std::size_t i : unnumbered) {
     if (by_name) {
-      next = 1 + crc32(servers[i].node->name) % distinct_numbers;
+      next = 1 + crc32(servers[i].node->name) % number_mask;
     }
     while (!taken.insert(next).second) {
       next = next < number_max ? next + 1 : 1;
@@ -116,18 +117,17 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   using system_rule::options;
   using system_rule::system_rule;
 
-  template <class Visitor>
-  static void describe(haproxy& o, Visitor& visit) {
-    visit.word("hash", o.hash);
-    visit.flag("avalanche", o.avalanche);
-    visit.word("key", o.key);
-    visit.word("number", o.number);
-    visit.number("unit", o.unit, 1U, 1000U);
-    visit.order(o.order);
-    visit.ids(o.ids);
+  static void describe(haproxy& options, auto& visit) {
+    visit.enumeration("hash", options.hash);
+    visit.flag("avalanche", options.avalanche);
+    visit.enumeration("key", options.key);
+    visit.enumeration("number", options.number);
+    visit.number("unit", options.unit, 1U, 1000U);
+    visit.order(options.order);
+    visit.ids(options.ids);
   }
 
-  std::optional<problem> refuse(node_span nodes) const override {
+  std::optional<problem> validate_nodes(node_span nodes) const override {
     const auto all = servers(nodes);
     for (const server& each : all) {
       if (uses_addresses() && !endpoint::parse(each.id)) {
@@ -142,25 +142,26 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
                                  std::to_string(number_max));
       }
     }
-    auto found = refuse_weights(name, nodes, options().unit, haproxy_weight_max);
-    return found ? found : refuse_equal(name, all, std::bind_front(&haproxy_rule::identity, this));
+    auto found = validate_weights(name, nodes, options().unit, haproxy_weight_max);
+    return found ? found
+                 : validate_distinct(name, all, std::bind_front(&haproxy_rule::identity, this));
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     if (options().key != haproxy::keys::id) return;
     const auto all = servers(nodes);
     const auto numbers = numbers_of(options(), all);
-    using folded_number = std::pair<std::uint32_t, std::string_view>;
-    std::vector<folded_number> folded;
+    using masked_number = std::pair<std::uint32_t, std::string_view>;
+    std::vector<masked_number> masked;
     for (std::size_t i = 0; i < all.size(); ++i) {
-      folded.emplace_back(numbers[i] & distinct_numbers, all[i].node->name);
+      masked.emplace_back(numbers[i] & number_mask, all[i].node->name);
     }
-    std::ranges::sort(folded);
-    const auto twice = std::ranges::adjacent_find(folded, {}, &folded_number::first);
-    if (twice == folded.end()) return;
-    found.push_back("haproxy: the numbers of " + base::quoted(twice->second) + " and " +
-                    base::quoted(std::next(twice)->second) +
-                    " are equal modulo 2^20, so that they share all points; use other ids");
+    std::ranges::sort(masked);
+    const auto duplicate = std::ranges::adjacent_find(masked, {}, &masked_number::first);
+    if (duplicate == masked.end()) return;
+    warnings.push_back("haproxy: the numbers of " + base::quoted(duplicate->second) + " and " +
+                       base::quoted(std::next(duplicate)->second) +
+                       " are equal modulo 2^20, so that they share all points; use other ids");
   }
 
   std::uint64_t count_points(node_span nodes) const override {
@@ -171,16 +172,15 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
                                              std::vector<point>& points) const override {
     const auto all = servers(nodes);
     const auto numbers = numbers_of(options(), all);
-    std::vector<point> own;
     for (std::size_t i = 0; i < all.size(); ++i) {
       if (const auto key = server_key(all[i], numbers[i])) {
         for (std::uint32_t j = 0; j < points_per_weight * all[i].weight; ++j) {
-          own.push_back({haproxy_mix(*key + j), all[i].owner});
+          points.push_back({haproxy_mix(*key + j), all[i].owner});
         }
       }
     }
-    ring_detail::sort_by_token(own);
-    append_nearest(own, points);
+    ring_detail::sort_by_hash(points);
+    points = with_midpoints(points);
     return std::make_unique<haproxy_table>(options(), all);
   }
 
@@ -196,8 +196,8 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return options().key == haproxy::keys::addr || options().key == haproxy::keys::addr_port;
   }
 
-  /// The text by which refuse() detects two servers that would have the same points. A server that
-  /// is numbered automatically can't collide, so it is represented by its unique name.
+  /// The text by which validate_nodes() detects two servers that would have the same points. A
+  /// server that is numbered automatically can't collide, so it is represented by its unique name.
   std::string identity(const server& each) const {
     if (uses_addresses()) {
       auto address = endpoint::parse(each.id).value_or(endpoint{});
@@ -215,7 +215,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
 
   /// The value from which a server's points are computed, as in HAProxy's
   /// chash_compute_server_key(). Returns nothing if `key` needs an address and the server's id is
-  /// none.
+  /// not one.
   std::optional<std::uint32_t> server_key(const server& each, std::uint32_t number) const {
     switch (options().key) {
       case haproxy::keys::id:
@@ -245,33 +245,33 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
 
   /// In HAProxy a key belongs to the nearest point, but in our ring to the first point at or after
   /// it. To get the same owners, we add a second point for each of HAProxy's, halfway to the next
-  /// one and with the same owner. If several points have the same token, the first of them owns the
-  /// tokens before it and the last owns those after it.
-  static void append_nearest(const std::vector<point>& own, std::vector<point>& points) {
-    const std::size_t old = points.size();
+  /// one and with the same owner. If several points have the same hash, the first of them owns the
+  /// hashes before it and the last owns those after it.
+  static std::vector<point> with_midpoints(const std::vector<point>& original) {
+    std::vector<point> points;
     bool wraps = false;
-    for (std::size_t first = 0, end = 0; first < own.size(); first = end) {
-      const std::uint32_t token = own[first].token;
-      while (end < own.size() && own[end].token == token) {
-        points.push_back(own[end++]);
+    for (std::size_t first = 0, end = 0; first < original.size(); first = end) {
+      const std::uint32_t hash = original[first].hash;
+      while (end < original.size() && original[end].hash == hash) {
+        points.push_back(original[end++]);
       }
-      const std::uint32_t next = own[end == own.size() ? 0 : end].token;
-      const std::uint32_t gap = next - token;  // 0 if all points share one token.
-      const std::uint32_t halfway = token + (gap == 0 ? 0x8000'0000U : gap / 2);
-      points.push_back({halfway, own[end - 1].owner});
-      wraps = halfway < token;
+      const std::uint32_t next = original[end == original.size() ? 0 : end].hash;
+      const std::uint32_t gap = next - hash;  // 0 if all points share one hash.
+      const std::uint32_t halfway = hash + (gap == 0 ? 0x8000'0000U : gap / 2);
+      points.push_back({halfway, original[end - 1].owner});
+      wraps = halfway < hash;
     }
-    if (wraps) {  // The last added point has wrapped around past token 0, so move it to the front.
-      std::rotate(points.begin() + static_cast<std::ptrdiff_t>(old), points.end() - 1,
-                  points.end());
+    if (wraps) {  // The last added point has wrapped around past hash 0, so move it to the front.
+      std::rotate(points.begin(), points.end() - 1, points.end());
     }
+    return points;
   }
 };
 
 }  // namespace
 
 placement_options haproxy::placement() const {
-  return placement_by(std::make_shared<const haproxy_rule>(*this));
+  return placement_from(std::make_shared<const haproxy_rule>(*this));
 }
 
 std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(

@@ -41,19 +41,18 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
   static constexpr std::string_view name = "kafka";
   using system_rule::system_rule;
 
-  template <class Visitor>
-  static void describe(kafka& o, Visitor& visit) {
-    visit.number("partitions", o.partitions, 1U, partitions_max);
-    visit.word("hash", o.hash);
-    visit.word("assign", o.assign);
+  static void describe(kafka& options, auto& visit) {
+    visit.number("partitions", options.partitions, 1U, partitions_max);
+    visit.enumeration("hash", options.hash);
+    visit.enumeration("assign", options.assign);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     const auto all = with_positive_weight(servers_of(nodes, {}, {}, 1));
     if (all.size() > options().partitions) {
-      found.push_back("kafka: " + std::to_string(all.size()) + " nodes share " +
-                      std::to_string(options().partitions) +
-                      " partitions, so that some get no key");
+      warnings.push_back("kafka: " + std::to_string(all.size()) + " nodes share " +
+                         std::to_string(options().partitions) +
+                         " partitions, so that some get no key");
     }
   }
 
@@ -65,21 +64,22 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
     const even_slots partitions{options().partitions};
     if (!all.empty()) {
       const auto count = static_cast<std::uint32_t>(all.size());
-      const std::uint32_t each = options().partitions / count;
+      const std::uint32_t per_node = options().partitions / count;
       // The number of nodes that get one partition more than the others.
-      const std::uint32_t longer = options().partitions % count;
+      const std::uint32_t nodes_with_extra = options().partitions % count;
       partitions.append(points, [&](std::uint32_t partition) {
         std::uint32_t node = partition % count;
         if (options().assign == kafka::assignments::range) {
-          const std::uint32_t in_longer = longer * (each + 1);
-          node = partition < in_longer ? partition / (each + 1)
-                                       : longer + (partition - in_longer) / each;
+          const std::uint32_t first_without_extra = nodes_with_extra * (per_node + 1);
+          node = partition < first_without_extra
+                     ? partition / (per_node + 1)
+                     : nodes_with_extra + (partition - first_without_extra) / per_node;
         }
         return all[node].owner;
       });
     }
-    return table_of([partitions, given = options()](std::string_view key) {
-      return partitions.token(partition_of(given, key));
+    return make_table([partitions, given = options()](std::string_view key) {
+      return partitions.first_hash(partition_of(given, key));
     });
   }
 
@@ -91,7 +91,7 @@ class kafka_rule final : public system_rule<kafka_rule, kafka> {
 }  // namespace
 
 placement_options kafka::placement() const {
-  return placement_by(std::make_shared<const kafka_rule>(*this));
+  return placement_from(std::make_shared<const kafka_rule>(*this));
 }
 
 }  // namespace lifering::compat

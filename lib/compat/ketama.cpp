@@ -25,23 +25,23 @@ constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer
 /// exactly the clients' results, we compute in single precision as they do, and add the same 1e-10
 /// before rounding down. Each operation is a statement of its own, so that its result is rounded to
 /// float.
-std::uint32_t labels_of(std::uint32_t weight, std::uint64_t weights, std::size_t servers,
-                        bool twemproxy) {
+std::uint32_t label_count(std::uint32_t weight, std::uint64_t weights, std::size_t servers,
+                          bool twemproxy) {
   const float part = static_cast<float>(weight) / static_cast<float>(weights);
   const float points = part * 160.0F;
   const float labels = points / 4.0F;
   const float exact = labels * static_cast<float>(servers);
-  const float lifted =
+  const float nudged =
       twemproxy ? static_cast<float>(static_cast<double>(exact) + 1e-10) : exact + 1e-10F;
-  return static_cast<std::uint32_t>(lifted);  // floor(), as the value isn't negative.
+  return static_cast<std::uint32_t>(nudged);  // floor(), as the value isn't negative.
 }
 
 /// The text that identifies a server in its labels. Label number i is this text followed by "-i".
-std::string label_of(const ketama& options, const server& each) {
+std::string label_prefix(const ketama& options, const server& each) {
   std::string_view host = each.id;
   std::string_view port = "11211";
   if (host.starts_with('/')) {
-    port = "0";  // The path of a Unix domain socket.
+    port = "0";  // The id is the path of a Unix domain socket.
   } else if (const std::size_t colon = host.rfind(':'); colon != host.npos) {
     port = host.substr(colon + 1);
     host = host.substr(0, colon);
@@ -89,23 +89,22 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     return options;
   }
 
-  template <class Visitor>
-  static void describe(ketama& o, Visitor& visit) {
-    visit.word("client", o.client);
-    visit.flag("weighted", o.weighted);
-    visit.word("distribution", o.distribution);
-    visit.word("hash", o.hash);
-    visit.word("ring_hash", o.ring_hash);
-    visit.flag("allow_crc", o.allow_crc);
-    visit.flag("spy", o.spy);
-    visit.text("hash_tag", o.hash_tag);
-    visit.number("unit", o.unit, 1U, 1000U);
-    visit.order(o.order);
-    visit.ids(o.ids);
+  static void describe(ketama& options, auto& visit) {
+    visit.enumeration("client", options.client);
+    visit.flag("weighted", options.weighted);
+    visit.enumeration("distribution", options.distribution);
+    visit.enumeration("hash", options.hash);
+    visit.enumeration("ring_hash", options.ring_hash);
+    visit.flag("allow_crc", options.allow_crc);
+    visit.flag("spy", options.spy);
+    visit.text("hash_tag", options.hash_tag);
+    visit.number("unit", options.unit, 1U, 1000U);
+    visit.order(options.order);
+    visit.ids(options.ids);
   }
 
-  std::optional<problem> refuse(node_span nodes) const override {
-    const auto label = std::bind_front(label_of, options());
+  std::optional<problem> validate_nodes(node_span nodes) const override {
+    const auto label = std::bind_front(label_prefix, options());
     for (const server& each : servers(nodes)) {
       if (is_twemproxy() && label(each).size() + sizeof "-99999" > twemproxy_label_max) {
         return invalid_placement("ketama: " + base::quoted(label(each)) +
@@ -113,21 +112,22 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
                                  std::to_string(twemproxy_label_max - sizeof "-99999") + " bytes");
       }
     }
-    auto found = refuse_weights(name, nodes, options().unit, ketama_weight_max);
-    if (!found) found = refuse_points(name, count_points(nodes));
-    return found ? found : refuse_equal(name, servers(nodes), label);
+    auto found = validate_weights(name, nodes, options().unit, ketama_weight_max);
+    if (!found) found = validate_point_count(name, count_points(nodes));
+    return found ? found : validate_distinct(name, servers(nodes), label);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     if (!options().weighted || is_modula()) {
       return;
     }
     const auto all = servers(nodes);
     for (const server& each : all) {
-      if (labels_of(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {
-        found.push_back("ketama: the weight of " + base::quoted(each.node->name) + ", " +
-                        std::to_string(each.weight) + " of " + std::to_string(total_weight(all)) +
-                        ", rounds to no point, so it gets no key; raise it");
+      if (label_count(each.weight, total_weight(all), all.size(), is_twemproxy()) == 0) {
+        warnings.push_back("ketama: the weight of " + base::quoted(each.node->name) + ", " +
+                           std::to_string(each.weight) + " of " +
+                           std::to_string(total_weight(all)) +
+                           ", rounds to no point, so it gets no key; raise it");
       }
     }
   }
@@ -137,6 +137,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     if (is_modula()) {
       return is_twemproxy() ? total_weight(all) : all.size();
     }
+    // The weighted form has 160 points for each server on average, plus a margin for rounding.
     return all.size() * std::uint64_t{options().weighted ? 164 : unweighted_labels};
   }
 
@@ -148,30 +149,37 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     }
     const std::uint64_t weights = total_weight(all);
     for (const server& each : all) {
-      const std::uint32_t labels = options().weighted
-                                       ? labels_of(each.weight, weights, all.size(), is_twemproxy())
-                                       : unweighted_labels;
-      const std::string label = label_of(options(), each) + '-';
+      const std::uint32_t labels =
+          options().weighted ? label_count(each.weight, weights, all.size(), is_twemproxy())
+                             : unweighted_labels;
+      const std::string prefix = label_prefix(options(), each) + '-';
       for (std::uint32_t i = 0; i < labels; ++i) {
-        append_label(label + std::to_string(i), each.owner, points);
+        const std::string label = prefix + std::to_string(i);
+        if (options().weighted) {
+          for (const std::uint32_t word : md5_words(label)) {
+            points.push_back({word, each.owner});
+          }
+        } else {
+          points.push_back({memcached_hash(options().ring_hash, label), each.owner});
+        }
       }
     }
-    ring_detail::sort_by_token(points);
-    return table_of([given = options()](auto key) { return key_hash_of(given, key); });
+    ring_detail::sort_by_hash(points);
+    return make_table([given = options()](auto key) { return key_hash_of(given, key); });
   }
 
  private:
   std::optional<problem> check() const override {
-    const ketama& o = options();
-    if (o.hash_tag.size() != 0 && o.hash_tag.size() != 2) {
-      return invalid_placement("ketama: hash_tag has " + std::to_string(o.hash_tag.size()) +
+    const ketama& given = options();
+    if (given.hash_tag.size() != 0 && given.hash_tag.size() != 2) {
+      return invalid_placement("ketama: hash_tag has " + std::to_string(given.hash_tag.size()) +
                                " bytes; use two, such as {}, or none");
     }
-    if (is_twemproxy() && (!o.weighted || o.spy || !o.order.empty())) {
+    if (is_twemproxy() && (!given.weighted || given.spy || !given.order.empty())) {
       return invalid_placement(
           "ketama: weighted=off, spy and order are libmemcached's; twemproxy has none of them");
     }
-    if (o.hash == hashes::crc && o.weighted && !is_modula() && !o.allow_crc) {
+    if (given.hash == hashes::crc && given.weighted && !is_modula() && !given.allow_crc) {
       return invalid_placement(
           "ketama: hash is crc, fifteen bits of CRC-32, with which every key goes to one server; "
           "use crc32a, or allow_crc=on to reproduce it");
@@ -189,22 +197,11 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
         with_positive_weight(servers_of(nodes, options().order, options().ids, options().unit));
     if (is_twemproxy()) {
       std::ranges::stable_sort(all, {}, [this](const server& each) {
-        const std::string label = label_of(options(), each);
+        const std::string label = label_prefix(options(), each);
         return std::pair(label.size(), label);
       });
     }
     return all;
-  }
-
-  void append_label(const std::string& label, std::uint32_t slot,
-                    std::vector<point>& points) const {
-    if (!options().weighted) {
-      points.push_back({memcached_hash(options().ring_hash, label), slot});
-      return;
-    }
-    for (const std::uint32_t word : md5_words(label)) {
-      points.push_back({word, slot});
-    }
   }
 
   std::unique_ptr<const foreign_table> build_modula(const std::vector<server>& all,
@@ -217,8 +214,8 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     if (!owners.empty()) {
       slots.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
     }
-    return table_of([slots, given = options()](std::string_view key) {
-      return slots.token(key_hash_of(given, key) % slots.count());
+    return make_table([slots, given = options()](std::string_view key) {
+      return slots.first_hash(key_hash_of(given, key) % slots.count());
     });
   }
 };
@@ -226,7 +223,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
 }  // namespace
 
 placement_options ketama::placement() const {
-  return placement_by(std::make_shared<const ketama_rule>(*this));
+  return placement_from(std::make_shared<const ketama_rule>(*this));
 }
 
 }  // namespace lifering::compat

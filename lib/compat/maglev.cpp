@@ -11,7 +11,7 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::uint32_t size_max = 5'000'011;
+constexpr std::uint32_t table_size_max = 5'000'011;
 
 std::uint32_t maglev_slot(std::string_view key, std::uint32_t size) noexcept {
   return static_cast<std::uint32_t>(xxhash64(key, 0) % size);
@@ -26,14 +26,12 @@ bool is_prime(std::uint32_t number) {
   return number >= 2;
 }
 
-/// A server's state while the table is filled. It tries the slots `offset`, `offset + skip`, and so
-/// on, modulo the table's size; `next` counts those tried. `target` decides in which round it may
-/// claim its next slot.
-struct turn {
-  std::uint64_t offset;
+/// A server's state while the table is filled. It tries the slots `slot`, `slot + skip`, and so on,
+/// modulo the table's size. `target` decides in which round it may take its next slot.
+struct fill_state {
+  std::uint64_t slot;
   std::uint64_t skip;
   double target = 0;
-  std::uint64_t next = 0;
 };
 
 class maglev_rule final : public system_rule<maglev_rule, maglev> {
@@ -41,23 +39,22 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
   static constexpr std::string_view name = "maglev";
   using system_rule::system_rule;
 
-  template <class Visitor>
-  static void describe(maglev& o, Visitor& visit) {
-    visit.number("size", o.size, 2U, size_max);
-    visit.number("unit", o.unit, 1U, 1000U);
-    visit.ids(o.ids);
+  static void describe(maglev& options, auto& visit) {
+    visit.number("size", options.size, 2U, table_size_max);
+    visit.number("unit", options.unit, 1U, 1000U);
+    visit.ids(options.ids);
   }
 
-  std::optional<problem> refuse(node_span nodes) const override {
-    return refuse_servers(name, nodes, servers(nodes), options().unit);
+  std::optional<problem> validate_nodes(node_span nodes) const override {
+    return validate_envoy_servers(name, nodes, servers(nodes), options().unit);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     const auto all = servers(nodes);
     if (all.size() > options().size) {
-      found.push_back("maglev: " + std::to_string(all.size()) + " servers have " +
-                      std::to_string(options().size) +
-                      " slots, so that some get no key; use a hundred times the servers");
+      warnings.push_back("maglev: " + std::to_string(all.size()) + " servers have " +
+                         std::to_string(options().size) +
+                         " slots, so that some get no key; use a hundred times the servers");
     }
   }
 
@@ -71,7 +68,8 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
       const auto owners = fill(all);
       table.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
     }
-    return table_of([table](auto key) { return table.token(maglev_slot(key, table.count())); });
+    return make_table(
+        [table](auto key) { return table.first_hash(maglev_slot(key, table.count())); });
   }
 
   std::optional<std::uint32_t> slot(std::string_view key) const override {
@@ -94,32 +92,31 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
     return all;
   }
 
-  /// Returns the owner of each slot. In every round, the servers take turns to claim their next
+  /// Returns the owner of each slot. In every round, the servers take turns to fill their next
   /// free slot. Lighter servers sit out some rounds: one with half the greatest weight takes part
   /// in every other round.
   std::vector<std::uint32_t> fill(const std::vector<server>& all) const {
     const std::uint64_t size = options().size;
-    std::vector<turn> turns;
+    std::vector<fill_state> states;
     for (const server& each : all) {
-      turns.push_back({xxhash64(each.id, 0) % size, xxhash64(each.id, 1) % (size - 1) + 1});
+      states.push_back({xxhash64(each.id, 0) % size, xxhash64(each.id, 1) % (size - 1) + 1});
     }
-    const auto weights = normalise(all);
+    const auto fractions = weight_fractions(all);
+    const double greatest = std::ranges::max(fractions);
     std::vector<std::uint32_t> owners(size);
     std::uint64_t filled = 0;
     for (std::uint64_t round = 1; filled < size; ++round) {
       for (std::size_t i = 0; i < all.size() && filled < size; ++i) {
-        turn& own = turns[i];
-        const double due = static_cast<double>(round) * weights.parts[i];
-        if (due < own.target) {
+        fill_state& state = states[i];
+        const double due = static_cast<double>(round) * fractions[i];
+        if (due < state.target) {
           continue;
         }
-        own.target += weights.greatest;
-        const auto looked_at = [&] { return (own.offset + own.skip * own.next++) % size; };
-        std::uint64_t slot = looked_at();
-        while (owners[slot] != 0) {
-          slot = looked_at();
+        state.target += greatest;
+        while (owners[state.slot] != ring_detail::no_node) {
+          state.slot = (state.slot + state.skip) % size;
         }
-        owners[slot] = all[i].owner;
+        owners[state.slot] = all[i].owner;
         ++filled;
       }
     }
@@ -130,7 +127,7 @@ class maglev_rule final : public system_rule<maglev_rule, maglev> {
 }  // namespace
 
 placement_options maglev::placement() const {
-  return placement_by(std::make_shared<const maglev_rule>(*this));
+  return placement_from(std::make_shared<const maglev_rule>(*this));
 }
 
 }  // namespace lifering::compat

@@ -37,40 +37,40 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
   static constexpr std::string_view name = "nginx";
   using system_rule::system_rule;
 
-  template <class Visitor>
-  static void describe(nginx& o, Visitor& visit) {
-    visit.word("method", o.method);
-    visit.number("points", o.points, 1U, 65536U);
-    visit.number("unit", o.unit, 1U, 1000U);
-    visit.order(o.order);
-    visit.ids(o.ids);
+  static void describe(nginx& options, auto& visit) {
+    visit.enumeration("method", options.method);
+    visit.number("points", options.points, 1U, 65536U);
+    visit.number("unit", options.unit, 1U, 1000U);
+    visit.order(options.order);
+    visit.ids(options.ids);
   }
 
-  std::optional<problem> refuse(node_span nodes) const override {
+  std::optional<problem> validate_nodes(node_span nodes) const override {
     const auto shown_name = [](const server& each) {
       std::string text = hashed_name(each.id);
       std::replace(text.begin(), text.end(), '\0', ':');
       return text;
     };
-    // nginx accepts only whole weights. Another number of points than nginx's means that the Perl
-    // client is imitated, which also accepts fractions.
-    const bool whole = options().points == nginx{}.points;
-    auto found = refuse_points(name, count_points(nodes));
-    if (!found && whole) found = refuse_weights(name, nodes, options().unit, nginx_weight_max);
-    return found ? found : refuse_equal(name, servers(nodes), shown_name);
+    // nginx accepts only whole weights. If `points` differs from nginx's 160, we are imitating the
+    // Perl client, which also accepts fractions.
+    const bool needs_whole_weights = options().points == nginx{}.points;
+    auto found = validate_point_count(name, count_points(nodes));
+    if (!found && needs_whole_weights)
+      found = validate_weights(name, nodes, options().unit, nginx_weight_max);
+    return found ? found : validate_distinct(name, servers(nodes), shown_name);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
-    auto idle = with_positive_weight(servers(nodes));
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
+    auto keyless = with_positive_weight(servers(nodes));
     if (options().method == nginx::methods::consistent) {
-      std::erase_if(idle, [this](const server& each) { return points_of(*each.node) > 0; });
-      return warn_of_idle(name, idle, "the weight rounds to no point", found);
+      std::erase_if(keyless, [this](const server& each) { return points_of(*each.node) > 0; });
+      return warn_of_keyless_servers(name, keyless, "the weight rounds to no point", warnings);
     }
     std::uint64_t sum = 0;  // The sum of the weights of the preceding servers.
-    std::erase_if(idle, [&sum](const server& each) {
+    std::erase_if(keyless, [&sum](const server& each) {
       return std::exchange(sum, sum + each.weight) < modulo_slots;
     });
-    warn_of_idle(name, idle, "of 32768 values of the hash none is left", found);
+    warn_of_keyless_servers(name, keyless, "of 32768 values of the hash none is left", warnings);
   }
 
   std::uint64_t count_points(node_span nodes) const override {
@@ -88,24 +88,24 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
                                              std::vector<point>& points) const override {
     if (options().method == nginx::methods::modulo) {
       append_modulo(nodes, points);
-      // nginx uses only 15 bits of the CRC-32, which we shift to the top of the token.
-      return table_of([](std::string_view key) { return (crc32(key) >> 16 & 0x7fff) << 17; });
+      // nginx uses only 15 bits of the CRC-32, which we shift to the top of our 32-bit hash.
+      return make_table([](std::string_view key) { return (crc32(key) >> 16 & 0x7fff) << 17; });
     }
     for (const server& each : servers(nodes)) {
-      const std::uint32_t base = crc32(hashed_name(each.id));
+      const std::uint32_t name_crc = crc32(hashed_name(each.id));
       std::uint32_t previous = 0;
       for (std::uint64_t left = points_of(*each.node); left > 0; --left) {
         const char bytes[] = {static_cast<char>(previous), static_cast<char>(previous >> 8),
                               static_cast<char>(previous >> 16), static_cast<char>(previous >> 24)};
-        previous = crc32_append(base, {bytes, sizeof bytes});
+        previous = crc32_append(name_crc, {bytes, sizeof bytes});
         points.push_back({previous, each.owner});
       }
     }
-    ring_detail::sort_by_token(points);
+    ring_detail::sort_by_hash(points);
     points.erase(std::unique(points.begin(), points.end(),
-                             [](const point& a, const point& b) { return a.token == b.token; }),
+                             [](const point& a, const point& b) { return a.hash == b.hash; }),
                  points.end());
-    return table_of([](std::string_view key) { return crc32(key); });
+    return make_table([](std::string_view key) { return crc32(key); });
   }
 
  private:
@@ -122,15 +122,15 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
   void append_modulo(node_span nodes, std::vector<point>& points) const {
     const auto all = with_positive_weight(servers(nodes));
     // For each server, the sum of its weight and of the weights of all servers before it.
-    std::vector<std::uint64_t> ends;
+    std::vector<std::uint64_t> weight_sums;
     std::uint64_t sum = 0;
     for (const server& each : all) {
-      ends.push_back(sum += each.weight);
+      weight_sums.push_back(sum += each.weight);
     }
     if (sum > 0) {
       even_slots{modulo_slots}.append(points, [&](std::uint32_t slot) {
-        const auto at = std::upper_bound(ends.begin(), ends.end(), slot % sum);
-        return all[static_cast<std::size_t>(at - ends.begin())].owner;
+        const auto at = std::upper_bound(weight_sums.begin(), weight_sums.end(), slot % sum);
+        return all[static_cast<std::size_t>(at - weight_sums.begin())].owner;
       });
     }
   }
@@ -139,7 +139,7 @@ class nginx_rule final : public system_rule<nginx_rule, nginx> {
 }  // namespace
 
 placement_options nginx::placement() const {
-  return placement_by(std::make_shared<const nginx_rule>(*this));
+  return placement_from(std::make_shared<const nginx_rule>(*this));
 }
 
 }  // namespace lifering::compat

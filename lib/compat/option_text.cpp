@@ -7,25 +7,15 @@ namespace lifering::compat {
 
 namespace {
 
-/// Also escapes the blank, the backslash, and the characters that separate the parts of a
-/// placement.
-std::string escape(std::string_view bytes) {
-  return base::escaped(bytes, " \\,;@");
-}
-
+/// The inverse of escape(). Returns nothing if a backslash doesn't begin \xHH.
 std::optional<std::string> unescape(std::string_view text) {
-  std::string bytes;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    if (text[i] != '\\') {
-      bytes += text[i];
-      continue;
-    }
+  std::string bytes{text};
+  for (auto at = bytes.find('\\'); at != bytes.npos; at = bytes.find('\\', at + 1)) {
+    if (at + 4 > bytes.size() || bytes[at + 1] != 'x') return std::nullopt;
     unsigned value = 0;
-    if (i + 3 >= text.size() || text[i + 1] != 'x') return std::nullopt;
-    const char* const digits = &text[i + 2];
+    const char* const digits = &bytes[at + 2];
     if (std::from_chars(digits, digits + 2, value, 16).ptr != digits + 2) return std::nullopt;
-    bytes += static_cast<char>(value);
-    i += 3;
+    bytes.replace(at, 4, 1, static_cast<char>(value));
   }
   return bytes;
 }
@@ -48,15 +38,6 @@ std::optional<std::pair<std::string, std::string>> split_pair(std::string_view t
   auto second = unescape(text.substr(at + 1));
   if (!first || !second) return std::nullopt;
   return std::pair{*std::move(first), *std::move(second)};
-}
-
-template <class List, class Write>
-std::string join(const List& list, Write write) {
-  std::string text;
-  for (const auto& item : list) {
-    text += (text.empty() ? "" : ";") + write(item);
-  }
-  return text;
 }
 
 }  // namespace
@@ -82,7 +63,7 @@ option_reader::option_reader(std::string_view text) : system_(text.substr(0, tex
 }
 
 std::optional<std::string_view> option_reader::take(std::string_view name) {
-  known_ += (known_.empty() ? "" : ", ") + std::string(name);
+  known_options_ += (known_options_.empty() ? "" : ", ") + std::string(name);
   const auto has_name = [name](const auto& option) { return option.first == name; };
   const auto found = std::find_if(unread_.begin(), unread_.end(), has_name);
   if (found == unread_.end()) return std::nullopt;
@@ -93,7 +74,12 @@ std::optional<std::string_view> option_reader::take(std::string_view name) {
   return value;
 }
 
-void option_reader::refuse(std::string_view name, std::string_view value,
+std::vector<std::string_view> option_reader::take_list(std::string_view name) {
+  const auto value = take(name);
+  return value ? split(*value, ';') : std::vector<std::string_view>{};
+}
+
+void option_reader::reject(std::string_view name, std::string_view value,
                            const std::string& advice) const {
   throw_if(invalid_placement(system_ + ": " + std::string{name} + " is \"" + std::string{value} +
                              "\"; " + advice));
@@ -101,14 +87,14 @@ void option_reader::refuse(std::string_view name, std::string_view value,
 
 std::string option_reader::unescaped(std::string_view name, std::string_view value) const {
   const auto bytes = unescape(value);
-  if (!bytes) refuse(name, value, "a backslash begins \\xHH");
+  if (!bytes) reject(name, value, "a backslash begins \\xHH");
   return bytes.value();
 }
 
 void option_reader::flag(std::string_view name, bool& to) {
   if (const auto value = take(name)) {
     to = *value == "on";
-    if (!to && *value != "off") refuse(name, *value, "use on or off");
+    if (!to && *value != "off") reject(name, *value, "use on or off");
   }
 }
 
@@ -117,83 +103,58 @@ void option_reader::text(std::string_view name, std::string& to) {
 }
 
 void option_reader::order(std::vector<std::string>& to) {
-  if (const auto value = take("order")) {
-    for (const std::string_view part : split(*value, ';')) {
-      to.push_back(unescaped("order", part));
-    }
+  for (const std::string_view item : take_list("order")) {
+    to.push_back(unescaped("order", item));
   }
 }
 
 void option_reader::ids(std::vector<server_id>& to) {
-  if (const auto value = take("ids")) {
-    for (const std::string_view part : split(*value, ';')) {
-      const auto both = split_pair(part);
-      if (!both) refuse("ids", part, "write NAME@ID, with semicolons between");
-      to.push_back({both.value().first, both.value().second});
-    }
+  for (const std::string_view item : take_list("ids")) {
+    const auto name_and_id = split_pair(item);
+    if (!name_and_id) reject("ids", item, "write NAME@ID, with semicolons between");
+    to.push_back({name_and_id.value().first, name_and_id.value().second});
   }
 }
 
 void option_reader::ranges(std::vector<redis_slots::range>& to) {
-  if (const auto value = take("ranges")) {
-    for (const std::string_view part : split(*value, ';')) {
-      const auto [slots, node] = split_pair(part).value_or(std::pair{"", ""});
-      const auto ends = split(slots, '-');  // A single slot is both the first and the last.
-      redis_slots::range range{0, 0, node};
-      if (ends.size() > 2 || !base::parse_number(ends.front(), range.first) ||
-          !base::parse_number(ends.back(), range.last)) {
-        refuse("ranges", part, "write FIRST-LAST@NAME, with semicolons between");
-      }
-      to.push_back(std::move(range));
+  for (const std::string_view item : take_list("ranges")) {
+    const auto [slots, node] = split_pair(item).value_or(std::pair{"", ""});
+    const auto ends = split(slots, '-');  // A single slot is both the first and the last.
+    redis_slots::range range{0, 0, node};
+    if (ends.size() > 2 || !base::parse_number(ends.front(), range.first) ||
+        !base::parse_number(ends.back(), range.last)) {
+      reject("ranges", item, "write FIRST-LAST@NAME, with semicolons between");
     }
+    to.push_back(std::move(range));
   }
 }
 
 void option_reader::finish() const {
   if (unread_.empty()) return;
   throw_if(invalid_placement(system_ + " has no option \"" + std::string{unread_.front().first} +
-                             "\"; it has " + known_));
+                             "\"; it has " + known_options_));
 }
 
 void option_writer::write(std::string_view name, std::string value) {
   entries_.push_back(std::string{name} + '=' + std::move(value));
 }
 
-void option_writer::text(std::string_view name, const std::string& from) {
-  write(name, escape(from));
-}
-
-void option_writer::order(const std::vector<std::string>& from) {
-  if (!from.empty()) {
-    write("order", join(from, escape));
-  }
-}
-
-void option_writer::ids(const std::vector<server_id>& from) {
-  if (!from.empty()) write("ids", join(from, [](const auto& each) { return to_string(each); }));
-}
-
-void option_writer::ranges(const std::vector<redis_slots::range>& from) {
-  if (!from.empty()) write("ranges", join(from, [](const auto& each) { return to_string(each); }));
-}
-
 std::string option_writer::joined(std::string_view name, const option_writer& defaults) const {
   std::string text{name};
   char separator = ':';
   for (const std::string& entry : entries_) {
-    const auto& others = defaults.entries_;
-    if (std::find(others.begin(), others.end(), entry) == others.end()) {
+    if (std::ranges::count(defaults.entries_, entry) == 0) {
       text += std::exchange(separator, ',') + entry;
     }
   }
   return text;
 }
 
-void option_checker::complain(std::string_view name, std::string_view value,
-                              const std::string& rule) {
-  if (!wrong) {
-    wrong = invalid_placement(std::string{system_} + ": " + std::string{name} + " is " +
-                              std::string{value} + "; " + rule);
+void option_checker::report(std::string_view name, std::string_view value,
+                            const std::string& rule) {
+  if (!first_problem) {
+    first_problem = invalid_placement(std::string{system_} + ": " + std::string{name} + " is " +
+                                      std::string{value} + "; " + rule);
   }
 }
 
@@ -201,26 +162,27 @@ void option_checker::order(const std::vector<std::string>& value) {
   std::vector<std::string> sorted = value;
   std::ranges::sort(sorted);
   if (const auto twice = std::ranges::adjacent_find(sorted); twice != sorted.end()) {
-    complain("order", "a list with " + base::quoted(*twice) + " twice", "name each server once");
+    report("order", "a list with " + base::quoted(*twice) + " twice", "name each server once");
   }
 }
 
-void option_checker::ids(const std::vector<server_id>& value) {  // They are sorted by name.
+void option_checker::ids(const std::vector<server_id>& value) {
+  // The ids are sorted by name, so equal names are adjacent.
   if (const auto bad = std::ranges::find(value, "", &server_id::id); bad != value.end()) {
-    complain("ids", "a list with an empty id for " + base::quoted(bad->name), "ids aren't empty");
+    report("ids", "a list with an empty id for " + base::quoted(bad->name), "ids aren't empty");
   }
   if (std::ranges::adjacent_find(value, {}, &server_id::name) != value.end()) {
-    complain("ids", "a list with a name twice", "give each server one id");
+    report("ids", "a list with a name twice", "give each server one id");
   }
 }
 
 void option_checker::ranges(const std::vector<redis_slots::range>& value) {
   std::uint32_t next = 0;
-  for (const redis_slots::range& each : value) {  // They are sorted by their first slot.
+  for (const redis_slots::range& each : value) {  // The ranges are sorted by first slot.
     if (each.first < next || each.last < each.first || each.last >= redis_slots::count) {
-      complain("ranges",
-               "a list with " + std::to_string(each.first) + '-' + std::to_string(each.last),
-               "ranges are within 0-16383 and don't overlap");
+      report("ranges",
+             "a list with " + std::to_string(each.first) + '-' + std::to_string(each.last),
+             "ranges are within 0-16383 and don't overlap");
     }
     next = each.last + 1;
   }

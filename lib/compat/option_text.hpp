@@ -23,6 +23,12 @@ namespace lifering::compat {
 
 using ring_detail::invalid_placement;
 
+/// Writes as \xHH all unprintable bytes, the blank, the backslash, and the characters that separate
+/// the parts of a placement's text.
+inline std::string escape(std::string_view bytes) {
+  return base::escaped(bytes, " \\,;@");
+}
+
 /// The valid values of an enum, for an error message: "use a, b or c".
 template <class Enum>
 std::string choices_of(Enum value) {
@@ -43,18 +49,18 @@ class option_reader {
   explicit option_reader(std::string_view text);
 
   template <class Enum>
-  void word(std::string_view name, Enum& to) {
+  void enumeration(std::string_view name, Enum& to) {
     if (const auto value = take(name)) {
       const auto names = names_of(to);
       const auto found = std::find(names.begin(), names.end(), *value);
-      if (found == names.end()) refuse(name, *value, choices_of(to));
+      if (found == names.end()) reject(name, *value, choices_of(to));
       to = static_cast<Enum>(found - names.begin());
     }
   }
   template <class Number>
   void number(std::string_view name, Number& to, Number /*min*/, Number /*max*/) {
     const auto value = take(name);
-    if (value && !base::parse_number(*value, to)) refuse(name, *value, "it must be a whole number");
+    if (value && !base::parse_number(*value, to)) reject(name, *value, "it must be a whole number");
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);
@@ -68,53 +74,65 @@ class option_reader {
  private:
   /// Removes the option of that name from `unread_`, and returns its value.
   std::optional<std::string_view> take(std::string_view name);
+  /// Like take(), but splits the value at its semicolons. The result is empty without that option.
+  std::vector<std::string_view> take_list(std::string_view name);
   std::string unescaped(std::string_view name, std::string_view value) const;
-  void refuse(std::string_view name, std::string_view value, const std::string& advice) const;
+  void reject(std::string_view name, std::string_view value, const std::string& advice) const;
 
   std::string system_;
-  std::vector<std::pair<std::string_view, std::string_view>> unread_;  ///< Names and values.
-  std::string known_;  ///< The names of the options asked for so far, for an error message.
+  std::vector<std::pair<std::string_view, std::string_view>> unread_;  ///< Pairs of name and value.
+  std::string known_options_;  ///< The names of the options asked for so far, for an error message.
 };
 
 /// The visitor that writes options as "option=value".
 class option_writer {
  public:
-  void word(std::string_view name, auto from) { write(name, to_string(from)); }
+  void enumeration(std::string_view name, auto from) { write(name, to_string(from)); }
   template <class Number>
   void number(std::string_view name, Number from, Number /*min*/, Number /*max*/) {
     write(name, std::to_string(from));
   }
   void flag(std::string_view name, bool from) { write(name, from ? "on" : "off"); }
-  void text(std::string_view name, const std::string& from);
-  void order(const std::vector<std::string>& from);
-  void ids(const std::vector<server_id>& from);
-  void ranges(const std::vector<redis_slots::range>& from);
+  void text(std::string_view name, const std::string& from) { write(name, escape(from)); }
+  void order(const std::vector<std::string>& from) { write_list("order", from); }
+  void ids(const std::vector<server_id>& from) { write_list("ids", from); }
+  void ranges(const std::vector<redis_slots::range>& from) { write_list("ranges", from); }
 
-  /// The name, followed by the options that differ from the defaults.
+  /// The placement's text: the system's name, followed by the options that differ from the
+  /// defaults.
   std::string joined(std::string_view name, const option_writer& defaults) const;
 
  private:
+  static std::string text_of(const std::string& name) { return escape(name); }
+  static std::string text_of(const auto& item) { return to_string(item); }
+
   void write(std::string_view name, std::string value);
+  void write_list(std::string_view name, const auto& items) {
+    std::string text;
+    for (const auto& item : items)
+      text += (text.empty() ? "" : ";") + text_of(item);
+    if (!items.empty()) write(name, text);
+  }
 
   std::vector<std::string> entries_;
 };
 
 /// The visitor that checks that each value is within its range. The first problem is kept in
-/// `wrong`.
+/// `first_problem`.
 class option_checker {
  public:
   explicit option_checker(std::string_view name) : system_(name) {}
 
-  void word(std::string_view name, auto value) {
+  void enumeration(std::string_view name, auto value) {
     if (static_cast<std::size_t>(value) >= names_of(value).size()) {
-      complain(name, to_string(value), choices_of(value));
+      report(name, to_string(value), choices_of(value));
     }
   }
   template <class Number>
   void number(std::string_view name, Number value, Number min, Number max) {
     if (value < min || value > max) {
-      complain(name, std::to_string(value),
-               "use " + std::to_string(min) + " to " + std::to_string(max));
+      report(name, std::to_string(value),
+             "use " + std::to_string(min) + " to " + std::to_string(max));
     }
   }
   void flag(std::string_view /*name*/, bool /*value*/) {}
@@ -123,10 +141,10 @@ class option_checker {
   void ids(const std::vector<server_id>& value);
   void ranges(const std::vector<redis_slots::range>& value);
 
-  std::optional<problem> wrong;
+  std::optional<problem> first_problem;
 
  private:
-  void complain(std::string_view name, std::string_view value, const std::string& rule);
+  void report(std::string_view name, std::string_view value, const std::string& rule);
 
   std::string_view system_;
 };

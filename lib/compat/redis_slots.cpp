@@ -29,33 +29,33 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
     return options;
   }
 
-  template <class Visitor>
-  static void describe(redis_slots& o, Visitor& visit) {
-    visit.flag("tags", o.tags);
-    visit.ranges(o.ranges);
-    visit.order(o.order);
+  static void describe(redis_slots& options, auto& visit) {
+    visit.flag("tags", options.tags);
+    visit.ranges(options.ranges);
+    visit.order(options.order);
   }
 
-  void warn(node_span nodes, std::vector<std::string>& found) const override {
-    const auto owners = owners_of(nodes);
-    const auto unowned = std::count(owners.begin(), owners.end(), 0U);
+  void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
+    const auto owners = slot_owners(nodes);
+    const auto unowned = std::ranges::count(owners, ring_detail::no_node);
     if (unowned != 0) {
-      found.push_back("redis_slots: " + std::to_string(unowned) +
-                      " of 16384 slots have no node, so their keys have no owner");
+      warnings.push_back("redis_slots: " + std::to_string(unowned) +
+                         " of 16384 slots have no node, so their keys have no owner");
     }
-    auto idle = with_positive_weight(servers_of(nodes, options().order, {}, 1));
-    std::erase_if(idle, [owning = std::set<std::uint32_t>(owners.begin(), owners.end())](
-                            const server& each) { return owning.contains(each.owner); });
-    warn_of_idle(name, idle, "none of 16384 slots is left", found);
+    auto keyless = with_positive_weight(servers_of(nodes, options().order, {}, 1));
+    std::erase_if(keyless, [owning = std::set<std::uint32_t>(owners.begin(), owners.end())](
+                               const server& each) { return owning.contains(each.owner); });
+    warn_of_keyless_servers(name, keyless, "none of 16384 slots is left", warnings);
   }
 
   std::uint64_t count_points(node_span /*nodes*/) const override { return redis_slots::count; }
 
   std::unique_ptr<const foreign_table> build(node_span nodes,
                                              std::vector<point>& points) const override {
-    const auto owners = owners_of(nodes);
+    const auto owners = slot_owners(nodes);
     slots.append(points, [&owners](std::uint32_t slot) { return owners[slot]; });
-    return table_of([tags = options().tags](auto key) { return slots.token(slot_of(key, tags)); });
+    return make_table(
+        [tags = options().tags](auto key) { return slots.first_hash(slot_of(key, tags)); });
   }
 
   std::optional<std::uint32_t> slot(std::string_view key) const override {
@@ -63,17 +63,16 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
   }
 
  private:
-  std::vector<std::uint32_t> owners_of(node_span nodes) const {
+  std::vector<std::uint32_t> slot_owners(node_span nodes) const {
     std::vector<std::uint32_t> owners(redis_slots::count);
     const auto all = with_positive_weight(servers_of(nodes, options().order, {}, 1));
     if (options().ranges.empty()) {
-      spread(all, owners);
+      spread_evenly(all, owners);
       return owners;
     }
     for (const auto& range : options().ranges) {
-      const auto at = std::find_if(all.begin(), all.end(), [&range](const server& each) {
-        return each.node->name == range.node;
-      });
+      const auto at =
+          std::ranges::find(all, range.node, [](auto& each) { return each.node->name; });
       if (at != all.end()) {
         std::fill(owners.begin() + range.first, owners.begin() + range.last + 1, at->owner);
       }
@@ -83,12 +82,12 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
 
   /// Spreads the slots evenly over the servers. Like clusterManagerCommandCreate() in redis-cli, it
   /// computes in single precision, so that the ranges end at the same slots.
-  static void spread(const std::vector<server>& all, std::vector<std::uint32_t>& owners) {
-    const float each = redis_slots::count / static_cast<float>(all.size());
+  static void spread_evenly(const std::vector<server>& all, std::vector<std::uint32_t>& owners) {
+    const float slots_per_server = redis_slots::count / static_cast<float>(all.size());
     std::int64_t first = 0;
     float cursor = 0;
     for (std::size_t i = 0; i < all.size() && first < redis_slots::count; ++i) {
-      const float end = cursor + each;
+      const float end = cursor + slots_per_server;
       // This rounds like lround(), which we avoid because the ring doesn't use libm.
       const auto nearest = static_cast<std::int64_t>(static_cast<double>(end - 1) + 0.5);
       std::int64_t last = std::max(nearest, first);
@@ -105,7 +104,7 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
 }  // namespace
 
 placement_options redis_slots::placement() const {
-  return placement_by(std::make_shared<const redis_slots_rule>(*this));
+  return placement_from(std::make_shared<const redis_slots_rule>(*this));
 }
 
 }  // namespace lifering::compat

@@ -1,4 +1,3 @@
-// Ordering, weighing and naming the nodes of another system, and checking them against its limits.
 #include "compat/servers.hpp"
 
 #include <algorithm>
@@ -12,6 +11,7 @@ namespace lifering::compat {
 
 namespace {
 
+/// The weight times `unit`, rounded. A positive weight never becomes 0.
 std::uint32_t whole_weight(weight value, std::uint32_t unit) {
   const std::uint64_t exact = std::uint64_t{value.thousandths()} * unit;
   const std::uint64_t rounded = (exact + 500) / 1000;
@@ -23,28 +23,19 @@ std::uint32_t whole_weight(weight value, std::uint32_t unit) {
 std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<std::string>& order,
                                const std::vector<server_id>& ids, std::uint32_t unit) {
   std::vector<server> servers;
-  servers.reserve(nodes.size());
-  const auto append = [&](std::size_t index) {
-    const ring_node& node = *nodes[index];
-    const auto id = std::ranges::lower_bound(ids, node.name, {}, &server_id::name);
-    const bool has_id = id != ids.end() && id->name == node.name;
-    servers.push_back({&node, static_cast<std::uint32_t>(index + 1),
-                       whole_weight(node.weight, unit), has_id ? id->id : node.name, has_id});
-  };
-  std::vector<bool> listed(nodes.size());
-  for (const std::string& name : order) {
-    const auto at = std::ranges::lower_bound(nodes, name, {}, &ring_node::name);
-    const auto index = static_cast<std::size_t>(at - nodes.begin());
-    if (at != nodes.end() && (*at)->name == name && !listed[index]) {
-      listed[index] = true;
-      append(index);
-    }
+  for (const ring_node* node : nodes) {
+    const auto id = std::ranges::lower_bound(ids, node->name, {}, &server_id::name);
+    const bool has_id = id != ids.end() && id->name == node->name;
+    servers.push_back({node, static_cast<std::uint32_t>(servers.size() + 1),
+                       whole_weight(node->weight, unit), has_id ? id->id : node->name, has_id});
   }
-  for (std::size_t index = 0; index < nodes.size(); ++index) {
-    if (!listed[index]) {
-      append(index);
-    }
-  }
+  std::map<std::string_view, std::size_t> positions;
+  for (const std::string& name : order)
+    positions.emplace(name, positions.size());
+  std::ranges::stable_sort(servers, {}, [&](const server& each) {
+    const auto listed = positions.find(each.node->name);
+    return listed != positions.end() ? listed->second : positions.size();
+  });
   return servers;
 }
 
@@ -61,8 +52,8 @@ std::uint64_t total_weight(const std::vector<server>& servers) {
   return sum;
 }
 
-std::optional<problem> refuse_weights(std::string_view system, ring_detail::node_span nodes,
-                                      std::uint32_t unit, std::uint32_t max) {
+std::optional<problem> validate_weights(std::string_view system, ring_detail::node_span nodes,
+                                        std::uint32_t unit, std::uint32_t max) {
   for (const ring_node* node : nodes) {
     const std::uint64_t exact = std::uint64_t{node->weight.thousandths()} * unit;
     if (exact % 1000 != 0 || exact / 1000 > max) {
@@ -76,8 +67,9 @@ std::optional<problem> refuse_weights(std::string_view system, ring_detail::node
   return std::nullopt;
 }
 
-std::optional<problem> refuse_equal(std::string_view system, const std::vector<server>& servers,
-                                    const std::function<std::string(const server&)>& text_of) {
+std::optional<problem> validate_distinct(std::string_view system,
+                                         const std::vector<server>& servers,
+                                         const std::function<std::string(const server&)>& text_of) {
   std::map<std::string, std::set<std::string_view>> names_by_text;
   for (const server& each : servers)
     names_by_text[text_of(each)].insert(each.node->name);
@@ -91,19 +83,19 @@ std::optional<problem> refuse_equal(std::string_view system, const std::vector<s
   return std::nullopt;
 }
 
-void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,
-                  std::vector<std::string>& found) {
-  if (!idle.empty()) {
-    found.push_back(std::string{system} + ": " + std::string{why} + " for " +
-                    base::quoted(idle.front().node->name) +
-                    (idle.size() == 1
-                         ? ", so it gets no key"
-                         : " and " + std::to_string(idle.size() - 1) +
-                               (idle.size() == 2 ? " other" : " others") + ", so they get no key"));
+void warn_of_keyless_servers(std::string_view system, const std::vector<server>& keyless,
+                             std::string_view reason, std::vector<std::string>& warnings) {
+  if (!keyless.empty()) {
+    warnings.push_back(std::string{system} + ": " + std::string{reason} + " for " +
+                       base::quoted(keyless.front().node->name) +
+                       (keyless.size() == 1 ? ", so it gets no key"
+                                            : " and " + std::to_string(keyless.size() - 1) +
+                                                  (keyless.size() == 2 ? " other" : " others") +
+                                                  ", so they get no key"));
   }
 }
 
-std::optional<problem> refuse_points(std::string_view system, std::uint64_t points) {
+std::optional<problem> validate_point_count(std::string_view system, std::uint64_t points) {
   if (points <= ring_detail::points_max) {
     return std::nullopt;
   }

@@ -14,12 +14,13 @@
 
 namespace lifering::compat {
 
+/// A ring node as the other system sees it.
 struct server {
   const ring_node* node;
   ring_detail::node_number owner;  ///< The node's number, which its points carry.
   std::uint32_t weight;            ///< The node's weight times `unit`, rounded.
-  std::string_view id;             ///< Its entry in `ids`, or else the node's name.
-  bool has_id;
+  std::string_view id;             ///< The node's entry in the option `ids`, or else its name.
+  bool has_id;                     ///< Whether `id` comes from the option `ids`.
 };
 
 /// Returns a server for every node: first those that `order` names, in that order, and then the
@@ -31,22 +32,22 @@ std::vector<server> servers_of(ring_detail::node_span nodes, const std::vector<s
 /// Removes the servers of weight 0.
 std::vector<server> with_positive_weight(std::vector<server> servers);
 
-/// The sum of weights.
 std::uint64_t total_weight(const std::vector<server>& servers);
 
 /// Returns a problem if some node's weight times `unit` is not a whole number, or exceeds `max`.
-std::optional<problem> refuse_weights(std::string_view system, ring_detail::node_span nodes,
-                                      std::uint32_t unit, std::uint32_t max);
+std::optional<problem> validate_weights(std::string_view system, ring_detail::node_span nodes,
+                                        std::uint32_t unit, std::uint32_t max);
 
 /// Returns a problem if two servers have the same text, from which they would get the same points.
-std::optional<problem> refuse_equal(std::string_view system, const std::vector<server>& servers,
-                                    const std::function<std::string(const server&)>& text_of);
+std::optional<problem> validate_distinct(std::string_view system,
+                                         const std::vector<server>& servers,
+                                         const std::function<std::string(const server&)>& text_of);
 
-/// Appends one warning that the servers in `idle` get no keys, unless that list is empty.
-void warn_of_idle(std::string_view system, const std::vector<server>& idle, std::string_view why,
-                  std::vector<std::string>& found);
+/// Appends one warning that the servers in `keyless` get no keys, unless that list is empty.
+void warn_of_keyless_servers(std::string_view system, const std::vector<server>& keyless,
+                             std::string_view reason, std::vector<std::string>& warnings);
 
 /// Returns a problem if `points` is more than a ring may have.
-std::optional<problem> refuse_points(std::string_view system, std::uint64_t points);
+std::optional<problem> validate_point_count(std::string_view system, std::uint64_t points);
 
 }  // namespace lifering::compat

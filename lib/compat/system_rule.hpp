@@ -18,29 +18,29 @@ using ring_detail::foreign_table;
 using ring_detail::node_span;
 using ring_detail::point;
 
-/// The table of a system that needs nothing but a function from a key to its token.
-template <class TokenOf>
-std::unique_ptr<const foreign_table> table_of(TokenOf token_of) {
+/// The table of a system that needs nothing but a function from a key to its 32-bit hash.
+template <class HashFunction>
+std::unique_ptr<const foreign_table> make_table(HashFunction function) {
   struct table final : foreign_table {
-    explicit table(TokenOf given) : function(std::move(given)) {}
-    std::uint32_t token(std::string_view key) const noexcept override { return function(key); }
-    const TokenOf function;
+    explicit table(HashFunction given) : hasher(std::move(given)) {}
+    std::uint32_t hash_of(std::string_view key) const noexcept override { return hasher(key); }
+    const HashFunction hasher;
   };
-  return std::make_unique<table>(std::move(token_of));
+  return std::make_unique<table>(std::move(function));
 }
 
 /// The base of every foreign_rule, with the operations that only this library uses.
 class compat_rule : public ring_detail::foreign_rule {
  public:
-  /// The rule of the same system with the options of a text. Throws if it can't read one of them.
-  virtual std::shared_ptr<const compat_rule> read(option_reader given) const = 0;
+  /// Returns a rule of the same system with the options from the reader. Throws if one is
+  /// malformed.
+  virtual std::shared_ptr<const compat_rule> read(option_reader reader) const = 0;
 
   /// A copy of this rule with another order and other ids; see compat::with_servers().
   virtual std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                           std::vector<server_id> ids) const = 0;
 
-  void warn(node_span /*nodes*/, std::vector<std::string>& /*found*/) const override {}
-  std::optional<problem> refuse(node_span /*nodes*/) const override { return std::nullopt; }
+  std::optional<problem> validate_nodes(node_span /*nodes*/) const override { return std::nullopt; }
 
   /// A key's slot or partition, if the system has any.
   virtual std::optional<std::uint32_t> slot(std::string_view /*key*/) const { return std::nullopt; }
@@ -49,7 +49,7 @@ class compat_rule : public ring_detail::foreign_rule {
 /// The base of one system's rule. `System` is the public struct with that system's options. `Rule`
 /// is the derived class, which must have:
 ///   - `static constexpr std::string_view name`, the system's name in the text form;
-///   - a static template `describe(System&, Visitor&)`, which calls the visitor for each option.
+///   - a static `describe(System&, auto& visitor)`, which calls the visitor for each option.
 ///
 /// It may also have:
 ///   - `check()`, for conditions that involve more than the range of one option;
@@ -59,7 +59,7 @@ template <class Rule, class System>
 class system_rule : public compat_rule {
  public:
   explicit system_rule(System options)
-      : options_(normal(std::move(options))), text_(text_of(options_)) {}
+      : options_(normalized(std::move(options))), text_(text_of(options_)) {}
 
   std::string_view text() const noexcept final { return text_; }
 
@@ -67,13 +67,13 @@ class system_rule : public compat_rule {
     option_checker checker{Rule::name};
     System copy = options_;
     Rule::describe(copy, checker);
-    return checker.wrong ? checker.wrong : check();
+    return checker.first_problem ? checker.first_problem : check();
   }
 
-  std::shared_ptr<const compat_rule> read(option_reader given) const final {
+  std::shared_ptr<const compat_rule> read(option_reader reader) const final {
     System options{};
-    Rule::describe(options, given);
-    given.finish();
+    Rule::describe(options, reader);
+    reader.finish();
     return std::make_shared<const Rule>(std::move(options));
   }
 
@@ -99,7 +99,7 @@ class system_rule : public compat_rule {
   const System& options() const noexcept { return options_; }
 
  private:
-  static System normal(System options) {
+  static System normalized(System options) {
     if constexpr (requires { options.ids; }) {
       std::ranges::sort(options.ids, {}, &server_id::name);
     }
@@ -111,8 +111,8 @@ class system_rule : public compat_rule {
 
   static std::string text_of(System options) {
     option_writer defaults;
-    System plain = normal({});
-    Rule::describe(plain, defaults);
+    System default_options = normalized({});
+    Rule::describe(default_options, defaults);
     option_writer writer;
     Rule::describe(options, writer);
     return writer.joined(Rule::name, defaults);
@@ -123,11 +123,8 @@ class system_rule : public compat_rule {
 };
 
 /// Wraps a rule in placement options.
-inline placement_options placement_by(std::shared_ptr<const compat_rule> rule) {
-  placement_options result;
-  result.kind = placement_kind::foreign;
-  result.foreign = foreign_placement{std::move(rule)};
-  return result;
+inline placement_options placement_from(std::shared_ptr<const compat_rule> rule) {
+  return {.kind = placement_kind::foreign, .foreign = foreign_placement{std::move(rule)}};
 }
 
 }  // namespace lifering::compat

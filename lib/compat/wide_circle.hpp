@@ -1,12 +1,12 @@
-// Maps a circle of 64-bit hashes, as Envoy has it, onto our circle of 32-bit tokens without
+// Maps a circle of 64-bit hashes, as Envoy has it, onto our circle of 32-bit hashes without
 // changing the owner of any key.
 //
-// A point's token is the upper half of its hash. If an earlier point already has that token, it
-// takes the next free one, so the points keep their order and stay distinct.
+// A point's narrow hash is the upper half of its wide one. If an earlier point already has that
+// value, it takes the next free one, so the points keep their order and stay distinct.
 //
-// A key's token is also the upper half of its hash, unless that would put the key on the wrong side
-// of a point. It is then moved just far enough. With 1024 points, that concerns one key in four
-// million.
+// A key's narrow hash is also the upper half of its wide one, unless that would put the key on the
+// wrong side of a point. It is then moved just far enough. With 1024 points, that concerns one key
+// in four million.
 #pragma once
 
 #include <cstddef>
@@ -26,17 +26,17 @@ struct wide_point {
 class wide_circle {
  public:
   /// Takes the 64-bit points in any order, and appends their 32-bit counterparts to `points`,
-  /// sorted by token. If several have the same hash, only the first is kept.
+  /// sorted by hash. If several have the same 64-bit hash, only the first is kept.
   wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::point>& points);
 
-  /// A token that lies between the same two points as the 64-bit hash does.
-  std::uint32_t token(std::uint64_t hash) const noexcept;
+  /// A 32-bit hash that lies between the same two points as the 64-bit hash does.
+  std::uint32_t narrow(std::uint64_t hash) const noexcept;
 
   std::size_t bytes() const noexcept;
 
  private:
-  std::vector<std::uint64_t> hashes_;  ///< The hashes of the points, sorted.
-  std::vector<std::uint32_t> tokens_;  ///< The token of each hash.
+  std::vector<std::uint64_t> wide_hashes_;    ///< The 64-bit hashes of the points, sorted.
+  std::vector<std::uint32_t> narrow_hashes_;  ///< The 32-bit hash of each point.
 
   /// For each value of the top bits, the index of the first hash that has these bits or higher
   /// ones.

@@ -11,25 +11,26 @@ namespace lifering {
 namespace ring_detail {
 namespace {
 
-/// `Number` is the unsigned type in which the table stores a node number.
+/// A copy of the placement's table in which pins and claims have replaced some owners. `Number` is
+/// the unsigned type in which the table stores a node number.
 template <class Number>
-class claimed_table : public owner_table {
+class overridden_table : public owner_table {
  public:
-  claimed_table(unsigned bits, std::shared_ptr<const owner_table> hashed, node_span nodes,
-                const claim_list& claims)
-      : shift_(32 - bits), owners_(std::size_t{1} << bits), hashed_(std::move(hashed)) {
+  overridden_table(unsigned bits, std::shared_ptr<const owner_table> placement_table,
+                   node_span nodes, const claim_list& claims)
+      : shift_(32 - bits),
+        owners_(std::size_t{1} << bits),
+        placement_table_(std::move(placement_table)) {
     for (std::uint32_t segment = 0, end = 1U << bits; segment < end; ++segment)
-      owners_[segment] = static_cast<Number>(hashed_->owner_at(segment << shift_));
+      owners_[segment] = static_cast<Number>(placement_table_->owner_at(segment << shift_));
     for (const claimed_segment& each : claims.all())
       owners_[each.segment] = static_cast<Number>(each.claimants.front() - nodes.front() + 1);
   }
 
-  node_number owner_at(std::uint32_t token) const noexcept final {
-    return owners_[token >> shift_];
-  }
+  node_number owner_at(std::uint32_t hash) const noexcept final { return owners_[hash >> shift_]; }
 
-  void preference_list(std::uint32_t token, std::span<node_number> list) const final {
-    hashed_->preference_list(token >> shift_ << shift_, list);
+  void preference_list(std::uint32_t hash, std::span<node_number> list) const final {
+    placement_table_->preference_list(hash >> shift_ << shift_, list);
   }
 
   std::vector<point> arcs() const final {
@@ -41,13 +42,13 @@ class claimed_table : public owner_table {
 
   std::size_t size() const noexcept final { return std::size_t{1} << (32 - shift_); }
   std::size_t bytes() const noexcept final {
-    return sizeof *this + size() * sizeof(Number) + hashed_->bytes();
+    return sizeof *this + size() * sizeof(Number) + placement_table_->bytes();
   }
 
  private:
-  unsigned shift_;  ///< A token shifted right by this many bits is its segment.
+  unsigned shift_;  ///< A hash shifted right by this many bits is its segment.
   base::pages<Number> owners_;
-  std::shared_ptr<const owner_table> hashed_;
+  std::shared_ptr<const owner_table> placement_table_;
 };
 
 }  // namespace
@@ -56,8 +57,8 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
   using std::to_string;
   const ring_claims& claims = node.claims;
   if (claims == ring_claims{}) return std::nullopt;
-  const auto invalid = [&](const std::string& what, errc code = errc::invalid_claim) {
-    return problem{code, base::quoted(node.name) + ' ' + what};
+  const auto invalid = [&](const std::string& reason, errc code = errc::invalid_claim) {
+    return problem{code, base::quoted(node.name) + ' ' + reason};
   };
   if (placement.kind != placement_kind::slots) {
     return invalid("has pins or claims or is dedicated, but the placement is " + placement.text() +
@@ -90,7 +91,7 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
 
 std::uint64_t digest_of_claims(const ring_node& node) noexcept {
   const ring_claims& claims = node.claims;
-  if (claims.pins.empty() && claims.segments.empty() && !avoids_hash(node)) return 0;
+  if (claims.pins.empty() && claims.segments.empty() && !takes_only_overrides(node)) return 0;
   std::uint64_t pins = 0;  // A sum, because the order of the pins has no meaning.
   for (const auto& [key, generation] : claims.pins)
     pins += hash64{5}.add(key).add(generation).value();
@@ -101,24 +102,25 @@ std::uint64_t digest_of_claims(const ring_node& node) noexcept {
   return digest.value();
 }
 
-claim_list::claim_list(node_span nodes, const owner_table& hashed, std::uint32_t segment_bits) {
-  // Sorting these puts the pins of a segment before its claims: the latest pin first, and the
-  // claims in the order of a hash. The pointer breaks ties by name, because the nodes lie sorted in
-  // one array.
-  std::vector<std::tuple<std::uint32_t, bool, std::uint64_t, const ring_node*>> bids;
+claim_list::claim_list(node_span nodes, const owner_table& placement_table,
+                       std::uint32_t segment_bits) {
+  // Each tuple is one pin or claim. Sorting them puts the pins of a segment before its claims: the
+  // latest pin first, and the claims in the order of a hash. The pointer breaks ties by name,
+  // because the nodes lie sorted in one array.
+  std::vector<std::tuple<std::uint32_t, bool, std::uint64_t, const ring_node*>> overrides;
   for (const ring_node* node : nodes) {
     if (node->weight.owns_nothing()) continue;
     for (const auto& [key, generation] : node->claims.pins) {
-      bids.emplace_back(hashed.token(key) >> (32 - segment_bits), false,
-                        pin_generation_max - generation, node);
+      overrides.emplace_back(placement_table.hash_of(key) >> (32 - segment_bits), false,
+                             pin_generation_max - generation, node);
     }
     if (node->claims.dedicated) continue;
     for (const std::uint32_t segment : node->claims.segments)
-      bids.emplace_back(segment, true, hash64{7}.add(node->name).add(segment).value(), node);
+      overrides.emplace_back(segment, true, hash64{7}.add(node->name).add(segment).value(), node);
   }
-  std::ranges::sort(bids);
-  claimants_.reserve(bids.size());  // The spans below must not be invalidated.
-  for (const auto& [segment, is_claim, order, node] : bids) {
+  std::ranges::sort(overrides);
+  claimants_.reserve(overrides.size());  // No reallocation may invalidate the spans into it.
+  for (const auto& [segment, is_claim, order, node] : overrides) {
     if (segments_.empty() || segments_.back().segment != segment) {
       segments_.push_back({segment, !is_claim, {}});
     } else if (segments_.back().pinned) {
@@ -139,12 +141,12 @@ std::size_t claim_list::bytes() const noexcept {
   return claimants_.capacity() * sizeof(void*) + segments_.capacity() * sizeof(claimed_segment);
 }
 
-std::shared_ptr<const owner_table> table_with_claims(const placement_options& placement,
-                                                     std::shared_ptr<const owner_table> hashed,
-                                                     node_span nodes, const claim_list& claims) {
+std::shared_ptr<const owner_table> table_with_overrides(
+    const placement_options& placement, std::shared_ptr<const owner_table> placement_table,
+    node_span nodes, const claim_list& claims) {
   const auto build_with = [&]<class Number>(Number) -> std::shared_ptr<const owner_table> {
-    return std::make_shared<table_with_lookups<claimed_table<Number>, key_hash<true>>>(
-        key_hash<true>{placement}, placement.segments, std::move(hashed), nodes, claims);
+    return std::make_shared<table_with_lookups<overridden_table<Number>, key_hasher<true>>>(
+        key_hasher<true>{placement}, placement.segments, std::move(placement_table), nodes, claims);
   };
   return nodes.size() <= 0xffff ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});
 }

@@ -1,4 +1,4 @@
-// Pins and claims, whose rules are in <lifering/ring/claims.hpp>.
+// Overrides of the placement: pins and claims. Their rules are in <lifering/ring/claims.hpp>.
 //
 // The placement builds its table from names and weights alone, and knows nothing of claims. A
 // snapshot that has claims looks keys up in a copy of that table, in which the claimed segments are
@@ -17,17 +17,17 @@
 namespace lifering::ring_detail {
 
 /// The placement `slots` builds no table with fewer than 2^10 segments. In a ring with fewer, each
-/// segment has the preference list that its first token has in a ring with 2^10.
-inline constexpr std::uint32_t hashed_bits_min = 10;
+/// segment has the preference list that its first hash has in a ring with 2^10.
+inline constexpr std::uint32_t table_bits_min = 10;
 
-/// Returns what is wrong with a node's claims under this placement, or nothing.
+/// Returns a problem if the node's pins or claims are invalid under this placement.
 std::optional<problem> check_claims(const placement_options& placement, const ring_node& node);
 
 /// A hash of all of a node's claims that can decide an owner, or 0 if it has none.
 std::uint64_t digest_of_claims(const ring_node& node) noexcept;
 
-/// Whether the node asks to get no segments from the hash.
-inline bool avoids_hash(const ring_node& node) noexcept {
+/// Whether the node wants only the segments of its pins and claims, and none from the placement.
+inline bool takes_only_overrides(const ring_node& node) noexcept {
   return node.claims.dedicated || node.claims.claims_only;
 }
 
@@ -35,8 +35,9 @@ inline bool avoids_hash(const ring_node& node) noexcept {
 class claim_list {
  public:
   claim_list() = default;
-  /// `hashed` is the placement's table for these nodes, and gives the tokens of pinned keys.
-  claim_list(node_span nodes, const owner_table& hashed, std::uint32_t segment_bits);
+  /// `placement_table` is the placement's table for these nodes, and gives the hashes of pinned
+  /// keys.
+  claim_list(node_span nodes, const owner_table& placement_table, std::uint32_t segment_bits);
   claim_list(claim_list&&) = default;
   claim_list& operator=(claim_list&&) = default;
 
@@ -50,9 +51,10 @@ class claim_list {
 };
 
 /// Makes the table of a `slots` ring from the placement's table and the claims of `nodes`, which
-/// must lie in one array. Its preference_list() is that of `hashed`, without regard to the claims.
-std::shared_ptr<const owner_table> table_with_claims(const placement_options& placement,
-                                                     std::shared_ptr<const owner_table> hashed,
-                                                     node_span nodes, const claim_list& claims);
+/// must lie in one array. Its preference_list() is that of `placement_table`, without regard to the
+/// claims.
+std::shared_ptr<const owner_table> table_with_overrides(
+    const placement_options& placement, std::shared_ptr<const owner_table> placement_table,
+    node_span nodes, const claim_list& claims);
 
 }  // namespace lifering::ring_detail

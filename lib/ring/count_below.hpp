@@ -14,9 +14,9 @@ namespace lifering::ring_detail {
 // `count` is at most 8, and eight entries must be readable. There is no branch, because the
 // processor can't predict where a hash falls, and one misprediction costs more than this whole
 // function.
-#if defined(__SSE2__)
 inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t count,
                                  std::uint32_t sought) noexcept {
+#if defined(__SSE2__)
   // SSE2 can only compare signed numbers. Flipping the top bit of both sides makes that comparison
   // give the unsigned order.
   const __m128i flip = _mm_set1_epi32(std::bit_cast<int>(0x8000'0000U));
@@ -29,16 +29,13 @@ inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t cou
   // `below` has one bit for each entry that is smaller. We mask out the bits from `count` on, whose
   // entries belong to other buckets, and count the rest.
   return static_cast<std::uint32_t>(std::countr_one(below & ((1U << count) - 1)));
-}
 #else
-inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t count,
-                                 std::uint32_t sought) noexcept {
   std::uint32_t below = 0;
   for (std::uint32_t lane = 0; lane < 8; ++lane) {
     below += static_cast<std::uint32_t>((lane < count) & (entries[lane] < sought));
   }
   return below;
-}
 #endif
+}
 
 }  // namespace lifering::ring_detail

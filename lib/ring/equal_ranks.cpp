@@ -13,38 +13,29 @@ namespace {
 constexpr std::size_t lanes = 8;
 constexpr std::size_t vectors = equal_ranks_batch / lanes;
 using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
-using signs = std::int32_t __attribute__((vector_size(lanes * 4)));
+using signed_words = std::int32_t __attribute__((vector_size(lanes * 4)));
 
 /// Greater than every rank. Ranks are below 2^22, so they can be compared as signed numbers, for
 /// which processors have a cheaper vector instruction.
 constexpr std::uint32_t beyond_all_ranks = 0x7fff'ffff;
 
-__attribute__((always_inline)) inline void rank_batch(std::span<const permutation> orders,
+__attribute__((always_inline)) inline void rank_batch(std::span<const permutation> permutations,
                                                       unsigned bits,
                                                       segment_batch& batch) noexcept {
-  const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-  const unsigned half = (bits + 1) / 2;
   words segment[vectors];
   words best[vectors];
-  words winner[vectors];
-  words tie[vectors];
+  words winner[vectors]{};
+  words tie[vectors]{};
   std::memcpy(segment, batch.segments, sizeof segment);
   for (std::size_t v = 0; v < vectors; ++v) {
     best[v] = words{} + beyond_all_ranks;
-    winner[v] = words{};
-    tie[v] = words{};
   }
-  for (std::uint32_t node = 0; node < orders.size(); ++node) {
-    const permutation& order = orders[node];
+  for (std::uint32_t node = 0; node < permutations.size(); ++node) {
     for (std::size_t v = 0; v < vectors; ++v) {
-      words x = (segment[v] ^ order.flips) & mask;  // permutation::rank() for eight segments.
-      x = (x * order.multipliers[0]) & mask;
-      x ^= x >> half;
-      x = (x * order.multipliers[1]) & mask;
-      x ^= x >> half;
-      x = (x * order.multipliers[2] + order.offset) & mask;
-      const auto rank = reinterpret_cast<signs>(x);
-      const auto least = reinterpret_cast<signs>(best[v]);
+      words x = segment[v];
+      permutations[node].apply(x, bits);
+      const auto rank = reinterpret_cast<signed_words>(x);
+      const auto least = reinterpret_cast<signed_words>(best[v]);
       const auto less = reinterpret_cast<words>(rank < least);
       const auto same = reinterpret_cast<words>(rank == least);
       best[v] = (x & less) | (best[v] & ~less);
@@ -60,29 +51,20 @@ __attribute__((always_inline)) inline void rank_batch(std::span<const permutatio
 __attribute__((always_inline)) inline void invert_batch(const inverse_permutation& order,
                                                         std::uint32_t rank, unsigned bits,
                                                         std::uint32_t* segments) noexcept {
-  const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-  const unsigned half = (bits + 1) / 2;
-  const permutation& forward = order.forward();
-  const auto& inverses = order.inverses();
   constexpr words steps{0, 1, 2, 3, 4, 5, 6, 7};
   for (std::size_t v = 0; v < vectors; ++v) {
-    // inverse_permutation::segment(), for eight consecutive ranks at once.
     words x = steps + rank + static_cast<std::uint32_t>(v * lanes);
-    x = ((x - forward.offset) * inverses[2]) & mask;
-    x ^= x >> half;
-    x = (x * inverses[1]) & mask;
-    x ^= x >> half;
-    x = ((x * inverses[0]) ^ forward.flips) & mask;
+    order.apply(x, bits);
     std::memcpy(segments + v * lanes, &x, sizeof x);
   }
 }
 
 }  // namespace
 
-void decide_by_rank(std::span<const permutation> orders, unsigned bits,
-                    segment_batch& batch) noexcept {
-  LIFERING_CHECK(!orders.empty());
-  with_widest_vectors<rank_batch>(orders, bits, batch);
+void find_winners_by_rank(std::span<const permutation> permutations, unsigned bits,
+                          segment_batch& batch) noexcept {
+  LIFERING_CHECK(!permutations.empty());
+  with_widest_vectors<rank_batch>(permutations, bits, batch);
 }
 
 void segments_by_rank(const inverse_permutation& order, std::uint32_t rank, unsigned bits,

@@ -10,12 +10,12 @@
 namespace lifering::ring_detail {
 namespace {
 
-struct foreign_hash {
+struct foreign_hasher {
   const foreign_table* table;
 
-  std::uint32_t operator()(std::string_view key) const noexcept { return table->token(key); }
-  void operator()(std::span<const std::string_view> keys, token_batch& tokens) const noexcept {
-    std::transform(keys.begin(), keys.end(), tokens.begin(), *this);
+  std::uint32_t operator()(std::string_view key) const noexcept { return table->hash_of(key); }
+  void operator()(std::span<const std::string_view> keys, hash_batch& hashes) const noexcept {
+    std::transform(keys.begin(), keys.end(), hashes.begin(), *this);
   }
 };
 
@@ -65,14 +65,14 @@ class foreign_adapter final : public placement_rule {
 
   std::optional<problem> validate(const placement_options& options,
                                   node_span nodes) const override {
-    return options.foreign.rule()->refuse(nodes);
+    return options.foreign.rule()->validate_nodes(nodes);
   }
 
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
-    std::vector<std::string> found;
-    options.foreign.rule()->warn(nodes, found);
-    return found;
+    std::vector<std::string> messages;
+    options.foreign.rule()->add_warnings(nodes, messages);
+    return messages;
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
@@ -87,11 +87,11 @@ class foreign_adapter final : public placement_rule {
     auto foreign = rule.build(nodes, points);
     // In some systems, a change of one node moves the points of all nodes. So we mark every node as
     // changed, and no point of the previous table is reused.
-    node_changes all = changes;
-    std::fill(all.unchanged.begin(), all.unchanged.end(), no_node);
-    const foreign_hash hash{foreign.get()};
-    const auto table = std::make_shared<table_with_lookups<foreign_point_table, foreign_hash>>(
-        hash, std::move(foreign), previous, all, points, nodes.size());
+    node_changes all_changed = changes;
+    std::ranges::fill(all_changed.unchanged, no_node);
+    const foreign_hasher hasher{foreign.get()};
+    const auto table = std::make_shared<table_with_lookups<foreign_point_table, foreign_hasher>>(
+        hasher, std::move(foreign), previous, all_changed, points, nodes.size());
     return {table, table->moved()};
   }
 

@@ -1,9 +1,9 @@
 // The interface between the ring and lifering::compat, which implements it once for each of the
 // other systems (nginx, HAProxy, and so on).
 //
-// An implementation turns a set of nodes into points on the circle of 2^32 tokens, and hashes keys
-// to tokens. A key belongs to the first point at or after its token. Systems that work differently
-// are translated into this form:
+// An implementation turns a set of nodes into points on the circle of 2^32 hashes, and computes the
+// hashes of keys. A key belongs to the first point at or after its hash. Systems that work
+// differently are translated into this form:
 //   - A table of slots gets one point at the end of each run of slots that have the same owner.
 //   - Where a key goes to the nearer of two points, a point is added halfway between them.
 //   - 64-bit points are mapped to distinct 32-bit points in the same order.
@@ -27,8 +27,8 @@ class foreign_table {
  public:
   virtual ~foreign_table() = default;
 
-  /// The token of a key. The key may be empty.
-  virtual std::uint32_t token(std::string_view key) const noexcept = 0;
+  /// The position of a key on the circle. The key may be empty.
+  virtual std::uint32_t hash_of(std::string_view key) const noexcept = 0;
 
   /// The load from which a node takes no more requests, if the system has bounded loads. `total`
   /// and `factor` are those of ring_table::pick().
@@ -53,18 +53,18 @@ class foreign_rule {
   virtual std::optional<problem> validate() const = 0;
 
   /// The first name or weight among the nodes that the system would not accept, if any.
-  virtual std::optional<problem> refuse(node_span nodes) const = 0;
+  virtual std::optional<problem> validate_nodes(node_span nodes) const = 0;
 
   /// Appends a message for everything that is valid but probably unintended with these nodes, such
   /// as a node that gets no keys.
-  virtual void warn(node_span nodes, std::vector<std::string>& found) const = 0;
+  virtual void add_warnings(node_span nodes, std::vector<std::string>& warnings) const = 0;
 
   /// An upper bound of the number of points that build() makes.
   virtual std::uint64_t count_points(node_span nodes) const = 0;
 
-  /// Appends the points of these nodes to `points`, sorted by token. If several points have the
-  /// same token, the first one owns it. To leave a range without an owner, end it with a point of
-  /// no_node.
+  /// Fills the empty vector `points` with the points of these nodes, sorted by hash. If several
+  /// points have the same hash, the first one owns it. To leave a range without an owner, end it
+  /// with a point of no_node.
   virtual std::unique_ptr<const foreign_table> build(node_span nodes,
                                                      std::vector<point>& points) const = 0;
 };

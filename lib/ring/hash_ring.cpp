@@ -22,7 +22,7 @@ class ring_writer {
   explicit ring_writer(placement_options options)
       : placement_(std::move(options)), published_(snapshot::make_empty(placement_)) {}
 
-  ~ring_writer() { LIFERING_CHECK(process_ != ::getpid() || !stays_pinned()); }
+  ~ring_writer() { LIFERING_CHECK(process_ != ::getpid() || !has_remaining_view()); }
 
   ring_writer(const ring_writer&) = delete;
   ring_writer& operator=(const ring_writer&) = delete;
@@ -62,8 +62,8 @@ class ring_writer {
   /// Whether a view of this ring still exists, which is an error when the ring is destroyed.
   /// publication::is_pinned() can be true for a moment without any view, so we report only a pin
   /// that lasts for a whole second.
-  bool stays_pinned() noexcept {
-    for (int looks = 0; looks < 1000; ++looks) {
+  bool has_remaining_view() noexcept {
+    for (int attempt = 0; attempt < 1000; ++attempt) {
       if (!published_.is_pinned()) return false;
       std::this_thread::sleep_for(std::chrono::milliseconds{1});
     }
@@ -125,15 +125,15 @@ ring_snapshot hash_ring::snapshot() const {
 }
 
 std::optional<std::string> hash_ring::owner(std::string_view key) const {
-  const ring_view now = view();
-  const ring_node* node = now.owner(key);
+  const ring_view current = view();
+  const ring_node* node = current.owner(key);
   return node == nullptr ? std::nullopt : std::optional{node->name};
 }
 
 std::vector<std::string> hash_ring::owners(std::string_view key, std::size_t n) const {
-  const ring_view now = view();
+  const ring_view current = view();
   std::vector<std::string> names;
-  for (const ring_node* node : now.owners(key, n)) {
+  for (const ring_node* node : current.owners(key, n)) {
     names.push_back(node->name);
   }
   return names;

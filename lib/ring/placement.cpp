@@ -30,14 +30,13 @@ constexpr known_placement known_placements[] = {
 };
 
 // Part of every placement's id. Raise it whenever a change of the code gives keys other owners, so
-// that members of the old and the new version refuse each other instead of disagreeing silently.
+// that members of the old and the new version refuse each other instead of disagreeing
+// silently.
 constexpr std::uint64_t revision = 1;
 
 const known_placement* find_placement(placement_kind kind) noexcept {
-  for (const known_placement& each : known_placements) {
-    if (each.kind == kind) return &each;
-  }
-  return nullptr;
+  const auto* found = std::ranges::find(known_placements, kind, &known_placement::kind);
+  return found != std::end(known_placements) ? found : nullptr;
 }
 
 }  // namespace
@@ -125,10 +124,10 @@ std::string_view to_string(const foreign_placement& placement) noexcept {
 }
 
 std::uint64_t placement_options::id() const noexcept {
-  ring_detail::hash64 sum{3};
-  sum.add(ring_detail::revision).add(to_string(kind)).add(hash_id);
-  if (const auto* known = ring_detail::find_placement(kind)) known->rule().add_to_id(*this, sum);
-  return sum.value();
+  ring_detail::hash64 digest{3};
+  digest.add(ring_detail::revision).add(to_string(kind)).add(hash_id);
+  if (const auto* known = ring_detail::find_placement(kind)) known->rule().add_to_id(*this, digest);
+  return digest.value();
 }
 
 }  // namespace lifering

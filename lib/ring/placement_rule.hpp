@@ -28,10 +28,10 @@ class owner_table {
  public:
   virtual ~owner_table() = default;
 
-  virtual std::uint32_t token(std::string_view key) const noexcept = 0;
-  virtual node_number owner_at(std::uint32_t token) const noexcept = 0;
+  virtual std::uint32_t hash_of(std::string_view key) const noexcept = 0;
+  virtual node_number owner_at(std::uint32_t hash) const noexcept = 0;
 
-  /// These compute `by_number[owner_at(token(key))]`, for one key or for many, with a single
+  /// These compute `by_number[owner_at(hash_of(key))]`, for one key or for many, with a single
   /// virtual call instead of two for each key. table_with_lookups implements them.
   virtual const ring_node* look_up(std::string_view key,
                                    const ring_node* const* by_number) const noexcept = 0;
@@ -42,10 +42,10 @@ class owner_table {
   /// lists. That is false only for a node to which a foreign placement gives no point.
   virtual bool is_candidate(node_number /*node*/) const noexcept { return true; }
 
-  /// Fills `list` with the first nodes of a token's preference list, without regard to zones. The
-  /// token must have an owner, and `list` must not be longer than the number of candidates.
+  /// Fills `list` with the first nodes of a hash's preference list, without regard to zones. The
+  /// hash must have an owner, and `list` must not be longer than the number of candidates.
   /// Allocates only if `list` is longer than `short_list_max`.
-  virtual void preference_list(std::uint32_t token, std::span<node_number> list) const = 0;
+  virtual void preference_list(std::uint32_t hash, std::span<node_number> list) const = 0;
   static constexpr std::size_t short_list_max = 16;
 
   /// The load from which a node takes no more requests, if the placement has a bound of its own.
@@ -54,8 +54,8 @@ class owner_table {
     return std::nullopt;
   }
 
-  /// Describes the owners of the whole circle. Each point ends a range of tokens and names the
-  /// owner of that range. The tokens are strictly ascending, and the last one is 2^32 - 1.
+  /// Describes the owners of the whole circle. Each point ends a range of hashes and names the
+  /// owner of that range. The hashes are strictly ascending, and the last one is 2^32 - 1.
   virtual std::vector<point> arcs() const = 0;
 
   virtual std::size_t size() const noexcept = 0;  ///< The number of points or segments.
@@ -79,7 +79,7 @@ struct node_changes {
 
 struct built_table {
   std::shared_ptr<const owner_table> table;
-  std::uint64_t moved = 0;  ///< How many tokens have another owner than in the previous table.
+  std::uint64_t moved = 0;  ///< How many hashes have another owner than in the previous table.
 };
 
 /// One kind of placement. Stateless: the parameters are in the options.
@@ -118,67 +118,67 @@ class placement_rule {
 /// The rule for the kind of these options, which must have passed validate().
 const placement_rule& rule_of(const placement_options& options) noexcept;
 
-/// The tokens of a batch of keys.
-using token_batch = std::array<std::uint32_t, 64>;
+/// The hashes of the keys that a batch lookup processes together.
+using hash_batch = std::array<std::uint32_t, 64>;
 
-/// Hashes keys to tokens: by CRC-32 or the custom hash, followed by mix32() if `Mixes`.
+/// Hashes keys with CRC-32 or the custom function, followed by mix32() if `Mixes`.
 template <bool Mixes>
-class key_hash {
+class key_hasher {
  public:
-  explicit key_hash(const placement_options& options)
-      : one_(options.hash != nullptr ? options.hash : crc32_best().hash),
-        many_(options.hash != nullptr ? nullptr : crc32_best().run_many) {}
+  explicit key_hasher(const placement_options& options)
+      : hash_one_(options.hash != nullptr ? options.hash : crc32_best().hash),
+        hash_many_(options.hash != nullptr ? nullptr : crc32_best().run_many) {}
 
   std::uint32_t operator()(std::string_view key) const noexcept {
-    return Mixes ? mix32(one_(key)) : one_(key);
+    return Mixes ? mix32(hash_one_(key)) : hash_one_(key);
   }
 
-  void operator()(std::span<const std::string_view> keys, token_batch& tokens) const noexcept {
-    if (many_ != nullptr) {
-      many_(keys.data(), keys.size(), tokens.data());
+  void operator()(std::span<const std::string_view> keys, hash_batch& hashes) const noexcept {
+    if (hash_many_ != nullptr) {
+      hash_many_(keys.data(), keys.size(), hashes.data());
     } else {
-      std::transform(keys.begin(), keys.end(), tokens.begin(), one_);
+      std::transform(keys.begin(), keys.end(), hashes.begin(), hash_one_);
     }
-    if (Mixes) std::transform(tokens.begin(), tokens.end(), tokens.begin(), mix32);
+    if (Mixes) std::transform(hashes.begin(), hashes.end(), hashes.begin(), mix32);
   }
 
  private:
-  hash_function one_;
-  crc32_many_function many_;  ///< Null with a custom hash.
+  hash_function hash_one_;
+  crc32_many_function hash_many_;  ///< Null if the options have a custom hash function.
 };
 
-/// Adds the lookups by key to a `Table` that can only look up tokens. As a template, it lets the
-/// compiler inline both `Hash` and Table::owner_at() into one function.
-template <class Table, class Hash>
+/// Adds the lookups by key to a `Table` that can only look up hashes. As a template, it lets the
+/// compiler inline both `Hasher` and Table::owner_at() into one function.
+template <class Table, class Hasher>
 class table_with_lookups final : public Table {
  public:
   template <class... Arguments>
-  explicit table_with_lookups(Hash hash, Arguments&&... arguments)
-      : Table(std::forward<Arguments>(arguments)...), hash_(hash) {}
+  explicit table_with_lookups(Hasher hasher, Arguments&&... arguments)
+      : Table(std::forward<Arguments>(arguments)...), hasher_(hasher) {}
 
-  std::uint32_t token(std::string_view key) const noexcept override { return hash_(key); }
+  std::uint32_t hash_of(std::string_view key) const noexcept override { return hasher_(key); }
 
   const ring_node* look_up(std::string_view key,
                            const ring_node* const* by_number) const noexcept override {
-    return by_number[Table::owner_at(hash_(key))];
+    return by_number[Table::owner_at(hasher_(key))];
   }
 
   void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                const ring_node** owners) const noexcept override {
     // We first hash all keys of a batch and then read the table for all of them, so that the
     // processor can wait for several cache misses at once.
-    token_batch tokens{};
-    for (std::size_t first = 0; first < keys.size(); first += tokens.size()) {
-      const auto batch = keys.subspan(first, std::min(tokens.size(), keys.size() - first));
-      hash_(batch, tokens);
+    hash_batch hashes{};
+    for (std::size_t first = 0; first < keys.size(); first += hashes.size()) {
+      const auto batch = keys.subspan(first, std::min(hashes.size(), keys.size() - first));
+      hasher_(batch, hashes);
       for (std::size_t i = 0; i < batch.size(); ++i) {
-        owners[first + i] = batch[i].empty() ? nullptr : by_number[Table::owner_at(tokens[i])];
+        owners[first + i] = batch[i].empty() ? nullptr : by_number[Table::owner_at(hashes[i])];
       }
     }
   }
 
  private:
-  Hash hash_;
+  Hasher hasher_;
 };
 
 }  // namespace lifering::ring_detail

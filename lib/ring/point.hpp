@@ -1,11 +1,12 @@
 // Definitions that all placements share: lists of nodes, node numbers, and points on the circle of
-// 2^32 tokens.
+// 2^32 hashes.
 #pragma once
 
 #include <algorithm>
 #include <array>
 #include <cstdint>
 #include <lifering/ring.hpp>
+#include <numeric>
 #include <span>
 #include <string>
 #include <utility>
@@ -30,13 +31,13 @@ inline problem invalid_placement(std::string text) {
   return {errc::invalid_placement, std::move(text)};
 }
 
-/// How tables refer to a node: its index in the node_span plus one.
+/// The number by which tables refer to a node: its index in the node_span plus one.
 using node_number = std::uint32_t;
 inline constexpr node_number no_node = 0;
 
-/// A virtual node. It owns the tokens after the previous point, up to and including its own.
+/// A virtual node. It owns the hashes after the previous point, up to and including its own.
 struct point {
-  std::uint32_t token;
+  std::uint32_t hash;
   node_number owner;
 
   friend bool operator==(const point&, const point&) = default;
@@ -45,29 +46,26 @@ struct point {
 /// The most points that a ring may have; they occupy 256 MB.
 inline constexpr std::uint64_t points_max = std::uint64_t{1} << 26;
 
-/// Sorts points by token, and keeps points with equal tokens in their order. Long lists get a radix
+/// Sorts points by hash, and keeps points with equal hashes in their order. Long lists get a radix
 /// sort, in three passes of eleven bits each.
-inline void sort_by_token(std::vector<point>& points) {
+inline void sort_by_hash(std::vector<point>& points) {
   if (points.size() < 2048) {
-    std::stable_sort(points.begin(), points.end(),
-                     [](const point& a, const point& b) { return a.token < b.token; });
+    std::ranges::stable_sort(points, {}, &point::hash);
     return;
   }
   constexpr unsigned digit_bits = 11;
   constexpr std::uint32_t digit_mask = (1U << digit_bits) - 1;
-  std::vector<point> other(points.size());
+  std::vector<point> sorted(points.size());
   for (unsigned low = 0; low < 32; low += digit_bits) {
     std::array<std::size_t, digit_mask + 2> starts{};
     for (const point& p : points) {
-      ++starts[((p.token >> low) & digit_mask) + 1];
+      ++starts[((p.hash >> low) & digit_mask) + 1];
     }
-    for (std::size_t digit = 1; digit <= digit_mask; ++digit) {
-      starts[digit] += starts[digit - 1];
-    }
+    std::partial_sum(starts.begin(), starts.end(), starts.begin());
     for (const point& p : points) {
-      other[starts[(p.token >> low) & digit_mask]++] = p;
+      sorted[starts[(p.hash >> low) & digit_mask]++] = p;
     }
-    points.swap(other);
+    points.swap(sorted);
   }
 }
 

@@ -9,7 +9,7 @@
 namespace lifering::ring_detail {
 namespace {
 
-constexpr std::uint32_t last_token = ~std::uint32_t{0};
+constexpr std::uint32_t last_hash = ~std::uint32_t{0};
 
 /// Chooses the base-2 logarithm of the number of buckets, so that a bucket holds 2.7 to 5.3 points
 /// on average. With fewer points the index would be needlessly large. With more, a bucket would too
@@ -34,31 +34,33 @@ class point_table::merger {
   }
 
   void insert(point p) {
-    if (read_ < from_.size()) copy_until(from_.find(p.token));
-    // Among points with the same token, those of smaller node numbers come first. So copy such
+    if (read_index_ < from_.size()) copy_until(from_.find(p.hash));
+    // Among points with the same hash, those of smaller node numbers come first. So copy such
     // points of the old table before we append the new one.
-    for (auto bucket = bucket_; read_ < from_.size() && from_.token_at(read_, bucket) == p.token;) {
-      if (changes_.unchanged[from_.entries_[read_] & from_.owner_mask_] > p.owner) break;
-      copy_until(read_ + 1);
+    for (auto bucket = bucket_;
+         read_index_ < from_.size() && from_.hash_at(read_index_, bucket) == p.hash;) {
+      if (changes_.unchanged[from_.entries_[read_index_] & from_.owner_mask_] > p.owner) break;
+      copy_until(read_index_ + 1);
     }
-    touch(p.token);
+    note_changed_range(p.hash);
     append(p);
   }
 
   void finish() {
     copy_until(from_.size());
-    touch(last_token);  // The tokens after the last point belong to the first, which may be new.
-    LIFERING_CHECK(write_ == to_.size());
-    to_.entries_[write_] = to_.entries_[0];
+    // The hashes after the last point belong to the first point, which may be new.
+    note_changed_range(last_hash);
+    LIFERING_CHECK(write_index_ == to_.size());
+    to_.entries_[write_index_] = to_.entries_[0];
     std::partial_sum(to_.index_.begin(), to_.index_.end(), to_.index_.begin());
-    for (const auto [first, last] : touched_) {
-      const bool stays = changes_.same_name[from_.owner_at(last)] == to_.owner_at(last);
-      if (!stays) to_.moved_ += std::uint64_t{last} - first + 1;
+    for (const auto [first, last] : changed_ranges_) {
+      const bool keeps_owner = changes_.same_name[from_.owner_at(last)] == to_.owner_at(last);
+      if (!keeps_owner) to_.moved_ += std::uint64_t{last} - first + 1;
     }
   }
 
  private:
-  struct arc {
+  struct hash_range {
     std::uint32_t first;
     std::uint32_t last;
   };
@@ -68,49 +70,50 @@ class point_table::merger {
     const std::uint32_t* in = from_.entries_.data();
     const node_number* renumbered = changes_.unchanged.data();
     std::uint32_t* out = to_.entries_.data();
-    while (read_ < end) {
+    while (read_index_ < end) {
       // Fast path: if both tables have the same buckets, a point is copied by replacing only the
       // owner's bits of its entry. The loop stops at the first point that must be dropped.
-      std::size_t i = read_;
+      std::size_t i = read_index_;
       for (const std::size_t limit = same_buckets_ ? end : 0; i < limit; ++i) {
         const node_number owner = renumbered[in[i] & mask];
         if (owner == no_node) break;
-        out[write_++] = (in[i] & ~mask) | owner;
+        out[write_index_++] = (in[i] & ~mask) | owner;
       }
-      if (i > read_) arc_start_ = std::uint64_t{from_.token_at(i - 1, bucket_)} + 1;
-      read_ = std::min(i + 1, end);
+      if (i > read_index_) range_start_ = std::uint64_t{from_.hash_at(i - 1, bucket_)} + 1;
+      read_index_ = std::min(i + 1, end);
       if (i == end) return;
-      const point p{from_.token_at(i, bucket_), renumbered[in[i] & mask]};
+      const point p{from_.hash_at(i, bucket_), renumbered[in[i] & mask]};
       if (same_buckets_) --to_.index_[bucket_ + 1];
-      p.owner == no_node ? touch(p.token) : append(p);
+      p.owner == no_node ? note_changed_range(p.hash) : append(p);
     }
   }
 
   void append(point p) {
-    LIFERING_CHECK(write_ < to_.size() && p.owner <= to_.owner_mask_);
-    to_.entries_[write_++] = (p.token << to_.bits_) | p.owner;
-    ++to_.index_[(p.token >> (32 - to_.bits_)) + 1];
-    arc_start_ = std::uint64_t{p.token} + 1;
+    LIFERING_CHECK(write_index_ < to_.size() && p.owner <= to_.owner_mask_);
+    to_.entries_[write_index_++] = (p.hash << to_.bits_) | p.owner;
+    ++to_.index_[(p.hash >> (32 - to_.bits_)) + 1];
+    range_start_ = std::uint64_t{p.hash} + 1;
   }
 
-  /// Records the range of tokens from the previous point up to `token`, where a point was inserted
+  /// Records the range of hashes from the previous point up to `hash`, where a point was inserted
   /// or dropped. Only such ranges can change their owner, so finish() examines only them to count
-  /// the moved tokens.
-  void touch(std::uint32_t token) {
-    LIFERING_CHECK(arc_start_ <= std::uint64_t{token} + 1);  // Points arrive sorted.
-    if (arc_start_ <= token) touched_.push_back({static_cast<std::uint32_t>(arc_start_), token});
-    arc_start_ = std::uint64_t{token} + 1;
+  /// the moved hashes.
+  void note_changed_range(std::uint32_t hash) {
+    LIFERING_CHECK(range_start_ <= std::uint64_t{hash} + 1);  // Points arrive sorted.
+    if (range_start_ <= hash)
+      changed_ranges_.push_back({static_cast<std::uint32_t>(range_start_), hash});
+    range_start_ = std::uint64_t{hash} + 1;
   }
 
   const point_table& from_;
   point_table& to_;
   const node_changes& changes_;
   const bool same_buckets_;
-  std::size_t read_ = 0;
-  std::size_t write_ = 0;
-  std::uint32_t bucket_ = 0;     ///< The cursor of from_.token_at().
-  std::uint64_t arc_start_ = 0;  ///< The token after the last point seen in either table.
-  std::vector<arc> touched_;
+  std::size_t read_index_ = 0;
+  std::size_t write_index_ = 0;
+  std::uint32_t bucket_ = 0;       ///< The bucket in which from_.hash_at() resumes its search.
+  std::uint64_t range_start_ = 0;  ///< The hash after the last point seen in either table.
+  std::vector<hash_range> changed_ranges_;
 };
 
 point_table::point_table(const owner_table* previous, const node_changes& changes,
@@ -128,7 +131,7 @@ point_table::point_table(const owner_table* previous, const node_changes& change
   merge.finish();
 }
 
-std::uint32_t point_table::token_at(std::size_t index, std::uint32_t& bucket) const noexcept {
+std::uint32_t point_table::hash_at(std::size_t index, std::uint32_t& bucket) const noexcept {
   std::uint32_t found = bucket;
   while (index_[found + 1] <= index) {
     ++found;
@@ -144,12 +147,12 @@ std::size_t point_table::find_in_large_bucket(std::uint32_t first, std::uint32_t
                                   entries_.data());
 }
 
-void point_table::preference_list(std::uint32_t token, std::span<node_number> list) const {
+void point_table::preference_list(std::uint32_t hash, std::span<node_number> list) const {
   // A node must be listed only once. For a short list we search the list itself, which needs no
   // allocation. For a long one we keep a bit for each node.
   std::vector<bool> listed(list.size() > short_list_max ? std::size_t{owner_mask_} + 1 : 0);
   auto end = list.begin();
-  for (std::size_t index = find(token), passed = 0; end != list.end(); ++index, ++passed) {
+  for (std::size_t index = find(hash), passed = 0; end != list.end(); ++index, ++passed) {
     LIFERING_CHECK(passed < size());  // Every candidate has a point.
     if (index == size()) index = 0;
     const node_number owner = entries_[index] & owner_mask_;
@@ -164,12 +167,12 @@ std::vector<point> point_table::arcs() const {
   std::vector<point> arcs;
   arcs.reserve(size() + 1);
   const auto append = [&arcs](point p) {
-    if (arcs.empty() || arcs.back().token != p.token) arcs.push_back(p);
+    if (arcs.empty() || arcs.back().hash != p.hash) arcs.push_back(p);
   };
   for (std::uint32_t i = 0, bucket = 0; i < size(); ++i) {
-    append({token_at(i, bucket), entries_[i] & owner_mask_});
+    append({hash_at(i, bucket), entries_[i] & owner_mask_});
   }
-  append({last_token, owner_at(last_token)});
+  append({last_hash, owner_at(last_hash)});
   return arcs;
 }
 

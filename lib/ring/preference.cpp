@@ -12,25 +12,25 @@ namespace lifering {
 namespace ring_detail {
 namespace {
 
-/// Goes through the preference list of one token. It fetches only as much of the list from the
+/// Goes through the preference list of one hash. It fetches only as much of the list from the
 /// table as the caller needs.
 ///
 /// To spread replicas over zones, the nodes are visited in rounds. Round 0 has the first node of
 /// each zone, round 1 the second node of each zone, and so on. Within a round, the nodes keep the
-/// table's order. The claimants of the token's segment come before all rounds, and count for their
+/// table's order. The claimants of the hash's segment come before all rounds, and count for their
 /// zones.
 class preference_reader {
  public:
-  /// `likely` is the number of nodes that the caller expects to look at.
-  preference_reader(const snapshot& state, std::uint32_t token, std::size_t likely,
+  /// `expected_count` is the number of nodes that the caller expects to look at.
+  preference_reader(const snapshot& state, std::uint32_t hash, std::size_t expected_count,
                     const node_filter* skip)
-      : state_(state), token_(token), likely_(likely), skip_(skip) {
-    short_storage_[0] = state.table().owner_at(token);
+      : state_(state), hash_(hash), expected_count_(expected_count), skip_(skip) {
+    short_storage_[0] = state.table().owner_at(hash);
     size_ = short_storage_[0] == no_node ? 0 : state.candidates();
-    if (const claimed_segment* claimed = state.claim_at(token)) claimants_ = claimed->claimants;
+    if (const claimed_segment* claimed = state.claim_at(hash)) claimants_ = claimed->claimants;
     for (const ring_node* claimant : claimants_)
-      unhashed_ += state.is_hashed(*claimant) ? 0U : 1U;
-    size_ += unhashed_;
+      unplaced_claimants_ += state.is_placed(*claimant) ? 0U : 1U;
+    size_ += unplaced_claimants_;
   }
   preference_reader(const preference_reader&) = delete;
   preference_reader& operator=(const preference_reader&) = delete;
@@ -51,20 +51,20 @@ class preference_reader {
     if (state_.zones_larger_than(0) <= 1) return visit_ignoring_zones(visit);
     // Fetch more nodes than usual, because a round passes over those whose zone it has already
     // used.
-    likely_ = std::max(likely_, std::min(2 * likely_, short_size));
+    expected_count_ = std::max(expected_count_, std::min(2 * expected_count_, short_size));
     std::size_t known_rounds = 0;
     for (; known_rounds < claimants_.size(); ++known_rounds) {
       if (known_rounds == numbers_.size()) read_more();
       rounds_[known_rounds] = round_of(known_rounds);
-      if (rounds_[known_rounds] != never && visit(numbers_[known_rounds])) return;
+      if (rounds_[known_rounds] != never_visited && visit(numbers_[known_rounds])) return;
     }
-    // The snapshot's zones don't include claimants that avoid the hash. Each of those can add one
-    // round, and one node to a round.
+    // The snapshot's zones don't include claimants that take only their overrides. Each of those
+    // can add one round, and one node to a round.
     const auto has_round = [this](std::uint32_t round) {
-      return state_.zones_larger_than(round - std::min(round, unhashed_)) > 0;
+      return state_.zones_larger_than(round - std::min(round, unplaced_claimants_)) > 0;
     };
     for (std::uint32_t round = 0; has_round(round); ++round) {
-      std::size_t missing = state_.zones_larger_than(round) + unhashed_;
+      std::size_t missing = state_.zones_larger_than(round) + unplaced_claimants_;
       for (std::size_t i = 0; i < size_ && missing > 0; ++i) {
         if (i == numbers_.size()) read_more();
         if (i == known_rounds) rounds_[known_rounds++] = round_of(i);
@@ -77,15 +77,17 @@ class preference_reader {
 
  private:
   static constexpr std::size_t short_size = owner_table::short_list_max;
-  static constexpr std::uint32_t never = ~std::uint32_t{0};  ///< The round of a skipped node.
+  /// The round of a node that the caller's filter skips.
+  static constexpr std::uint32_t never_visited = ~std::uint32_t{0};
 
   const ring_node& node(std::size_t i) const { return *state_.by_number()[numbers_[i]]; }
   bool is_skipped(std::size_t i) const { return skip_ != nullptr && (*skip_)(node(i)); }
 
+  /// The round of the i-th node, which is the number of earlier nodes of its zone.
   std::uint32_t round_of(std::size_t i) const {
-    if (is_skipped(i)) return never;
+    if (is_skipped(i)) return never_visited;
     for (std::size_t earlier = i; earlier-- > 0;) {
-      if (rounds_[earlier] != never && node(earlier).zone == node(i).zone)
+      if (rounds_[earlier] != never_visited && node(earlier).zone == node(i).zone)
         return rounds_[earlier] + 1;
     }
     return 0;
@@ -98,7 +100,7 @@ class preference_reader {
     const std::size_t known = numbers_.size();
     const node_number last_known = numbers_.back();
     std::size_t wanted = known < short_size ? short_size : 4 * known;
-    if (known < likely_) wanted = likely_;
+    if (known < expected_count_) wanted = expected_count_;
     wanted = std::min(wanted, size_);
     if (wanted > short_size) {
       std::vector<std::uint32_t> larger(2 * wanted);
@@ -107,20 +109,21 @@ class preference_reader {
       rounds_ = long_storage_.data() + wanted;
     }
     numbers_ = {wanted > short_size ? long_storage_.data() : short_storage_.data(), wanted};
-    state_.table().preference_list(token_, numbers_.first(std::min(wanted, size_ - unhashed_)));
+    state_.table().preference_list(hash_,
+                                   numbers_.first(std::min(wanted, size_ - unplaced_claimants_)));
     if (!claimants_.empty()) put_claimants_first();
     // The longer list must begin with the nodes that we already had.
     LIFERING_CHECK(numbers_[known - 1] == last_known);
   }
 
-  /// `numbers_` holds a prefix of the hash's list. Moves the claimants to the front, and drops the
-  /// nodes that no longer fit.
+  /// `numbers_` holds a prefix of the placement's list. Moves the claimants to the front, and drops
+  /// the nodes that no longer fit.
   void put_claimants_first() {
     const auto is_claimant = [this](node_number number) {
       return std::ranges::find(claimants_, state_.by_number()[number]) != claimants_.end();
     };
-    const auto hashed = numbers_.first(std::min(numbers_.size(), size_ - unhashed_));
-    static_cast<void>(std::remove_if(hashed.begin(), hashed.end(), is_claimant));
+    const auto placed = numbers_.first(std::min(numbers_.size(), size_ - unplaced_claimants_));
+    static_cast<void>(std::remove_if(placed.begin(), placed.end(), is_claimant));
     const std::size_t leading = std::min(claimants_.size(), numbers_.size());
     std::shift_right(numbers_.begin(), numbers_.end(), static_cast<std::ptrdiff_t>(leading));
     for (std::size_t i = 0; i < leading; ++i)
@@ -128,12 +131,12 @@ class preference_reader {
   }
 
   const snapshot& state_;
-  std::uint32_t token_;
-  std::size_t likely_;
+  std::uint32_t hash_;
+  std::size_t expected_count_;
   const node_filter* skip_;
   std::size_t size_;  ///< The length of the whole list.
   std::span<const ring_node* const> claimants_;
-  std::uint32_t unhashed_ = 0;  ///< How many claimants are not in the hash's list.
+  std::uint32_t unplaced_claimants_ = 0;  ///< How many claimants the placement's list lacks.
 
   // `numbers_` and `rounds_` point to the first and the second half of one of these two buffers.
   // The vector is used only for lists that don't fit in the array.
@@ -143,11 +146,11 @@ class preference_reader {
   std::uint32_t* rounds_ = short_storage_.data() + short_size;
 };
 
-std::size_t write_owners(const snapshot& state, std::uint32_t token,
-                         std::span<const ring_node*> out, const node_filter* skip) {
+std::size_t write_owners(const snapshot& state, std::uint32_t hash, std::span<const ring_node*> out,
+                         const node_filter* skip) {
   if (out.empty()) return 0;
   std::size_t count = 0;
-  preference_reader{state, token, out.size(), skip}.visit_in_rounds([&](node_number number) {
+  preference_reader{state, hash, out.size(), skip}.visit_in_rounds([&](node_number number) {
     out[count++] = state.by_number()[number];
     return count == out.size();
   });
@@ -157,13 +160,13 @@ std::size_t write_owners(const snapshot& state, std::uint32_t token,
 }  // namespace
 }  // namespace ring_detail
 
-std::size_t ring_table::owners_at(std::uint32_t token, std::span<const ring_node*> out) const {
-  return ring_detail::write_owners(*state_, token, out, nullptr);
+std::size_t ring_table::owners_at(std::uint32_t hash, std::span<const ring_node*> out) const {
+  return ring_detail::write_owners(*state_, hash, out, nullptr);
 }
 
-std::vector<const ring_node*> ring_table::owners_at(std::uint32_t token, std::size_t n) const {
+std::vector<const ring_node*> ring_table::owners_at(std::uint32_t hash, std::size_t n) const {
   std::vector<const ring_node*> out(std::min(n, size()));
-  out.resize(owners_at(token, std::span{out}));
+  out.resize(owners_at(hash, std::span{out}));
   return out;
 }
 
@@ -192,10 +195,10 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
   LIFERING_CHECK(factor > 1000);
   if (key.empty()) return nullptr;
   const ring_detail::owner_table& table = state_->table();
-  const std::uint32_t at = token(key);
-  ring_detail::node_number chosen = table.owner_at(at);
+  const std::uint32_t hash = token(key);
+  ring_detail::node_number chosen = table.owner_at(hash);
   if (chosen == ring_detail::no_node) return nullptr;
-  if (const claimed_segment* claim = state_->claim_at(at); claim != nullptr && claim->pinned)
+  if (const claimed_segment* claim = state_->claim_at(hash); claim != nullptr && claim->pinned)
     return state_->by_number()[chosen];
 
   const auto choose_if_below_bound = [&](ring_detail::node_number number) {
@@ -210,13 +213,13 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
     if (has_room) chosen = number;
     return has_room;
   };
-  constexpr std::size_t likely = 4;
-  ring_detail::preference_reader order{*state_, at, likely, nullptr};
+  constexpr std::size_t expected_count = 4;
+  ring_detail::preference_reader reader{*state_, hash, expected_count, nullptr};
   // A foreign placement with load limits of its own (HAProxy) doesn't know zones.
   if (table.load_limit(chosen, total, factor)) {
-    order.visit_ignoring_zones(choose_if_below_bound);
+    reader.visit_ignoring_zones(choose_if_below_bound);
   } else {
-    order.visit_in_rounds(choose_if_below_bound);
+    reader.visit_in_rounds(choose_if_below_bound);
   }
   return state_->by_number()[chosen];
 }

@@ -16,74 +16,70 @@
 
 namespace lifering::ring_detail {
 
-struct rendezvous_kernel {
-  using group = rendezvous::lane_group;
-  static constexpr std::size_t lanes = rendezvous::lanes;
+namespace {
 
-  // We use the compiler's generic vector types, so that this becomes vector instructions with every
-  // compiler, at every level of optimisation and on every processor.
-  using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
-  using pairs = std::uint64_t __attribute__((vector_size(lanes * 4)));
+// We use the compiler's generic vector types, so that this becomes vector instructions with every
+// compiler, at every level of optimisation and on every processor.
+using group_words = std::uint32_t __attribute__((vector_size(lane_group::lanes * 4)));
+using group_pairs = std::uint64_t __attribute__((vector_size(lane_group::lanes * 4)));
 
-  /// Searches the groups from `first` up to `end` for the first one in which some node's bound is
-  /// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
-  /// returns `end` if there is no such group.
-  __attribute__((always_inline)) static inline std::size_t search(
-      const group* groups, std::size_t first, std::size_t end, std::uint32_t segment, unsigned bits,
-      std::uint32_t limit, std::uint32_t* bounds) noexcept {
-    const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-    const unsigned half = (bits + 1) / 2;
-    for (std::size_t g = first; g < end; ++g) {
-      const auto* n = reinterpret_cast<const words*>(groups + g);  // The six arrays of a group.
-      words x = (n[0] ^ segment) & mask;
-      x = (x * n[1]) & mask;
-      x ^= x >> half;
-      x = (x * n[2]) & mask;
-      x ^= x >> half;
-      x = ((x * n[3] + n[4]) & mask) * n[5];
-      const auto any = reinterpret_cast<pairs>(x <= limit);
-      if ((any[0] | any[1] | any[2] | any[3]) != 0) {
-        std::memcpy(bounds, &x, sizeof x);
-        return g;
-      }
+/// Searches the groups from `first` up to `end` for the first one in which some node's bound is
+/// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
+/// returns `end` if there is no such group.
+__attribute__((always_inline)) inline std::size_t find_promising_group(
+    const lane_group* groups, std::size_t first, std::size_t end, std::uint32_t segment,
+    unsigned bits, std::uint32_t limit, std::uint32_t* bounds) noexcept {
+  const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
+  const unsigned half = (bits + 1) / 2;
+  for (std::size_t g = first; g < end; ++g) {
+    // The six arrays of the group, in the order in which lane_group declares them.
+    const auto* fields = reinterpret_cast<const group_words*>(groups + g);
+    group_words x = (fields[0] ^ segment) & mask;
+    x = (x * fields[1]) & mask;
+    x ^= x >> half;
+    x = (x * fields[2]) & mask;
+    x ^= x >> half;
+    x = ((x * fields[3] + fields[4]) & mask) * fields[5];
+    const auto any = reinterpret_cast<group_pairs>(x <= limit);
+    if ((any[0] | any[1] | any[2] | any[3]) != 0) {
+      std::memcpy(bounds, &x, sizeof x);
+      return g;
     }
-    return end;
   }
-};
+  return end;
+}
+
+}  // namespace
 
 rendezvous::rendezvous(node_span nodes, unsigned bits) : bits_(bits), indexes_(nodes.size()) {
-  orders_.reserve(nodes.size());
+  permutations_.reserve(nodes.size());
   nodes_.reserve(nodes.size());
   for (std::size_t i = 0; i < nodes.size(); ++i) {
     const std::uint32_t thousandths = nodes[i]->weight.thousandths();
     if (thousandths != 0) {
       indexes_[i] = static_cast<std::uint32_t>(nodes_.size());
-      orders_.push_back(permutation{hash64{1}.add(nodes[i]->name).value()}.fitted(bits));
+      permutations_.push_back(permutation{hash64{1}.add(nodes[i]->name).value()}.with_bits(bits));
       nodes_.push_back({reciprocal_of(thousandths), static_cast<node_number>(i + 1), thousandths});
       weights_ += thousandths;
+      lightest_ = std::min(lightest_, thousandths);
     }
   }
-  std::uint32_t lightest = weight::thousandths_max;
-  for (const scored_node& node : nodes_) {
-    lightest = std::min(lightest, node.thousandths);
-  }
-  lightest_ = lightest;
-  equal_weights_ = !nodes_.empty() && weights_ == std::uint64_t{lightest} * nodes_.size();
-  groups_.resize((nodes_.size() + lanes - 1) / lanes);
-  for (std::size_t i = 0; i < groups_.size() * lanes; ++i) {
-    lane_group& group = groups_[i / lanes];
-    const std::size_t lane = i % lanes;
-    // Lanes past the last node repeat the first node; nearest() ignores them.
+  equal_weights_ = !nodes_.empty() && weights_ == std::uint64_t{lightest_} * nodes_.size();
+  groups_.resize((nodes_.size() + lane_group::lanes - 1) / lane_group::lanes);
+  for (std::size_t i = 0; i < groups_.size() * lane_group::lanes; ++i) {
+    lane_group& group = groups_[i / lane_group::lanes];
+    const std::size_t lane = i % lane_group::lanes;
+    // Lanes past the last node repeat the first node; lowest_scores() ignores them.
     const std::size_t node = i < nodes_.size() ? i : 0;
-    const permutation& order = orders_[node];
+    const permutation& order = permutations_[node];
     group.flips[lane] = order.flips;
     group.first[lane] = order.multipliers[0];
     group.second[lane] = order.multipliers[1];
     group.third[lane] = order.multipliers[2];
     group.offset[lane] = order.offset;
     // The scale is chosen so that the product with a rank, which is below 2^bits, fits in 32 bits.
-    group.lightness[lane] = static_cast<std::uint32_t>((std::uint64_t{lightest} << (32 - bits)) /
-                                                       nodes_[node].thousandths);
+    group.inverse_weight[lane] = static_cast<std::uint32_t>(
+        (std::uint64_t{lightest_} << (32 - bits)) / nodes_[node].thousandths);
   }
 }
 
@@ -101,37 +97,39 @@ std::uint32_t rendezvous::rank_beyond(std::uint32_t node, std::uint64_t limit) c
   return low;
 }
 
-std::uint32_t rendezvous::bound_of(std::uint64_t score) const noexcept {
-  // A node's bound is `rank * lightness`. Since -log2(1 - u) >= 1.4426 * u, and rounding loses less
-  // than 2:
+std::uint32_t rendezvous::bound_for_score(std::uint64_t score) const noexcept {
+  // A node's bound is `rank * inverse_weight`. Since -log2(1 - u) >= 1.4426 * u, and rounding loses
+  // less than 2:
   //
   //     score + 2 >= 1.4426 * 2^(57 - bits) * rank / weight >= 1.4426 * 2^25 * bound / lightest
   //
   // We solve this for the bound, and round up at each step. `log_of_2` is slightly more than 1 /
   // 1.4426. Nothing overflows, because a score times the lightest weight is below 2^63.
-  constexpr std::uint64_t log_of_2 = 0xb176'0000'0000'0000U;  // 0.69321, of 2^64.
+  constexpr std::uint64_t log_of_2 = 0xb176'0000'0000'0000U;  // 0.69321 times 2^64.
   const std::uint64_t scaled = (((score + 2) * lightest_) >> 25) + 1;
   const auto bound = base::multiply(scaled, log_of_2).high + 1;
   return static_cast<std::uint32_t>(std::min<std::uint64_t>(bound, ~std::uint32_t{0}));
 }
 
-std::size_t rendezvous::nearest(std::uint32_t segment, std::span<fit> best) const noexcept {
+std::size_t rendezvous::lowest_scores(std::uint32_t segment,
+                                      std::span<node_score> best) const noexcept {
   LIFERING_CHECK(!best.empty() && segment < segments());
   std::size_t found = 0;
   std::uint32_t limit = ~std::uint32_t{0};
-  std::array<std::uint32_t, lanes> bounds;
+  std::array<std::uint32_t, lane_group::lanes> bounds;
   for (std::size_t group = 0;; ++group) {
-    group = with_widest_vectors<rendezvous_kernel::search>(groups_.data(), group, groups_.size(),
-                                                           segment, bits_, limit, bounds.data());
+    group = with_widest_vectors<find_promising_group>(groups_.data(), group, groups_.size(),
+                                                      segment, bits_, limit, bounds.data());
     if (group == groups_.size()) {
       return found;
     }
-    const std::size_t end = std::min(lanes, nodes_.size() - group * lanes);
+    const std::size_t end = std::min(lane_group::lanes, nodes_.size() - group * lane_group::lanes);
     for (std::size_t lane = 0; lane < end; ++lane) {
       if (bounds[lane] > limit) {
         continue;
       }
-      const fit candidate = of(static_cast<std::uint32_t>(group * lanes + lane), segment);
+      const node_score candidate =
+          score(static_cast<std::uint32_t>(group * lane_group::lanes + lane), segment);
       if (found == best.size() && !(candidate < best[found - 1])) {
         continue;
       }
@@ -142,14 +140,14 @@ std::size_t rendezvous::nearest(std::uint32_t segment, std::span<fit> best) cons
       }
       best[at] = candidate;
       if (found == best.size()) {
-        limit = bound_of(best[found - 1].score);
+        limit = bound_for_score(best[found - 1].score);
       }
     }
   }
 }
 
 std::size_t rendezvous::bytes() const noexcept {
-  return orders_.capacity() * sizeof(permutation) + nodes_.capacity() * sizeof(scored_node) +
+  return permutations_.capacity() * sizeof(permutation) + nodes_.capacity() * sizeof(scored_node) +
          groups_.capacity() * sizeof(lane_group) + indexes_.capacity() * sizeof(indexes_[0]);
 }
 

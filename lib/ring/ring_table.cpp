@@ -19,11 +19,11 @@ void ring_table::owner(std::span<const std::string_view> keys,
 }
 
 std::uint32_t ring_table::token(std::string_view key) const noexcept {
-  return state_->table().token(key);
+  return state_->table().hash_of(key);
 }
 
-const ring_node* ring_table::owner_at(std::uint32_t token) const noexcept {
-  return state_->by_number()[state_->table().owner_at(token)];
+const ring_node* ring_table::owner_at(std::uint32_t hash) const noexcept {
+  return state_->by_number()[state_->table().owner_at(hash)];
 }
 
 bool ring_table::owns(std::string_view name, std::string_view key) const noexcept {
@@ -34,9 +34,9 @@ bool ring_table::owns(std::string_view name, std::string_view key) const noexcep
 const ring_node* ring_table::route(std::string_view key,
                                    std::uint64_t request_number) const noexcept {
   if (key.empty()) return nullptr;
-  const std::uint32_t at = token(key);
-  const claimed_segment* claimed = state_->claim_at(at);
-  if (claimed == nullptr) return owner_at(at);
+  const std::uint32_t hash = token(key);
+  const claimed_segment* claimed = state_->claim_at(hash);
+  if (claimed == nullptr) return owner_at(hash);
   return claimed->claimants[static_cast<std::size_t>(request_number % claimed->claimants.size())];
 }
 
@@ -156,8 +156,8 @@ ring_diff diff(const ring_table& before, const ring_table& after, diff_by identi
   auto& ranges = result.ranges_;
   std::uint32_t from = 0;
   for (auto old = old_arcs.begin(), now = new_arcs.begin(); old != old_arcs.end();) {
-    LIFERING_CHECK(now != new_arcs.end());  // Both lists end at the last token.
-    const moved_range range{from, std::min(old->token, now->token),
+    LIFERING_CHECK(now != new_arcs.end());  // Both lists end at the last hash.
+    const moved_range range{from, std::min(old->hash, now->hash),
                             before.state_->by_number()[old->owner],
                             after.state_->by_number()[now->owner]};
     if (!ranges.empty() && ranges.back().to + 1 == from &&
@@ -166,8 +166,8 @@ ring_diff diff(const ring_table& before, const ring_table& after, diff_by identi
     } else if (counterparts[old->owner] != range.new_owner) {
       ranges.push_back(range);
     }
-    if (old->token == range.to) ++old;
-    if (now->token == range.to) ++now;
+    if (old->hash == range.to) ++old;
+    if (now->hash == range.to) ++now;
     from = range.to + 1;
   }
   return result;
@@ -203,19 +203,19 @@ std::string to_string(const moved_range& range) {
   const auto name = [](const ring_node* node) {
     return node ? base::quoted(node->name) : "nobody";
   };
-  return "tokens " + std::to_string(range.from) + '-' + std::to_string(range.to) + " from " +
+  return "hashes " + std::to_string(range.from) + '-' + std::to_string(range.to) + " from " +
          name(range.old_owner) + " to " + name(range.new_owner);
 }
 
 std::string to_string(const ring_diff& difference) {
-  return std::to_string(difference.moved()) + " tokens moved in " +
+  return std::to_string(difference.moved()) + " hashes moved in " +
          std::to_string(difference.ranges().size()) + " ranges";
 }
 
 std::string to_string(const ring_change& change) {
   return "version " + std::to_string(change.version) + " with " + std::to_string(change.nodes) +
          " nodes, " +
-         (change.changed ? std::to_string(change.moved) + " tokens moved" : "unchanged");
+         (change.changed ? std::to_string(change.moved) + " hashes moved" : "unchanged");
 }
 
 std::string_view to_string(diff_by identity) noexcept {

@@ -42,7 +42,7 @@ class permutation {
 
   /// Adapts the permutation to 2^bits segments. Each multiplier is moved into the middle half of
   /// the range from 0 to 2^bits, because one that is close to either end would mix the bits poorly.
-  constexpr permutation fitted(unsigned bits) const noexcept {
+  constexpr permutation with_bits(unsigned bits) const noexcept {
     permutation result = *this;
     for (auto& multiplier : result.multipliers) {
       const std::uint32_t quarter = std::uint32_t{1} << (bits - 2);
@@ -52,19 +52,24 @@ class permutation {
     return result;
   }
 
-  /// The rank of a segment. The permutation must be the result of fitted() with the same `bits`.
+  /// The rank of a segment. The permutation must be the result of with_bits() with the same `bits`.
   constexpr std::uint32_t rank(std::uint32_t segment, unsigned bits) const noexcept {
+    apply(segment, bits);
+    return segment;
+  }
+
+  /// Replaces the segment `x` by its rank. `x` may also be a vector of segments.
+  __attribute__((always_inline)) constexpr void apply(auto& x, unsigned bits) const noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
-    std::uint32_t x = (segment ^ flips) & mask;
-    x = (x * multipliers[0]) & mask;
+    x = ((x ^ flips) * multipliers[0]) & mask;
     x ^= x >> half;
     x = (x * multipliers[1]) & mask;
     x ^= x >> half;
-    return (x * multipliers[2] + offset) & mask;
+    x = (x * multipliers[2] + offset) & mask;
   }
 
-  std::uint32_t flips = 0;
+  std::uint32_t flips = 0;  ///< The bits of a segment's number that the first step inverts.
   std::array<std::uint32_t, 3> multipliers{};
   std::uint32_t offset = 0;
   std::uint32_t salt = 0;  ///< Used by draw_of() for the fraction that it adds to a rank.
@@ -86,19 +91,17 @@ class inverse_permutation {
     }
   }
 
-  constexpr std::uint32_t segment(std::uint32_t rank, unsigned bits) const noexcept {
+  /// Replaces the rank `x` by the segment that has this rank. `x` may also be a vector of ranks.
+  __attribute__((always_inline)) constexpr void apply(auto& x, unsigned bits) const noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
     const unsigned half = (bits + 1) / 2;
-    std::uint32_t x = ((rank - forward_.offset) * inverses_[2]) & mask;
+    x = ((x - forward_.offset) * inverses_[2]) & mask;
     // This step is its own inverse, because it shifts by at least half of the bits.
     x ^= x >> half;
     x = (x * inverses_[1]) & mask;
     x ^= x >> half;
-    return ((x * inverses_[0]) ^ forward_.flips) & mask;
+    x = ((x * inverses_[0]) ^ forward_.flips) & mask;
   }
-
-  const permutation& forward() const noexcept { return forward_; }
-  const std::array<std::uint32_t, 3>& inverses() const noexcept { return inverses_; }
 
  private:
   permutation forward_;
@@ -152,17 +155,17 @@ constexpr std::uint64_t exponential(std::uint64_t draw, unsigned bits) noexcept 
   return (std::uint64_t{bits} << log_fraction_bits) - log;
 }
 
-/// Bits of the fraction that is added to a rank.
+/// A draw has this many bits of pseudo-random fraction below its rank.
 inline constexpr unsigned fraction_bits = 32;
 
 /// A node's draw for a segment: the segment's rank in the upper bits, and a pseudo-random fraction
 /// in the lower 32 bits.
-constexpr std::uint64_t draw_of(const permutation& p, std::uint32_t segment,
+constexpr std::uint64_t draw_of(const permutation& order, std::uint32_t segment,
                                 unsigned bits) noexcept {
-  std::uint32_t x = (segment ^ p.salt) * 0x9e37'79b1U;
-  x = (x ^ (x >> 15) ^ p.flips) * 0x85eb'ca6bU;
+  std::uint32_t x = (segment ^ order.salt) * 0x9e37'79b1U;
+  x = (x ^ (x >> 15) ^ order.flips) * 0x85eb'ca6bU;
   x ^= x >> 13;
-  return (std::uint64_t{p.rank(segment, bits)} << fraction_bits) | x;
+  return (std::uint64_t{order.rank(segment, bits)} << fraction_bits) | x;
 }
 
 /// 2^64 / weight. Multiplying by this is faster than dividing by the weight.
@@ -176,8 +179,8 @@ constexpr std::uint64_t score_of(std::uint64_t draw, unsigned bits,
                                  std::uint64_t reciprocal) noexcept {
   // The logarithm has 6 bits before the binary point and 40 after it. Shifting it left by 17 bits
   // uses the rest of the word, so that the division by a large weight loses little precision.
-  const std::uint64_t clock = exponential(draw, bits + fraction_bits) << 17;
-  return base::multiply(clock, reciprocal).high;
+  const std::uint64_t logarithm = exponential(draw, bits + fraction_bits) << 17;
+  return base::multiply(logarithm, reciprocal).high;
 }
 
 }  // namespace lifering::ring_detail

@@ -7,7 +7,8 @@
 // certain to be the winner, because all nodes that didn't bid have higher scores. Then only the few
 // segments that got no bid are scored for all nodes.
 //
-// If only a few nodes change, the new table starts as a copy of the previous one; see inherit().
+// If only a few nodes change, the new table starts as a copy of the previous one; see
+// build_incrementally().
 #include <algorithm>
 #include <array>
 #include <bit>
@@ -30,11 +31,12 @@ constexpr std::uint32_t segment_bits_max = 22;
 constexpr std::size_t few_nodes = 16;
 
 /// Whether the numbers of so many nodes fit in 16 bits.
-constexpr bool is_narrow(std::size_t nodes) {
+constexpr bool fits_in_16_bits(std::size_t nodes) {
   return nodes <= 0xffff;
 }
 
-/// `Number` is the unsigned type in which the table stores a node number.
+/// The owner of every segment. `Number` is the unsigned type in which the table stores a node
+/// number.
 template <class Number>
 class segment_table : public owner_table {
  public:
@@ -42,10 +44,11 @@ class segment_table : public owner_table {
                 const node_changes& changes)
       : shift_(32 - bits), owners_(std::size_t{1} << bits), scores_(nodes, bits) {
     LIFERING_CHECK(nodes.size() == static_cast<Number>(nodes.size()));
-    const bool has_same_width = is_narrow(changes.unchanged.size() - 1) == is_narrow(nodes.size());
-    const auto* old = has_same_width ? static_cast<const segment_table*>(previous) : nullptr;
+    const bool has_same_number_type =
+        fits_in_16_bits(changes.unchanged.size() - 1) == fits_in_16_bits(nodes.size());
+    const auto* old = has_same_number_type ? static_cast<const segment_table*>(previous) : nullptr;
     if (old != nullptr && is_small_change(*old, changes)) {
-      inherit(*old, changes);
+      build_incrementally(*old, changes);
       return;
     }
     // A single node owns everything. This case has a shortcut because every cluster member builds
@@ -54,29 +57,27 @@ class segment_table : public owner_table {
       std::fill_n(owners_.data(), size(), static_cast<Number>(scores_.number(0)));
       worst_score_ = scores_.greatest_score(0, scores_.segments() - 1);
     } else if (scores_.size() > 1) {
-      scores_.of_equal_weights() ? bid_by_rank() : bid_by_score();
+      scores_.has_equal_weights() ? bid_by_rank() : bid_by_score();
       assign_unowned([this](std::uint32_t segment) { return owners_[segment]; }, assigner());
     }
     if (old != nullptr) {
-      moved_ = moved_from(*old, changes);
+      moved_ = count_moved_since(*old, changes);
     } else if (previous != nullptr) {
-      moved_ = moved_from(*previous, changes);
+      moved_ = count_moved_since(*previous, changes);
     }
   }
 
-  node_number owner_at(std::uint32_t token) const noexcept final {
-    return owners_[token >> shift_];
-  }
+  node_number owner_at(std::uint32_t hash) const noexcept final { return owners_[hash >> shift_]; }
 
-  void preference_list(std::uint32_t token, std::span<node_number> list) const final {
+  void preference_list(std::uint32_t hash, std::span<node_number> list) const final {
     LIFERING_CHECK(list.size() <= scores_.size());
-    std::array<fit, short_list_max> best;
-    std::vector<fit> all;
+    std::array<node_score, short_list_max> best;
+    std::vector<node_score> all;
     if (list.size() <= best.size()) {
-      scores_.nearest(token >> shift_, std::span{best}.first(list.size()));
+      scores_.lowest_scores(hash >> shift_, std::span{best}.first(list.size()));
     } else {
       for (std::uint32_t node = 0; node < scores_.size(); ++node) {
-        all.push_back(scores_.of(node, token >> shift_));
+        all.push_back(scores_.score(node, hash >> shift_));
       }
       std::partial_sort(all.begin(), all.begin() + std::ssize(list), all.end());
     }
@@ -98,7 +99,7 @@ class segment_table : public owner_table {
     return sizeof *this + size() * sizeof(Number) + scores_.bytes();
   }
 
-  /// How many tokens have another owner than in the previous table.
+  /// How many hashes have another owner than in the previous table.
   std::uint64_t moved() const noexcept { return moved_; }
 
  private:
@@ -106,6 +107,7 @@ class segment_table : public owner_table {
     owners_[segment] = static_cast<Number>(scores_.number(node));
   }
 
+  /// assign() as a callback for bid() and assign_unowned().
   auto assigner() noexcept {
     return [this](std::uint32_t segment, std::uint32_t node) { assign(segment, node); };
   }
@@ -126,7 +128,7 @@ class segment_table : public owner_table {
     const auto bidder = [node_bits](std::uint32_t bid) { return ~bid & ((1U << node_bits) - 1); };
     const base::pages<std::uint32_t> best_bids(size());
     for (std::uint32_t node = 0; node < scores_.size(); ++node) {
-      const inverse_permutation order{scores_.order(node)};
+      const inverse_permutation order{scores_.permutation_of(node)};
       std::uint32_t segments[equal_ranks_batch];
       for (std::uint32_t rank = 0; rank < ranks; ++rank) {
         if (rank % equal_ranks_batch == 0) segments_by_rank(order, rank, scores_.bits(), segments);
@@ -135,7 +137,7 @@ class segment_table : public owner_table {
         std::uint32_t& best = best_bids[segment];
         if ((best ^ bid) >> node_bits != 0) [[likely]] {
           best = std::max(best, bid);
-        } else if (scores_.prefers(segment, node, bidder(best))) {  // The ranks are equal.
+        } else if (scores_.beats(segment, node, bidder(best))) {  // The ranks are equal.
           best = bid;
         }
       }
@@ -161,14 +163,15 @@ class segment_table : public owner_table {
   /// Goes through the segments for which this node's score is at most `worst_score_`, and calls
   /// `on_win(segment, node)` for each one that has no owner yet or whose owner it beats.
   void bid(std::uint32_t node, auto on_win) {
-    const inverse_permutation order{scores_.order(node)};
+    const inverse_permutation order{scores_.permutation_of(node)};
     const std::uint32_t ranks = scores_.rank_beyond(node, worst_score_);
     for (std::uint32_t rank = 0; rank < ranks; ++rank) {
-      const std::uint32_t segment = order.segment(rank, scores_.bits());
+      std::uint32_t segment = rank;
+      order.apply(segment, scores_.bits());
       // Depending on its fraction, the last of these ranks may already exceed the threshold.
-      if (rank + 1 == ranks && scores_.of(node, segment).score > worst_score_) break;
+      if (rank + 1 == ranks && scores_.score(node, segment).score > worst_score_) break;
       const node_number owner = owners_[segment];
-      if (owner == no_node || scores_.prefers(segment, node, *scores_.index_of(owner))) {
+      if (owner == no_node || scores_.beats(segment, node, *scores_.index_of(owner))) {
         on_win(segment, node);
       }
     }
@@ -180,7 +183,7 @@ class segment_table : public owner_table {
     std::array<std::uint32_t, 64 * equal_ranks_batch> unowned;
     std::size_t count = 0;
     const auto decide = [&](std::size_t length) {
-      worst_score_ = std::max(worst_score_, scores_.decide({unowned.data(), length}, on_win));
+      worst_score_ = std::max(worst_score_, scores_.find_winners({unowned.data(), length}, on_win));
     };
     for (std::uint32_t segment = 0, end = scores_.segments(); segment < end; ++segment) {
       if (owner_of(segment) != no_node) [[likely]]
@@ -191,32 +194,32 @@ class segment_table : public owner_table {
     decide(count);
   }
 
-  /// Whether inherit() is likely to be faster than a build from scratch.
+  /// Whether build_incrementally() is likely to be faster than a build from scratch.
   bool is_small_change(const segment_table& old, const node_changes& changes) const {
     // The segments of a node that leaves must be scored for all nodes. So each leave costs about as
     // many steps as the ring has segments.
     constexpr std::size_t many_leaves = 128;
     const auto leaves = static_cast<std::size_t>(
         std::count(changes.unchanged.begin() + 1, changes.unchanged.end(), no_node));
-    const bool is_cheap_anyway = scores_.of_equal_weights() && scores_.size() <= few_nodes;
-    // As nodes join, the winning scores fall, but inherit() keeps the old `worst_score_`. New nodes
-    // then bid for more segments than necessary. So we build from scratch, which lowers the bound,
-    // once the sum of the weights has grown by a quarter.
-    const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weights_;
+    const bool is_cheap_anyway = scores_.has_equal_weights() && scores_.size() <= few_nodes;
+    // As nodes join, the winning scores fall, but build_incrementally() keeps the old
+    // `worst_score_`. New nodes then bid for more segments than necessary. So we build from
+    // scratch, which lowers the bound, once the sum of the weights has grown by a quarter.
+    const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weight_sum_;
     return leaves <= many_leaves && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
            has_tight_bound && (changes.added.empty() || !is_cheap_anyway);
   }
 
   /// Builds the table from the previous one. Segments whose owner is unchanged are copied, the
   /// others are scored anew, and then each added node takes the segments that it wins.
-  void inherit(const segment_table& old, const node_changes& changes) {
+  void build_incrementally(const segment_table& old, const node_changes& changes) {
     worst_score_ = old.worst_score_;
-    least_weights_ = std::min(least_weights_, old.least_weights_);
+    least_weight_sum_ = std::min(least_weight_sum_, old.least_weight_sum_);
     const auto copy_owner = [from = old.owners_.data(), to = owners_.data(),
                              renumbered = changes.unchanged.data()](std::uint32_t segment) {
       return to[segment] = static_cast<Number>(renumbered[from[segment]]);
     };
-    // Counts the moved tokens while assigning, which saves a second pass over the table. A segment
+    // Counts the moved hashes while assigning, which saves a second pass over the table. A segment
     // can be won several times, so what an earlier winner added to the count is taken back first.
     const auto assign_and_count = [&](std::uint32_t segment, std::uint32_t node) {
       const node_number before = changes.same_name[old.owners_[segment]];
@@ -231,7 +234,7 @@ class segment_table : public owner_table {
   }
 
   template <class Table>
-  std::uint64_t moved_from(const Table& old, const node_changes& changes) const {
+  std::uint64_t count_moved_since(const Table& old, const node_changes& changes) const {
     std::uint64_t count = 0;
     for (std::uint32_t segment = 0, end = scores_.segments(); segment < end; ++segment) {
       count += changes.same_name[old.owner_at(segment << shift_)] != owners_[segment] ? 1U : 0U;
@@ -239,16 +242,16 @@ class segment_table : public owner_table {
     return count << shift_;
   }
 
-  unsigned shift_;  ///< A token shifted right by this many bits is its segment.
+  unsigned shift_;  ///< A hash shifted right by this many bits is its segment.
   base::pages<Number> owners_;
   rendezvous scores_;
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
   /// The smallest sum of weights since worst_score_ was last computed from scratch.
-  std::uint64_t least_weights_ = scores_.weights();
+  std::uint64_t least_weight_sum_ = scores_.weights();
   std::uint64_t moved_ = 0;
 };
 
-class segments_rule final : public placement_rule {
+class slots_placement final : public placement_rule {
  public:
   std::optional<problem> validate(const placement_options& options) const override {
     using std::to_string;
@@ -266,12 +269,11 @@ class segments_rule final : public placement_rule {
                              ", of no use to slots; set segments, or choose classic or mixed");
   }
 
-  std::optional<problem> validate(const placement_options& /*options*/,
-                                  node_span /*nodes*/) const override {
+  std::optional<problem> validate(const placement_options&, node_span) const override {
     return std::nullopt;
   }
 
-  /// Names the nodes that win no segment.
+  /// Warns about the nodes that win no segment.
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
     // A node whose share amounts to 64 segments or more gets none with a probability of only e^-64.
@@ -279,28 +281,24 @@ class segments_rule final : public placement_rule {
     std::uint64_t total = 0;
     for (const auto& node : nodes)
       total += node->weight.thousandths();
-    const auto is_safe = [&](const auto& node) {
-      const std::uint64_t own = node->weight.thousandths();
-      return own == 0 || (own << options.segments) / 64 >= total;
+    const auto surely_wins_a_segment = [&](const auto& node) {
+      const std::uint64_t thousandths = node->weight.thousandths();
+      return thousandths == 0 || (thousandths << options.segments) / 64 >= total;
     };
-    if (std::all_of(nodes.begin(), nodes.end(), is_safe)) return {};
+    if (std::ranges::all_of(nodes, surely_wins_a_segment)) return {};
     const auto table = build(options, nodes, nullptr, {}).table;
     std::vector<bool> owns(nodes.size() + 1);
     for (const point& arc : table->arcs()) {
       owns[arc.owner] = true;
     }
-    constexpr std::size_t named_max = 5;
-    std::size_t count = 0;
-    std::string names;
+    std::vector<std::string> keyless;
     for (std::size_t i = 0; i < nodes.size(); ++i) {
-      if (nodes[i]->weight.owns_nothing() || owns[i + 1]) continue;
-      if (++count <= named_max) names += (names.empty() ? "" : ", ") + base::quoted(nodes[i]->name);
+      if (!nodes[i]->weight.owns_nothing() && !owns[i + 1]) keyless.push_back(nodes[i]->name);
     }
-    if (count == 0) return {};
-    if (count > named_max) names += " and " + std::to_string(count - named_max) + " more";
+    if (keyless.empty()) return {};
     return {"segments is " + std::to_string(options.segments) + ", and of these " +
-            std::to_string(table->size()) + " segments none is left for " + names +
-            "; use more segments, or weights that differ less"};
+            std::to_string(table->size()) + " segments none is left for " +
+            base::name_list(keyless) + "; use more segments, or weights that differ less"};
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
@@ -312,16 +310,17 @@ class segments_rule final : public placement_rule {
                     const node_changes& changes) const override {
     const auto build_with = [&]<class Number>(Number) -> built_table {
       const auto table =
-          std::make_shared<table_with_lookups<segment_table<Number>, key_hash<true>>>(
-              key_hash<true>{options}, std::max(options.segments, hashed_bits_min), nodes, previous,
-              changes);
+          std::make_shared<table_with_lookups<segment_table<Number>, key_hasher<true>>>(
+              key_hasher<true>{options}, std::max(options.segments, table_bits_min), nodes,
+              previous, changes);
       return {table, table->moved()};
     };
-    return is_narrow(nodes.size()) ? build_with(std::uint16_t{}) : build_with(std::uint32_t{});
+    return fits_in_16_bits(nodes.size()) ? build_with(std::uint16_t{})
+                                         : build_with(std::uint32_t{});
   }
 
-  /// The first term is the cost of getting the new table's memory from the system, which is about
-  /// one step for each segment.
+  /// In the estimate, the 1 stands for the cost of getting the new table's memory from the system,
+  /// which is about one step for each segment.
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {
@@ -332,7 +331,7 @@ class segments_rule final : public placement_rule {
 }  // namespace
 
 const placement_rule& slots_rule() noexcept {
-  static constexpr segments_rule rule;
+  static constexpr slots_placement rule;
   return rule;
 }
 

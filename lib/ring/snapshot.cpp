@@ -73,36 +73,35 @@ snapshot::snapshot(placement_options placement, std::vector<ring_node> nodes, st
     by_number_.push_back(&node);
     digests += hash64{2}.add(node.name).add(node.weight.thousandths()).add(node.zone).value();
     digests += digest_of_claims(node);
-    all_avoid_hash_ = all_avoid_hash_ && (node.weight.owns_nothing() || avoids_hash(node));
+    all_take_only_overrides_ =
+        all_take_only_overrides_ && (node.weight.owns_nothing() || takes_only_overrides(node));
     all_dedicated_ = all_dedicated_ && (node.weight.owns_nothing() || node.claims.dedicated);
   }
   fingerprint_ = hash64{4}.add(placement_.id()).add(digests).add(nodes_.size()).value();
 }
 
-/// The nodes as the placement is to see them. A node that avoids the hash is replaced by one of
-/// weight 0, which is stored in `stand_ins`.
-std::vector<const ring_node*> snapshot::hashed_nodes(std::vector<ring_node>& stand_ins) const {
-  const auto is_replaced = [this](const ring_node& node) { return !is_hashed(node); };
-  stand_ins.reserve(static_cast<std::size_t>(std::ranges::count_if(nodes_, is_replaced)));
-  std::vector<const ring_node*> seen;
-  seen.reserve(nodes_.size());
+/// The nodes as the placement is to see them. A node that takes only its overrides is replaced by a
+/// copy of weight 0, which is stored in `copies`.
+std::vector<const ring_node*> snapshot::placed_nodes(std::deque<ring_node>& copies) const {
+  std::vector<const ring_node*> placed;
   for (const ring_node& node : nodes_) {
-    if (is_replaced(node)) stand_ins.push_back({node.name, *weight::from_thousandths(0)});
-    seen.push_back(is_replaced(node) ? &stand_ins.back() : &node);
+    if (!is_placed(node)) copies.push_back({node.name, *weight::from_thousandths(0)});
+    placed.push_back(is_placed(node) ? &node : &copies.back());
   }
-  return seen;
+  return placed;
 }
 
-/// Corrects `moved_`, which the placement has counted for its own tables.
-void snapshot::count_moves_of_claims(const snapshot& previous, const node_changes& changes) {
+/// Corrects `moved_` for pins and claims, which the placement ignored when it counted the moves.
+void snapshot::count_moves_of_overrides(const snapshot& previous, const node_changes& changes) {
   const unsigned shift = 32 - placement_.segments;
   const auto moved = [&](const owner_table& before, const owner_table& after,
                          std::uint32_t segment) {
-    const std::uint32_t token = segment << shift;
-    const bool is_same = changes.same_name[before.owner_at(token)] == after.owner_at(token);
+    const std::uint32_t hash = segment << shift;
+    const bool is_same = changes.same_name[before.owner_at(hash)] == after.owner_at(hash);
     return is_same ? 0 : std::uint64_t{1} << shift;
   };
-  if (placement_.segments < hashed_bits_min) {  // The placement's segments are not ours.
+  // In a ring with so few segments, the placement's table has finer ones, so we count anew.
+  if (placement_.segments < table_bits_min) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
       moved_ += moved(*previous.table_, *table_, segment);
@@ -110,7 +109,7 @@ void snapshot::count_moves_of_claims(const snapshot& previous, const node_change
   }
   const auto recount = [&](std::uint32_t segment) {
     moved_ += moved(*previous.table_, *table_, segment);
-    moved_ -= moved(*previous.hashed_, *hashed_, segment);
+    moved_ -= moved(*previous.placement_table_, *placement_table_, segment);
   };
   for (const claimed_segment& each : claims_.all())
     recount(each.segment);
@@ -119,17 +118,17 @@ void snapshot::count_moves_of_claims(const snapshot& previous, const node_change
   }
 }
 
-void snapshot::adopt(built_table built) {
+void snapshot::set_table(built_table built) {
   LIFERING_CHECK(built.table != nullptr && built.moved <= std::uint64_t{1} << 32);
-  table_ = hashed_ = std::move(built.table);
-  claims_ = claim_list(nodes(), *hashed_, placement_.segments);
-  if (!claims_.all().empty() || placement_.segments < hashed_bits_min)
-    table_ = table_with_claims(placement_, hashed_, nodes(), claims_);
+  table_ = placement_table_ = std::move(built.table);
+  claims_ = claim_list(nodes(), *placement_table_, placement_.segments);
+  if (!claims_.all().empty() || placement_.segments < table_bits_min)
+    table_ = table_with_overrides(placement_, placement_table_, nodes(), claims_);
   moved_ = built.moved;
   std::unordered_map<std::string_view, std::size_t> zone_sizes;
   for (node_number number = 1; number <= nodes_.size(); ++number) {
     const ring_node& node = *by_number_[number];
-    if (node.weight.owns_nothing() || !is_hashed(node) || !table_->is_candidate(number)) continue;
+    if (node.weight.owns_nothing() || !is_placed(node) || !table_->is_candidate(number)) continue;
     ++candidates_;
     weights_ += node.weight.thousandths();
     const std::size_t size_before = zone_sizes[node.zone]++;
@@ -140,7 +139,7 @@ void snapshot::adopt(built_table built) {
 
 std::shared_ptr<const snapshot> snapshot::make_empty(const placement_options& placement) {
   const std::shared_ptr<snapshot> empty{new snapshot(placement, {}, 0)};
-  empty->adopt(rule_of(placement).build(placement, {}, nullptr, {}));
+  empty->set_table(rule_of(placement).build(placement, {}, nullptr, {}));
   return empty;
 }
 
@@ -149,44 +148,43 @@ std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes
   sort_and_check(nodes, placement_);
   if (nodes == nodes_) return shared_from_this();
   const std::shared_ptr<snapshot> next{new snapshot(placement_, std::move(nodes), version)};
-  std::vector<ring_node> old_stand_ins;
-  std::vector<ring_node> new_stand_ins;
-  const auto hashed = next->hashed_nodes(new_stand_ins);
-  const node_changes changes = changes_between(hashed_nodes(old_stand_ins), hashed);
-  built_table built{hashed_};  // The table can be shared if only zones, epochs or claims differ.
+  std::deque<ring_node> copies;
+  const auto placed = next->placed_nodes(copies);
+  const node_changes changes = changes_between(placed_nodes(copies), placed);
+  // The table can be shared if only zones, epochs or claims differ.
+  built_table built{placement_table_};
   if (next->nodes_.size() > points_max) {
     built = {};
   } else if (!changes.added.empty() || next->nodes_.size() != nodes_.size()) {
-    built = rule_of(placement_).build(placement_, hashed, hashed_.get(), changes);
+    built = rule_of(placement_).build(placement_, placed, placement_table_.get(), changes);
   }
   if (built.table == nullptr) {
     throw_if(problem{errc::too_many_points, "these nodes would need more than " +
                                                 std::to_string(points_max) +
                                                 " points; use fewer nodes or smaller weights"});
   }
-  next->adopt(std::move(built));
-  if (table_ != hashed_ || next->table_ != next->hashed_)
-    next->count_moves_of_claims(*this, changes);
+  next->set_table(std::move(built));
+  if (table_ != placement_table_ || next->table_ != next->placement_table_)
+    next->count_moves_of_overrides(*this, changes);
   return next;
 }
 
 node_number snapshot::find(std::string_view name) const noexcept {
-  const auto at = std::partition_point(nodes_.begin(), nodes_.end(),
-                                       [name](const ring_node& node) { return node.name < name; });
+  const auto at = std::ranges::lower_bound(nodes_, name, {}, &ring_node::name);
   if (at == nodes_.end() || at->name != name) return no_node;
   return static_cast<node_number>(at - nodes_.begin() + 1);
 }
 
 std::size_t snapshot::bytes() const noexcept {
-  const auto on_heap = [](const std::string& text) {
+  const auto heap_bytes_of = [](const std::string& text) {
     return text.capacity() > std::string{}.capacity() ? text.capacity() + 1 : 0;
   };
   std::size_t sum = sizeof *this + table_->bytes() + claims_.bytes();
   for (const ring_node& node : nodes_) {
-    sum += sizeof node + sizeof &node + on_heap(node.name) + on_heap(node.zone);
+    sum += sizeof node + sizeof &node + heap_bytes_of(node.name) + heap_bytes_of(node.zone);
     sum += node.claims.segments.capacity() * sizeof(std::uint32_t);
     for (const auto& pin : node.claims.pins)
-      sum += sizeof pin + on_heap(pin.first);
+      sum += sizeof pin + heap_bytes_of(pin.first);
   }
   return sum;
 }

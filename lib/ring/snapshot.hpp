@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstddef>
 #include <cstdint>
+#include <deque>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string_view>
@@ -28,7 +29,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   snapshot(const snapshot&) = delete;
   snapshot& operator=(const snapshot&) = delete;
 
-  /// The public forms of a snapshot. as_view() takes over a pin of a `publication`.
+  /// These wrap a snapshot in the public classes. The view clears `hazard` when it is destroyed.
   ring_snapshot keep() const { return ring_snapshot{shared_from_this()}; }
   static ring_view as_view(const snapshot* state, std::atomic<const void*>* hazard) noexcept {
     return {state, hazard};
@@ -36,14 +37,17 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
   const claim_list& claims() const noexcept { return claims_; }
 
-  /// The claim on the segment of this token, or null.
-  const claimed_segment* claim_at(std::uint32_t token) const noexcept {
-    return claims_.all().empty() ? nullptr : claims_.find(token >> (32 - placement_.segments));
+  /// The claim on the segment of this hash, or null.
+  const claimed_segment* claim_at(std::uint32_t hash) const noexcept {
+    return claims_.all().empty() ? nullptr : claims_.find(hash >> (32 - placement_.segments));
   }
 
-  /// Whether the node gets segments from the hash, if it has a weight.
-  bool is_hashed(const ring_node& node) const noexcept {
-    return !avoids_hash(node) || (all_avoid_hash_ && (all_dedicated_ || !node.claims.dedicated));
+  /// Whether the placement may give segments to the node. If all nodes want only their overrides,
+  /// the other segments still need owners. They then go to the nodes that are not dedicated, or if
+  /// there are none, to all.
+  bool is_placed(const ring_node& node) const noexcept {
+    return !takes_only_overrides(node) ||
+           (all_take_only_overrides_ && (all_dedicated_ || !node.claims.dedicated));
   }
 
   node_number number_of(const ring_node& node) const noexcept {
@@ -61,7 +65,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The number of the node of that name, or no_node.
   node_number find(std::string_view name) const noexcept;
 
-  /// The number of candidates, which are the nodes that the hash puts into preference lists,
+  /// The number of candidates, which are the nodes that the placement puts into preference lists,
   /// and the sum of their weights in thousandths.
   std::size_t candidates() const noexcept { return candidates_; }
   std::uint64_t weights() const noexcept { return weights_; }
@@ -71,7 +75,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
     return count < zones_larger_than_.size() ? zones_larger_than_[count] : 0;
   }
 
-  /// How many tokens have another owner than in the snapshot from which this one was made.
+  /// How many hashes have another owner than in the snapshot from which this one was made.
   std::uint64_t moved() const noexcept { return moved_; }
   std::uint64_t fingerprint() const noexcept { return fingerprint_; }
   std::uint64_t version() const noexcept { return version_; }
@@ -79,9 +83,9 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
  private:
   snapshot(placement_options placement, std::vector<ring_node> nodes, std::uint64_t version);
-  std::vector<const ring_node*> hashed_nodes(std::vector<ring_node>& stand_ins) const;
-  void adopt(built_table built);
-  void count_moves_of_claims(const snapshot& previous, const node_changes& changes);
+  std::vector<const ring_node*> placed_nodes(std::deque<ring_node>& copies) const;
+  void set_table(built_table built);
+  void count_moves_of_overrides(const snapshot& previous, const node_changes& changes);
 
   // A lookup reads only these two fields. They come first so that they share a cache line.
   std::shared_ptr<const owner_table> table_;
@@ -89,11 +93,11 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
   placement_options placement_;
   std::vector<ring_node> nodes_;  ///< Sorted by name, as unsigned bytes.
-  /// The placement's table, which knows no claims. It is `table_` itself if there are none.
-  std::shared_ptr<const owner_table> hashed_;
+  /// The placement's table, without pins and claims. It is `table_` itself if there are none.
+  std::shared_ptr<const owner_table> placement_table_;
   claim_list claims_;
-  bool all_avoid_hash_ =
-      true;  ///< Every node with a weight avoids the hash, so some must stand in.
+  // These two say what holds for every node of positive weight.
+  bool all_take_only_overrides_ = true;
   bool all_dedicated_ = true;
   std::uint64_t version_;
   std::uint64_t fingerprint_ = 0;

@@ -12,8 +12,8 @@ namespace {
 constexpr std::uint32_t vnodes_default = 150;
 constexpr std::uint32_t vnodes_max = 65536;
 constexpr std::size_t label_bytes_max = 255;
-constexpr std::string_view node_mark = "{node}";
-constexpr std::string_view index_mark = "{i}";
+constexpr std::string_view node_placeholder = "{node}";
+constexpr std::string_view index_placeholder = "{i}";
 
 std::uint64_t vnodes_of(const placement_options& options) noexcept {
   return options.vnodes == 0 ? vnodes_default : options.vnodes;
@@ -41,11 +41,11 @@ bool occurs_once(std::string_view text, std::string_view mark) {
 /// Calls `visit` with the label of each of a node's points.
 template <class Visit>
 void for_each_label(const placement_options& options, const ring_node& node, Visit visit) {
-  const std::size_t index_at = options.label.find(index_mark);
+  const std::size_t index_at = options.label.find(index_placeholder);
   std::string label = options.label.substr(0, index_at);
-  std::string suffix = options.label.substr(index_at + index_mark.size());
-  std::string& named = label.find(node_mark) != label.npos ? label : suffix;
-  named.replace(named.find(node_mark), node_mark.size(), node.name);
+  std::string suffix = options.label.substr(index_at + index_placeholder.size());
+  std::string& with_name = label.find(node_placeholder) != label.npos ? label : suffix;
+  with_name.replace(with_name.find(node_placeholder), node_placeholder.size(), node.name);
   const std::size_t prefix_size = label.size();
   for (std::uint64_t i = 0, count = points_of(options, node); i < count; ++i) {
     char digits[20];
@@ -56,17 +56,16 @@ void for_each_label(const placement_options& options, const ring_node& node, Vis
 }
 
 bool is_number(std::string_view text) {
-  return std::all_of(text.begin(), text.end(), [](char c) { return c >= '0' && c <= '9'; });
+  return std::ranges::all_of(text, [](char c) { return c >= '0' && c <= '9'; });
 }
 
 /// A warning if two nodes have a label in common. That happens where {i} stands right beside
 /// {node}: with {i}{node}, point 1 of "12" and point 11 of "2" are both "112".
-std::optional<std::string> label_ambiguity(std::string_view label, node_span nodes) {
+std::vector<std::string> label_warnings(std::string_view label, node_span nodes) {
   const bool number_first = label.find("{i}{node}") != label.npos;
   if (!number_first && label.find("{node}{i}") == label.npos) {
-    return std::nullopt;
+    return {};
   }
-  const auto by_name = [](const ring_node* a, std::string_view name) { return a->name < name; };
   for (const ring_node* node : nodes) {
     const std::string_view name = node->name;
     for (std::size_t digits = 1; digits < name.size(); ++digits) {
@@ -75,15 +74,14 @@ std::optional<std::string> label_ambiguity(std::string_view label, node_span nod
         break;
       }
       const std::string_view rest = number_first ? name.substr(cut) : name.substr(0, cut);
-      const auto at = std::lower_bound(nodes.begin(), nodes.end(), rest, by_name);
-      if (at != nodes.end() && (*at)->name == rest) {
-        return "label is " + base::quoted(label) + ", in which " + base::quoted(node->name) +
-               " and " + base::quoted(rest) +
-               " have labels in common: put something between {node} and {i}";
+      if (std::ranges::binary_search(nodes, rest, {}, &ring_node::name)) {
+        return {"label is " + base::quoted(label) + ", in which " + base::quoted(node->name) +
+                " and " + base::quoted(rest) +
+                " have labels in common: put something between {node} and {i}"};
       }
     }
   }
-  return std::nullopt;
+  return {};
 }
 
 template <bool Mixes>
@@ -99,7 +97,8 @@ class virtual_nodes_rule final : public placement_rule {
       return invalid_placement("label has " + to_string(options.label.size()) +
                                " bytes; use at most " + to_string(label_bytes_max));
     }
-    if (!occurs_once(options.label, node_mark) || !occurs_once(options.label, index_mark)) {
+    if (!occurs_once(options.label, node_placeholder) ||
+        !occurs_once(options.label, index_placeholder)) {
       return invalid_placement("label is " + base::quoted(options.label) +
                                "; it must hold {node} and {i} exactly once each");
     }
@@ -124,8 +123,7 @@ class virtual_nodes_rule final : public placement_rule {
 
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
-    if (auto text = label_ambiguity(options.label, nodes)) return {*std::move(text)};
-    return {};
+    return label_warnings(options.label, nodes);
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
@@ -136,16 +134,16 @@ class virtual_nodes_rule final : public placement_rule {
                     const node_changes& changes) const override {
     const std::uint64_t points = points_of(options, nodes);
     if (points > points_max) return {};
-    const key_hash<Mixes> hash{options};
+    const key_hasher<Mixes> hasher{options};
     std::vector<point> added;
     for (const node_number node : changes.added) {
       for_each_label(options, *nodes[node - 1], [&](std::string_view label) {
-        added.push_back({hash(label), node});
+        added.push_back({hasher(label), node});
       });
     }
-    sort_by_token(added);  // The sort is stable, so points with equal tokens stay sorted by name.
-    const auto table = std::make_shared<table_with_lookups<point_table, key_hash<Mixes>>>(
-        hash, previous, changes, added, points, nodes.size());
+    sort_by_hash(added);  // The sort is stable, so points with equal hashes stay sorted by name.
+    const auto table = std::make_shared<table_with_lookups<point_table, key_hasher<Mixes>>>(
+        hasher, previous, changes, added, points, nodes.size());
     return {table, table->moved()};
   }
 

@@ -1,4 +1,4 @@
-// Runs a function with AVX2 if the processor has it, although the build may not assume that.
+// Runs a function with AVX2 if the processor has it, even if the build targets older processors.
 #pragma once
 
 namespace lifering::ring_detail {

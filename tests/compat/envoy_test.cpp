@@ -11,7 +11,7 @@ namespace compat = lifering::compat;
 
 namespace {
 
-/// Nodes `LABEL@WEIGHT,...` in their order; one that is listed twice has both weights.
+/// Reads `LABEL@WEIGHT,...`. A node that is listed twice gets the sum of both weights.
 std::vector<ring_node> read_nodes(const std::string& list, std::uint32_t unit,
                                   std::vector<std::string>& order) {
   std::map<std::string, std::uint64_t> weights;
@@ -48,18 +48,18 @@ compat::envoy_ring read_ring(const oracle_config& config) {
   return options;
 }
 
-std::optional<answering_ring> grpc_ring(const oracle_config& config) {
+std::optional<oracle_ring> grpc_ring(const oracle_config& config) {
   compat::envoy_ring options = read_ring(config);
   options.unit = config.id == "w1-100-1000-max512" ? 10 : 1;
-  answering_ring result;
+  oracle_ring result;
   result.nodes = read_nodes(config.value("endpoints"), options.unit, options.order);
   result.placement = options.placement();
   return result;
 }
 
-/// A rule's points and their owners, apart from a ring: for rows that give a hash, not a key.
-struct bare_ring {
-  explicit bare_ring(const answering_ring& asked) {
+/// The points of a foreign placement without a hash_ring, for rows that give a hash and no key.
+struct foreign_points {
+  explicit foreign_points(const oracle_ring& asked) {
     for (const ring_node& node : asked.nodes) {
       nodes.push_back(&node);
     }
@@ -69,12 +69,12 @@ struct bare_ring {
   }
 
   std::string owner_of(std::uint64_t hash) const {
-    return owner_at(static_cast<const compat::envoy_table&>(*table).token_of(hash));
+    return owner_at(static_cast<const compat::envoy_table&>(*table).narrow(hash));
   }
 
-  std::string owner_at(std::uint32_t token) const {
+  std::string owner_at(std::uint32_t hash) const {
     for (const auto& point : points) {
-      if (point.token >= token) {
+      if (point.hash >= hash) {
         return nodes[point.owner - 1]->name;
       }
     }
@@ -89,7 +89,7 @@ struct bare_ring {
 }  // namespace
 
 TEST_CASE("owners are gRPC's in every row", "[compat]") {
-  CHECK(agree("grpc-ring-hash.tsv", grpc_ring) == agreement{1688, 0});
+  CHECK(compare_with_oracle("grpc-ring-hash.tsv", grpc_ring) == agreement{1688, 0});
 }
 
 TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
@@ -100,14 +100,14 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
   for (const oracle_config& config : read_oracle("envoy-unit-tests.tsv")) {
     CAPTURE(config.id);
     const std::string kind = config.value("kind");
-    answering_ring asked;
+    oracle_ring asked;
     if (kind == "maglev") {
       compat::maglev options;
       options.size = config.number("size");
       std::vector<std::string> order;
       asked.nodes = read_nodes(config.value("hosts"), 1, order);
       asked.placement = options.placement();
-      const bare_ring ring{asked};
+      const foreign_points ring{asked};
       for (const oracle_row& row : config.rows) {
         const std::uint64_t slot = std::stoull(row.key) % options.size;
         const auto middle = ((2 * slot + 1) << 31) / options.size;
@@ -118,7 +118,7 @@ TEST_CASE("owners of hashes are those that Envoy's tests state", "[compat]") {
       compat::envoy_ring options = read_ring(config);
       asked.nodes = read_nodes(hosts_of(config), 1, options.order);
       asked.placement = options.placement();
-      const bare_ring ring{asked};
+      const foreign_points ring{asked};
       std::map<std::string, std::size_t> counts;
       const std::uint64_t total = kind == "count" ? config.number("total") : 0;
       for (std::uint64_t i = 0; i < total; ++i) {
@@ -146,7 +146,7 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
   random_source random{7};
   for (const std::size_t count : {0U, 1U, 2U, 40U, 1000U}) {
     for (const bool crowded : {false, true}) {
-      // Crowded: all points in a few tokens, many of those at the very end.
+      // Crowded: all points within a few 32-bit hashes, many of those at the very end.
       std::vector<compat::wide_point> wide;
       for (std::size_t i = 0; i < count; ++i) {
         const std::uint64_t hash = random.next();
@@ -157,7 +157,7 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
       const compat::wide_circle circle{wide, points};
       REQUIRE(points.size() == count);
       for (std::size_t i = 1; i < points.size(); ++i) {
-        REQUIRE(points[i - 1].token < points[i].token);
+        REQUIRE(points[i - 1].hash < points[i].hash);
       }
       if (count == 0) {
         continue;
@@ -169,8 +169,8 @@ TEST_CASE("a circle of 2^64 is narrowed without moving a key to another point", 
             std::lower_bound(wide.begin(), wide.end(), hash,
                              [](const auto& each, std::uint64_t h) { return each.hash < h; });
         const auto found =
-            std::lower_bound(points.begin(), points.end(), circle.token(hash),
-                             [](const auto& each, std::uint32_t p) { return each.token < p; });
+            std::lower_bound(points.begin(), points.end(), circle.narrow(hash),
+                             [](const auto& each, std::uint32_t p) { return each.hash < p; });
         const auto owner = expected == wide.end() ? wide.front().owner : expected->owner;
         REQUIRE((found == points.end() ? points.front() : *found).owner == owner);
       };

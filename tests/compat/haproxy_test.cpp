@@ -82,8 +82,9 @@ std::vector<read_server> read_servers(const oracle_config& config, compat::hapro
   return servers;
 }
 
-/// Who takes requests: the active servers, or else the first backup, or with an option all.
-void close_servers(const oracle_config& config, std::vector<read_server>& servers) {
+/// Gives weight 0 to the servers that get no requests. HAProxy uses the active servers, or else the
+/// first backup, or all backups with `option allbackups`.
+void zero_unused_weights(const oracle_config& config, std::vector<read_server>& servers) {
   const bool has_active = std::any_of(servers.begin(), servers.end(), [](const read_server& each) {
     return !each.disabled && !each.backup;
   });
@@ -102,11 +103,11 @@ void close_servers(const oracle_config& config, std::vector<read_server>& server
   }
 }
 
-std::optional<answering_ring> haproxy_ring(const oracle_config& config) {
-  answering_ring result;
+std::optional<oracle_ring> haproxy_ring(const oracle_config& config) {
+  oracle_ring result;
   compat::haproxy options = read_options(config);
   auto servers = read_servers(config, options.key);
-  close_servers(config, servers);
+  zero_unused_weights(config, servers);
   for (const read_server& each : servers) {
     options.unit = each.weight > 100 ? 10 : options.unit;
   }
@@ -121,7 +122,7 @@ std::optional<answering_ring> haproxy_ring(const oracle_config& config) {
   return result;
 }
 
-/// A header of several values, of which HAProxy takes one.
+/// Whether the key is an HTTP header with several values, of which HAProxy hashes only one.
 bool is_list(const oracle_config&, const oracle_row& row) {
   return row.key.find(',') != std::string::npos || row.key.starts_with(' ') ||
          row.key.ends_with(' ');
@@ -134,11 +135,12 @@ TEST_CASE("owners are HAProxy 2.6's in every row", "[compat]") {
   const auto make = [](const oracle_config& config) {
     return config.id.starts_with("bl-") ? std::nullopt : haproxy_ring(config);
   };
-  CHECK(agree("haproxy-consistent.tsv", make, is_list) == agreement{1546, 481});
+  CHECK(compare_with_oracle("haproxy-consistent.tsv", make, is_list) == agreement{1546, 481});
 }
 
 TEST_CASE("owners are HAProxy 3.5's for every hash-key", "[compat]") {
-  CHECK(agree("haproxy-3.5-hash-key.tsv", haproxy_ring, is_list) == agreement{1580, 0});
+  CHECK(compare_with_oracle("haproxy-3.5-hash-key.tsv", haproxy_ring, is_list) ==
+        agreement{1580, 0});
 }
 
 TEST_CASE("picks under load are those of hash-balance-factor", "[compat]") {
@@ -153,7 +155,7 @@ TEST_CASE("picks under load are those of hash-balance-factor", "[compat]") {
     const auto view = ring.view();
     const auto factor = static_cast<std::uint32_t>(std::stoul(config.value("option").substr(20)));
     std::map<std::string, std::uint64_t> open;
-    std::map<std::string, std::string> served;  // Request to server.
+    std::map<std::string, std::string> served;  // The server of each request.
     for (const oracle_row& row : config.rows) {
       const auto words = split(row.key, ':');
       if (words[0] == "end") {
@@ -203,7 +205,7 @@ TEST_CASE("a written configuration gets the numbers that the ring counts with", 
   CHECK(compat::haproxy_numbers(options.placement(), nodes) ==
         numbers{{"c", 1}, {"a", 3}, {"b", 2}, {"d", 4}, {"e", 5}});
 
-  // Names whose hashes meet: the smaller name keeps the number, in any order.
+  // If two names hash to the same number, the smaller name keeps it, in any order.
   options.number = compat::haproxy::numbers::name;
   options.ids = {};
   std::map<std::uint32_t, std::string> seen;

@@ -1,4 +1,4 @@
-// libmemcached and twemproxy.
+// The placement `ketama`, compared with recorded owners of libmemcached and twemproxy.
 #include <lifering/compat.hpp>
 
 #include "compat/hashes/md5.hpp"
@@ -35,8 +35,8 @@ hashes hash_named(const std::string& word) {
 }
 
 /// `servers=HOST|PORT|WEIGHT,...`
-std::optional<answering_ring> libmemcached_ring(const oracle_config& config) {
-  answering_ring result;
+std::optional<oracle_ring> libmemcached_ring(const oracle_config& config) {
+  oracle_ring result;
   compat::ketama options;
   const std::string distribution = config.value("dist");
   std::map<std::string, std::string> in_rows;
@@ -47,7 +47,7 @@ std::optional<answering_ring> libmemcached_ring(const oracle_config& config) {
         parts[0].find(':') == std::string::npos ? parts[0] : '[' + parts[0] + ']';
     std::string name = host + ':' + parts.at(1);
     while (in_rows.count(name) != 0) {
-      name += "*";  // One that is listed twice.
+      name += "*";  // A server that is listed twice needs a second name.
     }
     in_rows[name] = parts[0] + '|' + parts[1];
     has_weights = has_weights || parts.at(2) != "1";
@@ -79,8 +79,8 @@ std::optional<answering_ring> libmemcached_ring(const oracle_config& config) {
 }
 
 /// `servers=ADDRESS@WEIGHT[=NAME],...`
-std::optional<answering_ring> twemproxy_ring(const oracle_config& config) {
-  answering_ring result;
+std::optional<oracle_ring> twemproxy_ring(const oracle_config& config) {
+  oracle_ring result;
   compat::ketama options;
   options.client = compat::ketama::clients::twemproxy;
   options.distribution = config.value("distribution") == "modula"
@@ -117,7 +117,7 @@ TEST_CASE("MD5 is that of RFC 1321, at every length of the last block", "[compat
   CHECK(digest("abc") == "900150983cd24fb0d6963f7d28e17f72");
   CHECK(digest("1234567890123456789012345678901234567890123456789012345678901234567890123456789"
                "0") == "57edf4a22be3c955ac49da2e2107b67a");
-  std::string chain;  // Of 0 to 199 bytes; the last digest depends on each.
+  std::string chain;  // Each digest is part of the next input, so the last depends on all.
   for (std::size_t size = 0; size < 200; ++size) {
     chain = digest(chain + std::string(size - std::min(size, chain.size()), 'x'));
   }
@@ -125,11 +125,11 @@ TEST_CASE("MD5 is that of RFC 1321, at every length of the last block", "[compat
 }
 
 TEST_CASE("owners are libmemcached's in every row", "[compat]") {
-  CHECK(agree("libmemcached.tsv", libmemcached_ring) == agreement{1824, 0});
+  CHECK(compare_with_oracle("libmemcached.tsv", libmemcached_ring) == agreement{1824, 0});
 }
 
 TEST_CASE("owners are twemproxy's in every row", "[compat]") {
-  CHECK(agree("twemproxy.tsv", twemproxy_ring) == agreement{1582, 0});
+  CHECK(compare_with_oracle("twemproxy.tsv", twemproxy_ring) == agreement{1582, 0});
 }
 
 TEST_CASE("owners are libmemcached's without weights, where no point is an MD5", "[compat]") {
@@ -139,7 +139,7 @@ TEST_CASE("owners are libmemcached's without weights, where no point is an MD5",
     const bool no_md5 = text.find("weighted=off") != text.npos && text.find("md5") == text.npos;
     return no_md5 ? made : std::nullopt;
   };
-  CHECK(agree("libmemcached.tsv", make) == agreement{728, 1096});
+  CHECK(compare_with_oracle("libmemcached.tsv", make) == agreement{728, 1096});
 }
 
 TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one server", "[compat]") {
@@ -152,7 +152,7 @@ TEST_CASE("fifteen bits of CRC-32 are refused where all keys would go to one ser
   options.allow_crc = true;
   CHECK_FALSE(options.placement().validate());
   options.allow_crc = false;
-  options.weighted = false;  // A ring of 2^15, but a ring.
+  options.weighted = false;  // The points then have 15 bits too, so keys are spread.
   CHECK_FALSE(options.placement().validate());
 }
 

@@ -1,4 +1,4 @@
-// nginx: 1687 recorded rows, and its traps.
+// The placement `nginx`, compared with 1687 recorded owners, and its errors and warnings.
 #include <lifering/compat.hpp>
 
 #include "ring/oracle_rows.hpp"
@@ -9,8 +9,8 @@ namespace compat = lifering::compat;
 namespace {
 
 /// `servers=NAME@WEIGHT[ down],...`; a server that is listed twice is a node of another name.
-std::optional<answering_ring> nginx_ring(const oracle_config& config) {
-  answering_ring result;
+std::optional<oracle_ring> nginx_ring(const oracle_config& config) {
+  oracle_ring result;
   compat::nginx options;
   options.method = config.value("method") == "hash" ? compat::nginx::methods::modulo
                                                     : compat::nginx::methods::consistent;
@@ -39,7 +39,7 @@ TEST_CASE("owners are nginx's in every row but those of its order of tries", "[c
   const auto make = [](const oracle_config& config) {
     return config.id == "failover" ? std::nullopt : nginx_ring(config);
   };
-  CHECK(agree("nginx-hash-consistent.tsv", make) == agreement{1632, 55});
+  CHECK(compare_with_oracle("nginx-hash-consistent.tsv", make) == agreement{1632, 55});
 }
 
 TEST_CASE("the order of preference is the order in which nginx tries servers", "[compat]") {
@@ -85,7 +85,7 @@ TEST_CASE("weights that nginx can't have, or that would fill memory, are refused
   compat::nginx tens;
   tens.unit = 10;
   CHECK(refusal(tens, 500) == "");
-  compat::nginx perl;  // Takes weights that aren't whole.
+  compat::nginx perl;  // The Perl client accepts fractional weights.
   perl.points = 150;
   CHECK(refusal(perl, 500) == "");
   CHECK(ring_of(perl.placement(), {{"a", weight_of(500)}}).points() == 75);

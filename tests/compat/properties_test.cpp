@@ -1,4 +1,4 @@
-// What holds of every foreign placement, as of ours; and which of our promises which of them keeps.
+// Properties that all foreign placements share with ours, and those that only some of them have.
 #include <lifering/compat.hpp>
 
 #include "ring/ring_support.hpp"
@@ -9,7 +9,7 @@ namespace compat = lifering::compat;
 
 namespace {
 
-/// A placement, and whether a node that goes leaves the others' keys where they are.
+/// A placement, and whether removing a node moves only that node's keys.
 struct candidate {
   const char* text;
   bool moves_only_its_own;
@@ -34,7 +34,7 @@ constexpr candidate candidates[] = {
     {"kafka:partitions=64,assign=round_robin", false},
 };
 
-/// Nodes of whole weights, 0 among them.
+/// Nodes with the weights 0 to 3, in several zones.
 std::vector<ring_node> some_nodes(std::size_t count) {
   std::vector<ring_node> nodes = address_nodes(count);
   for (std::size_t i = 0; i < count; ++i) {
@@ -84,7 +84,7 @@ TEST_CASE("all ways of a lookup agree, and replicas begin with the owner", "[com
       REQUIRE(view.owner_at(view.token(keys[i])) == owner);
       REQUIRE(view.owners(keys[i], 1).front() == owner);
       const auto all = view.owners(keys[i], 99);
-      REQUIRE(all.size() == 9);  // Those of positive weight.
+      REQUIRE(all.size() == 9);  // Nine nodes have a positive weight.
       for (std::size_t n = 1; n < all.size(); ++n) {
         REQUIRE(view.owners(keys[i], n) ==
                 std::vector(all.begin(), all.begin() + std::ptrdiff_t(n)));

@@ -16,7 +16,7 @@ std::vector<ring_node> named(const std::vector<std::string>& names) {
   return nodes;
 }
 
-/// The last slot or partition of each node in turn: where the circle changes owner.
+/// The owner and the last slot of each run of slots or partitions that have the same owner.
 std::vector<std::pair<std::string, std::uint64_t>> ends_of(const hash_ring& ring,
                                                            std::uint64_t slots) {
   std::vector<std::pair<std::string, std::uint64_t>> ends;
@@ -96,7 +96,7 @@ TEST_CASE("a slot belongs to the node of its range, or to nobody", "[compat]") {
         "redis_slots: none of 16384 slots is left for \"idle\" and 2 others, so they get no key");
   CHECK(ring.view().share("b") == std::uint64_t{16000 - 8192 + 1} << 18);
 
-  // A key of nobody's slot has no owner and no preference; others pass over such slots.
+  // A key in an unassigned slot has no owner and no replicas. Other keys' lists skip such slots.
   const auto in = [&](std::uint32_t first, std::uint32_t last) {
     for (int i = 0;; ++i) {
       const std::string key = "key-" + std::to_string(i);

@@ -57,7 +57,7 @@ TEST_CASE("options that say the same are one placement with one id, others have 
   }
   std::sort(ids.begin(), ids.end());
   CHECK(std::adjacent_find(ids.begin(), ids.end()) == ids.end());
-  // Frozen: members of different versions compare them.
+  // This id must never change, because members of different versions compare it.
   CHECK(id("haproxy") == 0x3ad9'c8c6'2365'21ec);
 }
 
@@ -136,7 +136,7 @@ TEST_CASE("a foreign placement can't be half given", "[compat]") {
   CHECK(options.validate()->text ==
         "vnodes, label, segments and hash are for classic, mixed and slots; nginx has options "
         "of its own, so leave them as they are");
-  // Enumerators that a cast made.
+  // An enumerator that is out of range is refused.
   compat::haproxy proxy;
   proxy.hash = static_cast<compat::haproxy::hashes>(9);
   CHECK(proxy.placement().validate());
@@ -164,7 +164,7 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
     CHECK_FALSE(listed.validate(nodes));
     CHECK(compat::parse(listed.text()) == listed);
   }
-  // twemproxy sorts its servers by itself, so that an order would promise what isn't so.
+  // twemproxy sorts its servers by itself, so an order would have no effect.
   CHECK(compat::with_servers(compat::parse("ketama:client=twemproxy"), {"b", "a"}, {}) ==
         compat::parse("ketama:client=twemproxy"));
   CHECK(refusal("ketama:client=twemproxy,order=b;a") ==
@@ -172,7 +172,7 @@ TEST_CASE("every placement takes a list of servers, and is as valid with it as w
 }
 
 TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[compat]") {
-  const std::string rude = "\"\n\\\x1b[2J\xff" + std::string(250, 'x');
+  const std::string hostile_name = "\"\n\\\x1b[2J\xff" + std::string(250, 'x');
   const auto is_printable = [](const std::string& text) {
     return std::all_of(text.begin(), text.end(), [](char c) { return c >= ' ' && c <= '~'; });
   };
@@ -189,22 +189,23 @@ TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[comp
       CHECK(text.size() < 500);
     }
   };
-  const std::vector<ring_node> half{{rude, weight_of(1500)}};
+  const std::vector<ring_node> half{{hostile_name, weight_of(1500)}};
   for (const char* text : {"nginx", "haproxy:number=name", "ketama", "envoy_ring", "maglev"}) {
     check(compat::parse(text), half);
   }
-  const std::vector<ring_node> pair{{rude}, {"a"}};
-  const std::vector<ring_node> light{{rude}, {"a", weight_of(100'000)}};
+  const std::vector<ring_node> pair{{hostile_name}, {"a"}};
+  const std::vector<ring_node> light{{hostile_name}, {"a", weight_of(100'000)}};
   check(compat::parse("haproxy:key=addr"), pair);
   check(compat::parse("ketama:client=twemproxy"), pair);
   check(compat::parse("ketama"), light);
   check(compat::parse("envoy_ring:min=1,max=1,order=a"), light);
   check(compat::parse("redis_slots:ranges=0-16383@a"), pair);
-  check(compat::with_servers(compat::parse("haproxy"), {}, {{rude, "x"}}), pair);
-  check(compat::with_servers(compat::parse("haproxy"), {}, {{rude, "1"}, {"a", "1048577"}}), pair);
-  check(compat::with_servers(compat::parse("maglev"), {}, {{rude, "x"}, {"a", "x"}}), pair);
-  check(compat::with_servers(compat::parse("nginx"), {"a", rude, rude}, {}), {});
+  check(compat::with_servers(compat::parse("haproxy"), {}, {{hostile_name, "x"}}), pair);
+  check(compat::with_servers(compat::parse("haproxy"), {}, {{hostile_name, "1"}, {"a", "1048577"}}),
+        pair);
+  check(compat::with_servers(compat::parse("maglev"), {}, {{hostile_name, "x"}, {"a", "x"}}), pair);
+  check(compat::with_servers(compat::parse("nginx"), {"a", hostile_name, hostile_name}, {}), {});
   auto prefixed = placement_options::classic();
   prefixed.label = "{i}{node}";
-  check(prefixed, {{'1' + rude.substr(0, 200)}, {rude.substr(0, 200)}});
+  check(prefixed, {{'1' + hostile_name.substr(0, 200)}, {hostile_name.substr(0, 200)}});
 }

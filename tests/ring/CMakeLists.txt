@@ -1,4 +1,4 @@
-# Tests of lib/ring: values in, values out, no threads; those are in tests/stress.
+# Single-threaded tests of lib/ring. Those with threads are in tests/stress.
 
 lifering_test(ring
   SOURCES
@@ -20,7 +20,7 @@ if(TARGET ring_test)
   target_include_directories(ring_test PRIVATE ${PROJECT_SOURCE_DIR}/tests)
 endif()
 
-# Takes the place of operator new, so it is a program of its own.
+# This test replaces operator new, so it needs a program of its own.
 lifering_test(ring_allocation
   SOURCES allocation_test.cpp
   LAYERS base ring
@@ -39,7 +39,7 @@ if(TARGET ring_from_consul AND TARGET lifering-cli AND NOT LIFERING_SANITIZE)
     LABELS process long WAITS PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
-# The same tests on other processors. One tree does.
+# The same tests, cross-compiled for other processors. Builds with sanitizers needn't repeat them.
 if(NOT LIFERING_SANITIZE)
   foreach(arch aarch64 s390x i686)
     lifering_add_test(ring.${arch}

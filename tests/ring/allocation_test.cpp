@@ -1,5 +1,5 @@
-// What the ring takes from the heap: nothing for a lookup; and what a change leaves behind when the
-// heap has no more, wherever in the change that happens.
+// A lookup allocates nothing, and a change leaves the ring as it was if any of its allocations
+// fails.
 #include <array>
 #include <functional>
 
@@ -23,7 +23,7 @@ TEST_CASE("a lookup takes nothing from the heap", "[ring]") {
     std::vector<const ring_node*> owners(keys.size());
     std::array<const ring_node*, 3> three{};
     const auto load = [](const ring_node&) { return std::uint64_t{0}; };
-    static_cast<void>(ring.view());  // The thread's first, which registers it.
+    static_cast<void>(ring.view());  // A thread's first view allocates its hazard pointers.
 
     const std::size_t before = allocations;
     std::size_t found = 0;
@@ -56,7 +56,7 @@ TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
     for (const auto& [name, change] : changes) {
       CAPTURE(name);
       hash_ring ring = ring_of(placement, address_nodes(40));
-      const auto view = ring.view();  // What is replaced is pinned, and must be kept somewhere.
+      const auto view = ring.view();  // The replaced state must then be kept, which allocates.
       const auto kept = ring.snapshot();
       bool done = false;
       std::size_t failures = 0;
@@ -77,7 +77,7 @@ TEST_CASE("a change that finds no memory leaves the ring as it was", "[ring]") {
       }
       CHECK(failures > 3);
       CHECK(ring.view().version() == view.version() + 1);
-      CHECK(same_ring(kept, view));  // Still whole.
+      CHECK(same_ring(kept, view));  // The replaced state is still intact.
       ring.add({"another"});
       CHECK(same_ring(kept, view));
     }

@@ -1,4 +1,4 @@
-// How even shares are, from exact arcs: each placement against what theory says of it.
+// Compares how evenly each placement divides the hashes with what theory predicts.
 #include <cmath>
 #include <map>
 
@@ -46,7 +46,7 @@ placement_options slots_of(std::uint32_t segments) {
 
 }  // namespace
 
-TEST_CASE("plain CRC-32 is uneven for names of equal length, and mixing mends it",
+TEST_CASE("plain CRC-32 is uneven for names of equal length, and mixing fixes that",
           "[ring][balance]") {
   const auto nodes = address_nodes(100);
   const spread classic = spread_of(placement_options::classic(), nodes);
@@ -65,7 +65,7 @@ TEST_CASE("shares of slots vary as ranks promise: half the variance of independe
     const double n = static_cast<double>(count);
     const double theory = std::sqrt(n * (n - 1) / (2 * n - 1) / std::exp2(16));
     CAPTURE(count, theory);
-    // Over several sets of names, as ten nodes alone vary a good deal.
+    // We average over several sets of names, because a single set of ten nodes varies a lot.
     double sum = 0;
     for (std::size_t set = 0; set < 10; ++set) {
       const spread s = spread_of(slots_of(16), address_nodes(count, set * 1000));
@@ -116,31 +116,31 @@ TEST_CASE("shares of slots are in proportion to the weights", "[ring][balance]")
 
 TEST_CASE("with two nodes, of which one weighs twice, shares are a third and two thirds",
           "[ring][balance]") {
-  // Ranks divided by weights would give a quarter and three quarters: it takes the logarithm.
+  // Ranks divided by weights would give a quarter and three quarters, so scores need the logarithm.
   const hash_ring ring = ring_of(slots_of(20), {{"light"}, {"heavy", weight_of(2000)}});
   const double share = static_cast<double>(ring.view().share("heavy")) / 4294967296.0;
   CHECK(share == Approx(2.0 / 3).margin(0.003));
 }
 
 TEST_CASE("the keys of a node that leaves scatter over the others", "[ring][balance]") {
-  const auto top_heir = [](const placement_options& placement) {
+  const auto largest_successor_share = [](const placement_options& placement) {
     hash_ring ring = ring_of(placement, address_nodes(100));
     const auto before = ring.snapshot();
     const std::string victim = address_nodes(100)[42].name;
     ring.remove(victim);
-    std::map<std::string, double> heirs;
+    std::map<std::string, double> successors;
     const auto moves = diff(before, ring.view());
     for (const auto& range : moves.moved_from(victim)) {
-      heirs[range.new_owner->name] += static_cast<double>(range.size());
+      successors[range.new_owner->name] += static_cast<double>(range.size());
     }
     double top = 0;
     double all = 0;
-    for (const auto& [name, share] : heirs) {
+    for (const auto& [name, share] : successors) {
       top = std::max(top, share);
       all += share;
     }
     return top / all;
   };
-  CHECK(top_heir(placement_options::mixed()) < 0.1);
-  CHECK(top_heir(placement_options::slots()) < 0.03);
+  CHECK(largest_successor_share(placement_options::mixed()) < 0.1);
+  CHECK(largest_successor_share(placement_options::slots()) < 0.03);
 }

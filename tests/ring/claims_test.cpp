@@ -44,8 +44,8 @@ ring_node random_node(std::mt19937& random, bool has_zones) {
   return node;
 }
 
-/// The ring of the same nodes without claims, and without those that avoid the hash.
-ring_snapshot hashed_part(const ring_table& ring) {
+/// The ring of the same nodes without claims, and without those that take only their overrides.
+ring_snapshot without_overrides(const ring_table& ring) {
   std::vector<ring_node> all, undedicated, willing;
   for (const ring_node* node : ring.nodes()) {
     if (node->weight.owns_nothing()) continue;
@@ -68,9 +68,9 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
     if (!node->claims.dedicated && std::ranges::count(node->claims.segments, segment) > 0)
       claimers.insert(node->name);
   }
-  const std::uint32_t token = segment << (32 - ring.placement().segments);
-  const auto list = names_in(ring.owners_at(token, 99));
-  const auto by_hash = names_in(hashed.owners_at(token, 99));
+  const std::uint32_t hash = segment << (32 - ring.placement().segments);
+  const auto list = names_in(ring.owners_at(hash, 99));
+  const auto by_hash = names_in(hashed.owners_at(hash, 99));
   const claimed_segment* claimed = ring.claim_of(segment);
   if (pinners.empty() && claimers.empty()) {
     REQUIRE(claimed == nullptr);
@@ -82,13 +82,13 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
   REQUIRE(claimed->pinned == !pinners.empty());
   REQUIRE((claimed->pinned ? claimants.size() == 1 && pinners.begin()->second == claimants[0]
                            : std::set(claimants.begin(), claimants.end()) == claimers));
-  REQUIRE(ring.owner_at(token) == claimed->claimants[0]);
+  REQUIRE(ring.owner_at(hash) == claimed->claimants[0]);
   std::set<std::string> expected(by_hash.begin(), by_hash.end());
   expected.insert(claimants.begin(), claimants.end());
   REQUIRE(list.size() == expected.size());
   REQUIRE(std::set(list.begin(), list.end()) == expected);
   for (std::size_t n = 1; n <= list.size(); ++n) {
-    REQUIRE(names_in(ring.owners_at(token, n)) ==
+    REQUIRE(names_in(ring.owners_at(hash, n)) ==
             std::vector(list.begin(), list.begin() + static_cast<std::ptrdiff_t>(n)));
   }
   // After the claimants, each node comes from a zone that has the fewest nodes so far.
@@ -101,7 +101,8 @@ void check_segment(const ring_table& ring, const ring_table& hashed, std::uint32
   }
 }
 
-TEST_CASE("after any changes, pins outrank claims and claims outrank the hash", "[ring][claims]") {
+TEST_CASE("after any changes, pins outrank claims and claims outrank the placement",
+          "[ring][claims]") {
   const std::uint32_t bits = GENERATE(3U, 10U);
   const bool has_zones = GENERATE(false, true);
   std::mt19937 random(bits + has_zones);
@@ -123,7 +124,7 @@ TEST_CASE("after any changes, pins outrank claims and claims outrank the hash", 
     REQUIRE(fresh.shares() == planned.shares());
     REQUIRE(fresh.fingerprint() == after.fingerprint());
     if (change.moved != 0) REQUIRE(before.fingerprint() != after.fingerprint());
-    const ring_snapshot hashed = hashed_part(after);
+    const ring_snapshot hashed = without_overrides(after);
     for (std::uint32_t segment = 0; segment < std::min(12U, 1U << bits); ++segment)
       check_segment(after, hashed, segment);
     for (const char* key : {"k0", "k1", "k2", "k3"})

@@ -1,4 +1,4 @@
-// The classic ring, as its users meet it.
+// The public interface of hash_ring, mostly with the placement `classic`.
 #include <map>
 
 #include "ring_support.hpp"
@@ -7,7 +7,7 @@
 using namespace ring_test;
 using lifering::errc;
 
-TEST_CASE("the brief's example has the brief's owners", "[ring][classic]") {
+TEST_CASE("a well-known example of consistent hashing has its expected owners", "[ring][classic]") {
   hash_ring ring{lifering::placement_options::classic()};
   ring.add({"10.0.0.1:6379"});
   ring.add({"10.0.0.2:6379"});
@@ -116,14 +116,14 @@ TEST_CASE("every value type of the ring can be printed", "[ring]") {
   hash_ring ring{placement_options::slots()};
   const auto before = ring.snapshot();
   CHECK(printed(ring.add({"a\n", 2.5, "west", 7})) ==
-        "version 1 with 1 nodes, 4294967296 tokens moved");
+        "version 1 with 1 nodes, 4294967296 hashes moved");
   CHECK(printed(ring.assign(ring.nodes())) == "version 1 with 1 nodes, unchanged");
   CHECK(printed(ring.nodes()[0]) == "\"a\\x0a\" (weight 2.5, zone \"west\", epoch 7)");
   CHECK(printed(ring.view()) == "slots ring of 1 nodes, version 1");
   CHECK(printed(before) == "slots ring of 0 nodes, version 0");
   const auto difference = diff(before, ring.view());
-  CHECK(printed(difference) == "4294967296 tokens moved in 1 ranges");
-  CHECK(printed(difference.ranges()[0]) == "tokens 0-4294967295 from nobody to \"a\\x0a\"");
+  CHECK(printed(difference) == "4294967296 hashes moved in 1 ranges");
+  CHECK(printed(difference.ranges()[0]) == "hashes 0-4294967295 from nobody to \"a\\x0a\"");
   CHECK(printed(lifering::diff_by::name) + printed(lifering::diff_by::instance) == "nameinstance");
   CHECK(printed(ring.placement()) == "slots");
   CHECK(printed(placement_kind::mixed) == "mixed");
@@ -179,7 +179,7 @@ TEST_CASE("a hundred thousand keys on five nodes: each has some", "[ring][classi
   }
 }
 
-TEST_CASE("a key whose hash is a point belongs to it, and the next token to the next point",
+TEST_CASE("a key whose hash is a point belongs to it, and the next hash to the next point",
           "[ring][classic]") {
   // A hash that reads the number out of the text puts points where the test wants them.
   auto options = placement_options::classic();

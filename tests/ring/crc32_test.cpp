@@ -1,4 +1,4 @@
-// CRC-32: known values, and every way to compute it against the plainest one.
+// Checks every implementation of CRC-32 against known values and against the definition.
 #include <lifering/ring/hash.hpp>
 #include <memory>
 
@@ -10,10 +10,10 @@ namespace {
 
 using lifering::crc32;
 using lifering::crc32_append;
-using lifering::ring_detail::crc32_path;
-using lifering::ring_detail::crc32_paths;
+using lifering::ring_detail::crc32_implementation;
+using lifering::ring_detail::crc32_implementations;
 
-// Bit by bit, from the definition.
+// Computes the CRC bit by bit, as its definition says.
 std::uint32_t by_definition(std::uint32_t crc, std::string_view bytes) {
   std::uint32_t state = ~crc;
   for (const char c : bytes) {
@@ -45,7 +45,7 @@ TEST_CASE("a CRC can be continued", "[ring][crc32]") {
   }
 }
 
-TEST_CASE("every way to compute a CRC agrees for each length to 4096 at each alignment",
+TEST_CASE("every CRC implementation agrees for each length to 4096 at each alignment",
           "[ring][crc32][long]") {
   ring_test::random_source random{2};
   const std::string text = random.bytes(4096 + 64);
@@ -55,28 +55,29 @@ TEST_CASE("every way to compute a CRC agrees for each length to 4096 at each ali
     for (std::size_t size = 1; size <= 4096; ++size) {
       expected.push_back(by_definition(expected.back(), {text.data() + alignment + size - 1, 1}));
     }
-    for (const crc32_path& path : crc32_paths()) {
-      if (!path.supported()) {
+    for (const crc32_implementation& implementation : crc32_implementations()) {
+      if (!implementation.supported()) {
         continue;
       }
       for (std::size_t size = 0; size <= 4096; ++size) {
-        if (path.run(0, text.data() + alignment, size) != expected[size]) {
-          FAIL(path.name << ": size " << size << ", alignment " << alignment);
+        if (implementation.run(0, text.data() + alignment, size) != expected[size]) {
+          FAIL(implementation.name << ": size " << size << ", alignment " << alignment);
         }
       }
     }
   }
 }
 
-TEST_CASE("every way to compute a CRC continues one", "[ring][crc32]") {
+TEST_CASE("every CRC implementation continues one", "[ring][crc32]") {
   ring_test::random_source random{3};
   const std::string text = random.bytes(1500);
-  for (const crc32_path& path : crc32_paths()) {
-    if (path.supported()) {
-      CAPTURE(path.name);
+  for (const crc32_implementation& implementation : crc32_implementations()) {
+    if (implementation.supported()) {
+      CAPTURE(implementation.name);
       for (std::size_t size = 0; size <= text.size(); ++size) {
         const auto before = static_cast<std::uint32_t>(random.next());
-        REQUIRE(path.run(before, text.data(), size) == by_definition(before, {text.data(), size}));
+        REQUIRE(implementation.run(before, text.data(), size) ==
+                by_definition(before, {text.data(), size}));
       }
     }
   }
@@ -89,37 +90,37 @@ TEST_CASE("the CRCs of keys, one by one and many at once, are those of each", "[
     texts.push_back(random.bytes(size));
   }
   const std::vector<std::string_view> keys{texts.begin(), texts.end()};
-  for (const crc32_path& path : crc32_paths()) {
-    if (path.supported()) {
-      CAPTURE(path.name);
+  for (const crc32_implementation& implementation : crc32_implementations()) {
+    if (implementation.supported()) {
+      CAPTURE(implementation.name);
       std::vector<std::uint32_t> crcs(keys.size());
-      path.run_many(keys.data(), keys.size(), crcs.data());
+      implementation.run_many(keys.data(), keys.size(), crcs.data());
       for (std::size_t i = 0; i < keys.size(); ++i) {
         REQUIRE(crcs[i] == by_definition(0, keys[i]));
-        REQUIRE(path.hash(keys[i]) == crcs[i]);
+        REQUIRE(implementation.hash(keys[i]) == crcs[i]);
       }
     }
   }
 }
 
-TEST_CASE("no way to compute a CRC reads outside the bytes", "[ring][crc32]") {
+TEST_CASE("no CRC implementation reads outside the bytes", "[ring][crc32]") {
   // Each text fills an allocation of its own, so that AddressSanitizer sees a byte too many.
-  for (const crc32_path& path : crc32_paths()) {
-    if (path.supported()) {
+  for (const crc32_implementation& implementation : crc32_implementations()) {
+    if (implementation.supported()) {
       for (std::size_t size = 1; size < 700; ++size) {
         const auto exact = std::make_unique<char[]>(size);
         const std::uint32_t expected = by_definition(0, std::string(size, '\0'));
-        REQUIRE(path.run(0, exact.get(), size) == expected);
-        REQUIRE(path.hash({exact.get(), size}) == expected);
+        REQUIRE(implementation.run(0, exact.get(), size) == expected);
+        REQUIRE(implementation.hash({exact.get(), size}) == expected);
       }
     }
   }
 }
 
-TEST_CASE("the hardware's way is taken where the processor has it", "[ring][crc32]") {
-  REQUIRE(!crc32_paths().empty());
-  CHECK(crc32_paths().back().supported());
-  CHECK(std::string{crc32_paths().back().name} == "sliced");
+TEST_CASE("CRC instructions are used if the processor has them", "[ring][crc32]") {
+  REQUIRE(!crc32_implementations().empty());
+  CHECK(crc32_implementations().back().supported());
+  CHECK(std::string{crc32_implementations().back().name} == "sliced");
 #if defined(__x86_64__)
   if (__builtin_cpu_supports("pclmul") && __builtin_cpu_supports("sse4.1")) {
     CHECK(std::string{lifering::ring_detail::crc32_best().name} != "sliced");
@@ -128,7 +129,7 @@ TEST_CASE("the hardware's way is taken where the processor has it", "[ring][crc3
 }
 
 TEST_CASE("the finaliser is a bijection", "[ring][crc32]") {
-  // Of 2^32 values a test can't try all, but it can invert: each step undone in turn.
+  // We can't try all 2^32 values, but we can show an inverse, which undoes each step in turn.
   const auto inverse = [](std::uint32_t x) {
     x ^= x >> 16;
     x *= 0x7ed1'b41dU;

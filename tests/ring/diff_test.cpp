@@ -1,4 +1,4 @@
-// What moved between two states.
+// diff(), which finds the ranges of hashes whose owner differs between two states of a ring.
 #include "ring_support.hpp"
 #include "support/catch.hpp"
 
@@ -10,24 +10,24 @@ std::string name(const ring_node* node) {
   return node == nullptr ? "" : node->name;
 }
 
-// Owners of tokens around every end of a range, and of random tokens, against the ranges.
+// Compares the moved ranges with lookups of random hashes, and of those around each range's ends.
 void check_ranges(const lifering::ring_diff& moves, const ring_table& before,
                   const ring_table& after, random_source& random) {
-  std::vector<std::uint32_t> tokens{0, ~std::uint32_t{0}};
+  std::vector<std::uint32_t> hashes{0, ~std::uint32_t{0}};
   for (const auto& range : moves.ranges()) {
-    tokens.insert(tokens.end(), {range.from - 1, range.from, range.to, range.to + 1});
+    hashes.insert(hashes.end(), {range.from - 1, range.from, range.to, range.to + 1});
   }
   for (int i = 0; i < 2000; ++i) {
-    tokens.push_back(static_cast<std::uint32_t>(random.next()));
+    hashes.push_back(static_cast<std::uint32_t>(random.next()));
   }
-  for (const std::uint32_t token : tokens) {
+  for (const std::uint32_t hash : hashes) {
     const auto& ranges = moves.ranges();
     const auto at = std::lower_bound(
-        ranges.begin(), ranges.end(), token,
+        ranges.begin(), ranges.end(), hash,
         [](const lifering::moved_range& range, std::uint32_t p) { return range.to < p; });
-    const bool moved = at != ranges.end() && at->from <= token;
-    const std::string was = name(before.owner_at(token));
-    const std::string is = name(after.owner_at(token));
+    const bool moved = at != ranges.end() && at->from <= hash;
+    const std::string was = name(before.owner_at(hash));
+    const std::string is = name(after.owner_at(hash));
     REQUIRE(moved == (was != is));
     if (moved) {
       REQUIRE(name(at->old_owner) == was);
@@ -38,12 +38,12 @@ void check_ranges(const lifering::ring_diff& moves, const ring_table& before,
 
 }  // namespace
 
-TEST_CASE("a diff holds exactly the tokens that changed owner", "[ring][diff]") {
+TEST_CASE("a diff holds exactly the hashes that changed owner", "[ring][diff]") {
   for (const placement_options& placement : all_placements()) {
     for (std::uint64_t seed = 0; seed < 8; ++seed) {
       random_source random{seed};
-      const auto first = strange_nodes(random, random.below(20));
-      const auto second = strange_nodes(random, random.below(20));
+      const auto first = random_nodes(random, random.below(20));
+      const auto second = random_nodes(random, random.below(20));
       hash_ring ring = ring_of(placement, first);
       const auto before = ring.snapshot();
       const ring_change change = ring.assign(second);

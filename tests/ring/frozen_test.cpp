@@ -1,5 +1,5 @@
-// Values that may never change: peers of different versions and machines must agree on them. A
-// change of rule raises `revision` in placement.cpp, and then these.
+// Values that may never change: peers of different versions and machines must agree on them. If a
+// placement must change, raise `revision` in placement.cpp and update these values.
 #include "ring/hashing/mix64.hpp"
 #include "ring_support.hpp"
 #include "support/catch.hpp"
@@ -10,7 +10,7 @@ using lifering::ring_detail::hash64;
 namespace {
 
 struct frozen {
-  const char* what;
+  const char* name;
   placement_options placement;
   std::uint64_t id;
   std::uint64_t fingerprint;
@@ -64,7 +64,7 @@ std::vector<frozen> all_frozen() {
 
 TEST_CASE("ids, fingerprints and owners are what they were, on every machine", "[ring][frozen]") {
   for (const frozen& f : all_frozen()) {
-    CAPTURE(f.what);
+    CAPTURE(f.name);
     const hash_ring ring = ring_of(f.placement, the_nodes());
     CHECK(f.placement.id() == f.id);
     CHECK(ring.fingerprint() == f.fingerprint);

@@ -1,4 +1,5 @@
-// Rows that other systems recorded: config, key, owner. And what it means to agree with them.
+// Reads the oracle files, and compares our rings with them. Each row of such a file has a
+// configuration, a key, and the owner that another system chose.
 #pragma once
 
 #include <fstream>
@@ -16,7 +17,7 @@
 
 namespace ring_test {
 
-/// Text between separators; "" has one empty part.
+/// Splits the text at each separator. An empty text has one empty part.
 inline std::vector<std::string> split(const std::string& text, char separator) {
   std::vector<std::string> parts(1);
   for (const char c : text) {
@@ -29,7 +30,7 @@ inline std::vector<std::string> split(const std::string& text, char separator) {
   return parts;
 }
 
-/// \xHH as a byte.
+/// Replaces each \xHH by its byte.
 inline std::string unescape(const std::string& text) {
   std::string bytes;
   for (std::size_t i = 0; i < text.size(); ++i) {
@@ -86,7 +87,7 @@ inline std::vector<oracle_config> read_oracle(const std::string& file) {
   return configs;
 }
 
-/// What came of the rows of a file.
+/// How many rows of an oracle file agreed with our ring, and how many were not compared.
 struct agreement {
   std::size_t agreed = 0;
   std::size_t left_out = 0;
@@ -97,23 +98,24 @@ struct agreement {
   }
 };
 
-/// A ring that answers for one config.
-struct answering_ring {
+/// The placement and nodes that reproduce one recorded configuration.
+struct oracle_ring {
   lifering::placement_options placement;
   std::vector<ring_node> nodes;
+  /// Translates a node's name into the name that the oracle's rows use.
   std::function<std::string(const std::string&)> name_in_rows = [](const std::string& name) {
     return name;
-  };  ///< Of a node.
+  };
 };
 
-/// Asks all ways of a lookup for each row's owner. `make` gives nothing for a config that is left
-/// out; rows whose key `skips` are left out too.
+/// Checks each row's owner with every kind of lookup. It leaves out the configurations for which
+/// `make` returns nothing, and the rows for which `skips` returns true.
 template <class Make, class Skips>
-agreement agree(const std::string& file, Make make, Skips skips) {
+agreement compare_with_oracle(const std::string& file, Make make, Skips skips) {
   agreement result;
   for (const oracle_config& config : read_oracle(file)) {
     CAPTURE(config.id);
-    const std::optional<answering_ring> asked = make(config);
+    const std::optional<oracle_ring> asked = make(config);
     if (!asked) {
       result.left_out += config.rows.size();
       continue;
@@ -144,11 +146,12 @@ agreement agree(const std::string& file, Make make, Skips skips) {
 }
 
 template <class Make>
-agreement agree(const std::string& file, Make make) {
-  return agree(file, make, [](const oracle_config&, const oracle_row&) { return false; });
+agreement compare_with_oracle(const std::string& file, Make make) {
+  return compare_with_oracle(file, make,
+                             [](const oracle_config&, const oracle_row&) { return false; });
 }
 
-/// A weight in another system's whole numbers: that many times 1 / unit.
+/// Our weight for another system's whole-number weight, which is `whole` divided by `unit`.
 inline lifering::weight scaled(std::uint64_t whole, std::uint32_t unit) {
   return weight_of(whole * 1000 / unit);
 }

@@ -1,7 +1,6 @@
-// Owners against rows that another implementation recorded: groupcache's consistent hash with Go's
-// CRC-32. Its own rule lets the node that was added later win an equal point, which no function of
-// the set can do, so rows of configurations made of such points (`tie`, `label`) are compared by
-// the rule that is ours: the smaller name wins.
+// Compares our owners with recorded ones of groupcache's consistent hash, which uses Go's CRC-32.
+// If two nodes have an equal point, groupcache lets the later node win, but we let the smaller name
+// win. So rows may differ in the configurations that have such points (`tie`, `label`).
 #include <map>
 
 #include "ring/oracle_rows.hpp"
@@ -15,14 +14,14 @@ TEST_CASE("owners are groupcache's in every row", "[ring][oracle]") {
       GENERATE(table<std::string, int, int>({{"crc32-node-hash-i.tsv", 1047, 24},
                                              {"crc32-node-dash-i.tsv", 129, 0},
                                              {"crc32-i-node-groupcache.tsv", 662, 30}}));
-  std::map<bool, int> rows;  // By whether we agree.
+  std::map<bool, int> rows;  // The numbers of rows in which we agree and disagree.
   for (const oracle_config& config : read_oracle(file)) {
     auto options = placement_options::classic();
     options.label = config.value("scheme");
     options.vnodes = config.number("replicas");
     std::vector<ring_node> nodes;
     for (const std::string& name : split(config.value("nodes"), ',')) {
-      // An empty name is an error here. The others' points are where they were.
+      // Our ring refuses an empty name. Leaving that node out moves no other point.
       if (!name.empty()) nodes.push_back({unescape(name)});
     }
     const hash_ring ring = ring_of(options, std::move(nodes));
@@ -52,7 +51,7 @@ TEST_CASE("of nodes that share a point the smaller name owns it, in any order of
     for (const std::uint32_t shared : {1020607140U, 1272056370U, 2892638005U, 3681359779U}) {
       CHECK(ring.view().owner_at(shared)->name == b);
     }
-    // Removing the one leaves the other's point.
+    // After the winner is removed, the other node owns the shared points.
     ring.remove(b);
     for (const std::uint32_t shared : {1020607140U, 1272056370U, 2892638005U, 3681359779U}) {
       CHECK(ring.view().owner_at(shared)->name == a);

@@ -1,4 +1,4 @@
-// Parameters of a placement: their check and their id.
+// The validation and the id of placement_options.
 #include <lifering/ring.hpp>
 #include <lifering/ring/placement.hpp>
 #include <set>
@@ -14,7 +14,7 @@ std::uint32_t some_hash(std::string_view) {
   return 7;
 }
 
-std::string fault(const placement_options& options) {
+std::string problem_text(const placement_options& options) {
   const auto found = options.validate();
   if (found) {
     CHECK(found->code == lifering::errc::invalid_placement);
@@ -41,14 +41,14 @@ std::string label(std::string format, std::string node, std::uint32_t index) {
 }  // namespace
 
 TEST_CASE("the three ready-made placements are valid", "[ring][placement]") {
-  CHECK(fault(placement_options::classic()).empty());
-  CHECK(fault(placement_options::mixed()).empty());
-  CHECK(fault(placement_options::slots()).empty());
+  CHECK(problem_text(placement_options::classic()).empty());
+  CHECK(problem_text(placement_options::mixed()).empty());
+  CHECK(problem_text(placement_options::slots()).empty());
 }
 
 TEST_CASE("points that would fill memory are refused with their number before a ring is made",
           "[ring][placement]") {
-  const std::vector<lifering::ring_node> nodes(1025, {"n"});  // Names don't matter for it.
+  const std::vector<lifering::ring_node> nodes(1025, {"n"});  // The names don't affect the count.
   auto options = placement_options::classic();
   options.vnodes = 65'536;
   CHECK_FALSE(options.validate(std::span{nodes}.first(1024)));
@@ -65,35 +65,37 @@ TEST_CASE("what is wrong with a placement is one message with the value and the 
           "[ring][placement]") {
   auto options = placement_options::classic();
   options.vnodes = 65'537;
-  CHECK(fault(options) == "vnodes is 65537; use 1 to 65536, or 0 for 150");
+  CHECK(problem_text(options) == "vnodes is 65537; use 1 to 65536, or 0 for 150");
 
   options = placement_options::slots();
   options.segments = 0;
-  CHECK(fault(options) == "segments is 0; use 1 to 22, the base-2 logarithm of their number");
+  CHECK(problem_text(options) ==
+        "segments is 0; use 1 to 22, the base-2 logarithm of their number");
   options.segments = 23;
-  CHECK(!fault(options).empty());
+  CHECK(!problem_text(options).empty());
 
   options = placement_options::classic();
   options.label = "{node}";
-  CHECK(fault(options) == "label is \"{node}\"; it must hold {node} and {i} exactly once each");
+  CHECK(problem_text(options) ==
+        "label is \"{node}\"; it must hold {node} and {i} exactly once each");
   for (const char* bad : {"", "x", "{i}", "{node}{node}{i}", "{node}{i}{i}", "{NODE}{i}"}) {
     options.label = bad;
-    CHECK(!fault(options).empty());
+    CHECK(!problem_text(options).empty());
   }
   options.label = "{node}{i}" + std::string(250, 'x');
-  CHECK(fault(options) == "label has 259 bytes; use at most 255");
+  CHECK(problem_text(options) == "label has 259 bytes; use at most 255");
 
   options = placement_options::classic();
   options.hash = some_hash;
-  CHECK(fault(options) == "hash_id is 0; a custom hash needs an id of your own choice");
+  CHECK(problem_text(options) == "hash_id is 0; a custom hash needs an id of your own choice");
   options.hash_id = 5;
-  CHECK(fault(options).empty());
+  CHECK(problem_text(options).empty());
   options.hash = nullptr;
-  CHECK(fault(options) == "hash_id is 5; it must be 0 without a custom hash");
+  CHECK(problem_text(options) == "hash_id is 5; it must be 0 without a custom hash");
 
   options = placement_options::classic();
   options.kind = static_cast<placement_kind>(9);
-  CHECK(fault(options) == "placement kind 9 is unknown; use classic, mixed or slots");
+  CHECK(problem_text(options) == "placement kind 9 is unknown; use classic, mixed or slots");
 }
 
 TEST_CASE("a placement's id differs for all that decides and for nothing else",
@@ -129,7 +131,7 @@ TEST_CASE("a placement's id differs for all that decides and for nothing else",
 TEST_CASE("a placement is slots unless it says otherwise", "[ring][placement]") {
   CHECK(placement_options{} == placement_options::slots());
   CHECK(placement_options{.segments = 12} == placement_options::slots(12));
-  CHECK(fault({.segments = 12}).empty());
+  CHECK(problem_text({.segments = 12}).empty());
 }
 
 TEST_CASE("what another kind of placement uses is refused, as it would do nothing",
@@ -137,18 +139,18 @@ TEST_CASE("what another kind of placement uses is refused, as it would do nothin
   for (auto options : {placement_options::classic(), placement_options::mixed()}) {
     const std::string kind{to_string(options.kind)};
     options.segments = 12;
-    CHECK(fault(options) ==
+    CHECK(problem_text(options) ==
           "segments is 12, of no use to " + kind + "; set vnodes and label, or choose slots");
     options.segments = 18;
-    CHECK(fault(options).empty());
+    CHECK(problem_text(options).empty());
   }
   auto options = placement_options::slots();
   options.vnodes = 200;
-  CHECK(fault(options) ==
+  CHECK(problem_text(options) ==
         "vnodes is 200, of no use to slots; set segments, or choose classic or mixed");
   options.vnodes = 0;
   options.label = "{node}-{i}";
-  CHECK(fault(options) ==
+  CHECK(problem_text(options) ==
         "label is \"{node}-{i}\", of no use to slots; set segments, or "
         "choose classic or mixed");
 }

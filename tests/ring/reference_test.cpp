@@ -14,7 +14,7 @@ using namespace lifering::ring_detail;
 
 namespace {
 
-// Points of a ring as a sorted multimap; of equal points the smaller name.
+// A ring that keeps its points in a sorted map. If two points are equal, the smaller name wins.
 class plain_ring {
  public:
   plain_ring(const placement_options& options, const std::vector<ring_node>& nodes)
@@ -27,7 +27,7 @@ class plain_ring {
         std::string text = options.label;
         text.replace(text.find("{i}"), 3, std::to_string(i));
         text.replace(text.find("{node}"), 6, node.name);
-        const auto [at, is_new] = owner_.emplace(token(text), node.name);
+        const auto [at, is_new] = owner_.emplace(hash_of(text), node.name);
         if (!is_new) {
           at->second = std::min(at->second, node.name);
         }
@@ -35,15 +35,15 @@ class plain_ring {
     }
   }
 
-  std::string owner_at(std::uint32_t token) const {
-    const auto at = owner_.lower_bound(token);
+  std::string owner_at(std::uint32_t hash) const {
+    const auto at = owner_.lower_bound(hash);
     return (at == owner_.end() ? owner_.begin() : at)->second;
   }
 
   const std::map<std::uint32_t, std::string>& points() const { return owner_; }
 
  private:
-  std::uint32_t token(std::string_view text) const {
+  std::uint32_t hash_of(std::string_view text) const {
     const std::uint32_t hash = lifering::crc32(text);
     return mixes_ ? lifering::mix32(hash) : hash;
   }
@@ -56,15 +56,15 @@ hash_ring slots_ring(unsigned bits, std::vector<ring_node> nodes) {
   return ring_of({.kind = placement_kind::slots, .segments = bits}, std::move(nodes));
 }
 
-/// Segments whose owner is not the best of scoring every node.
+/// Counts the segments whose owner is not the node with the lowest score.
 std::size_t wrong_segments(const hash_ring& ring) {
   const auto view = ring.view();
   const rendezvous scores{view.nodes(), view.placement().segments};
   std::size_t wrong = 0;
   for (std::uint32_t segment = 0; segment < scores.segments(); ++segment) {
-    fit best = scores.of(0, segment);
+    node_score best = scores.score(0, segment);
     for (std::uint32_t node = 1; node < scores.size(); ++node) {
-      best = std::min(best, scores.of(node, segment));
+      best = std::min(best, scores.score(node, segment));
     }
     const ring_node* owner = view.owner_at(segment << (32 - scores.bits()));
     if (owner != view.nodes()[scores.number(best.node) - 1]) ++wrong;
@@ -81,20 +81,20 @@ TEST_CASE("a ring of points finds what a sorted map finds", "[ring][reference]")
     }
     for (const std::size_t count : {1U, 2U, 5U, 40U, 200U}) {
       random_source random{count};
-      auto nodes = strange_nodes(random, count);
+      auto nodes = random_nodes(random, count);
       nodes.front().weight = {};
       const plain_ring reference{placement, nodes};
       const hash_ring ring = ring_of(placement, nodes);
       const auto view = ring.view();
-      std::vector<std::uint32_t> tokens{0, ~std::uint32_t{0}, 0x8000'0000U, 0x7fff'ffffU};
+      std::vector<std::uint32_t> hashes{0, ~std::uint32_t{0}, 0x8000'0000U, 0x7fff'ffffU};
       for (const auto& [point, owner] : reference.points()) {
-        tokens.insert(tokens.end(), {point - 1, point, point + 1});
+        hashes.insert(hashes.end(), {point - 1, point, point + 1});
       }
       for (int i = 0; i < 2000; ++i) {
-        tokens.push_back(static_cast<std::uint32_t>(random.next()));
+        hashes.push_back(static_cast<std::uint32_t>(random.next()));
       }
-      for (const std::uint32_t token : tokens) {
-        REQUIRE(view.owner_at(token)->name == reference.owner_at(token));
+      for (const std::uint32_t hash : hashes) {
+        REQUIRE(view.owner_at(hash)->name == reference.owner_at(hash));
       }
     }
   }
@@ -105,7 +105,7 @@ TEST_CASE("a node's order of segments is a bijection, and its inverse inverts it
   random_source random{1};
   for (const unsigned bits : {10U, 11U, 17U, 18U}) {
     for (int round = 0; round < 5; ++round) {
-      const permutation order = permutation{random.next()}.fitted(bits);
+      const permutation order = permutation{random.next()}.with_bits(bits);
       const inverse_permutation back{order};
       std::vector<bool> seen(std::size_t{1} << bits);
       for (std::uint32_t segment = 0; segment < seen.size(); ++segment) {
@@ -113,14 +113,15 @@ TEST_CASE("a node's order of segments is a bijection, and its inverse inverts it
         REQUIRE(rank < seen.size());
         REQUIRE(!seen[rank]);
         seen[rank] = true;
-        REQUIRE(back.segment(rank, bits) == segment);
+        std::uint32_t inverted = rank;
+        back.apply(inverted, bits);
+        REQUIRE(inverted == segment);
       }
     }
   }
 }
 
-TEST_CASE("the exponential clock is minus the binary logarithm, and never falls",
-          "[ring][reference]") {
+TEST_CASE("exponential() is minus the binary logarithm, and never falls", "[ring][reference]") {
   STATIC_REQUIRE(exponential(0, 50) == 0);
   STATIC_REQUIRE(exponential(std::uint64_t{1} << 49, 50) == std::uint64_t{1} << log_fraction_bits);
   random_source random{2};
@@ -143,7 +144,7 @@ TEST_CASE("the table of segments is that of scoring every node for every segment
   for (const std::size_t count : {1U, 2U, 9U, 31U, 32U, 33U, 70U, 300U}) {
     CAPTURE(count);
     random_source random{count};
-    auto nodes = strange_nodes(random, count);
+    auto nodes = random_nodes(random, count);
     nodes.front().weight = {};
     REQUIRE(wrong_segments(slots_ring(bits, nodes)) == 0);
     // Weights near the maximum, then the widest range of weights.
@@ -163,7 +164,7 @@ TEST_CASE("nodes of equal weights give the same table by their ranks alone",
     for (const std::size_t count : {1U, 2U, 9U, 15U, 16U, 17U, 31U, 70U, 300U, 3000U}) {
       CAPTURE(bits, count);
       random_source random{count + bits};
-      auto nodes = strange_nodes(random, count);
+      auto nodes = random_nodes(random, count);
       for (auto& node : nodes)
         node.weight = weight_of(count % 2 == 0 ? 1000 : 270);
       hash_ring ring = slots_ring(bits, nodes);
@@ -180,25 +181,25 @@ TEST_CASE("nodes of equal weights give the same table by their ranks alone",
   }
 }
 
-TEST_CASE("the nearest nodes are the first of all in the order of fit", "[ring][reference]") {
+TEST_CASE("lowest_scores() gives the first nodes of a full sort by score", "[ring][reference]") {
   for (const unsigned bits : {10U, 18U, 22U}) {
     for (const std::size_t count : {1U, 7U, 8U, 9U, 100U}) {
       random_source random{count + bits};
-      auto nodes = strange_nodes(random, count);
+      auto nodes = random_nodes(random, count);
       nodes.front().weight = {};
       const auto sorted =
           ring_of({.kind = lifering::placement_kind::classic, .vnodes = 1}, nodes).snapshot();
       const rendezvous scores{sorted.nodes(), bits};
       for (int i = 0; i < 200; ++i) {
         const auto segment = static_cast<std::uint32_t>(random.below(scores.segments()));
-        std::vector<fit> all;
+        std::vector<node_score> all;
         for (std::uint32_t node = 0; node < scores.size(); ++node) {
-          all.push_back(scores.of(node, segment));
+          all.push_back(scores.score(node, segment));
         }
         std::sort(all.begin(), all.end());
         for (const std::size_t want : {1U, 2U, 16U, 200U}) {
-          std::vector<fit> best(want);
-          const std::size_t found = scores.nearest(segment, best);
+          std::vector<node_score> best(want);
+          const std::size_t found = scores.lowest_scores(segment, best);
           REQUIRE(found == std::min(want, all.size()));
           REQUIRE(std::equal(best.begin(), best.begin() + static_cast<std::ptrdiff_t>(found),
                              all.begin()));
@@ -208,10 +209,9 @@ TEST_CASE("the nearest nodes are the first of all in the order of fit", "[ring][
   }
 }
 
-TEST_CASE("a table that inherits from its predecessors is right after each change",
-          "[ring][reference]") {
+TEST_CASE("a table that is built incrementally is right after each change", "[ring][reference]") {
   random_source random{5};
-  auto nodes = strange_nodes(random, 60);
+  auto nodes = random_nodes(random, 60);
   hash_ring ring = slots_ring(12, nodes);
   for (int round = 0; round < 40; ++round) {
     for (int i = 0; i < 3; ++i) {

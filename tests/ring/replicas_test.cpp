@@ -29,7 +29,7 @@ TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
       random_source random{zones ? 1U : 2U};
-      auto nodes = strange_nodes(random, 40);
+      auto nodes = random_nodes(random, 40);
       if (!zones) {
         nodes = without_zones(nodes);
       }
@@ -53,7 +53,7 @@ TEST_CASE("the list for n is a prefix of the list for n + 1, and begins with the
 TEST_CASE("when the first dies the second takes over, without zones", "[ring][replicas]") {
   for (const placement_options& placement : all_placements()) {
     random_source random{3};
-    const auto nodes = without_zones(strange_nodes(random, 25));
+    const auto nodes = without_zones(random_nodes(random, 25));
     for (const ring_node& dying : nodes) {
       const hash_ring before = ring_of(placement, nodes);
       hash_ring after = ring_of(placement, nodes);
@@ -72,7 +72,7 @@ TEST_CASE("a filter gives the list of a ring without those nodes", "[ring][repli
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
       random_source random{4};
-      auto nodes = strange_nodes(random, 40);
+      auto nodes = random_nodes(random, 40);
       if (!zones) {
         nodes = without_zones(nodes);
       }
@@ -94,8 +94,8 @@ TEST_CASE("a filter gives the list of a ring without those nodes", "[ring][repli
 
 namespace {
 
-/// The order without zones, taken in rounds by a rule as simple as can be: the first of each zone,
-/// the second of each, and so on.
+/// Reorders a preference list by zones in the simplest way: the first node of each zone, then the
+/// second node of each zone, and so on.
 std::vector<std::string> in_rounds(const std::vector<ring_node>& nodes,
                                    const std::vector<std::string>& order) {
   std::map<std::string, std::string> zone_of;
@@ -184,7 +184,8 @@ TEST_CASE("pick takes the owner while its load is below its bound, then the next
     const auto load = [&loads](const ring_node& node) { return loads[node.name]; };
 
     CHECK(view.pick("key", load, 1250)->name == order[0]);
-    // 20 in all, and one to come: the fair share is 5.25, the bound 1.25 times that, 6.5625.
+    // The total load is 20, or 21 with this request: the fair share is 5.25, the bound 1.25 times
+    // that, 6.5625.
     loads = {{order[0], 6}, {order[1], 6}, {order[2], 4}, {order[3], 4}};
     CHECK(view.pick("key", load, 1250)->name == order[0]);
     loads = {{order[0], 7}, {order[1], 5}, {order[2], 4}, {order[3], 4}};
@@ -201,7 +202,7 @@ TEST_CASE("pick tries nodes in the order of owners(), zones and weights included
   for (const placement_options& placement : all_placements()) {
     for (const bool zones : {false, true}) {
       random_source random{9};
-      auto nodes = strange_nodes(random, 30);
+      auto nodes = random_nodes(random, 30);
       if (!zones) {
         nodes = without_zones(nodes);
       }
@@ -228,7 +229,7 @@ TEST_CASE("pick counts weights: twice the weight may carry twice the load", "[ri
   while (ring.owner(key) != "heavy") {
     key += 'k';
   }
-  // 8 in all and one to come: heavy's share is 6, times 1.1 is 6.6.
+  // The total load is 8, or 9 with this request: heavy's share is 6, times 1.1 is 6.6.
   std::uint64_t heavy = 6;
   const auto load = [&heavy](const ring_node& node) {
     return node.name == "heavy" ? heavy : 8 - heavy;

@@ -1,5 +1,5 @@
-// What the tests of the ring share: a generator that is the same on every machine, sets of nodes,
-// and what it means for two rings to be equal.
+// Helpers for the tests of the ring: a portable random generator, sets of nodes, and a comparison
+// of rings.
 #pragma once
 
 #include <algorithm>
@@ -73,7 +73,7 @@ inline lifering::weight weight_of(std::uint64_t thousandths) {
   return lifering::weight::from_thousandths(thousandths).value();
 }
 
-/// "10.0.x.y:6379", which are as bad for plain CRC-32 as real names get.
+/// Nodes named "10.0.x.y:6379". Plain CRC-32 spreads such similar names especially badly.
 inline std::vector<ring_node> address_nodes(std::size_t count, std::size_t first = 0) {
   std::vector<ring_node> nodes;
   for (std::size_t i = first; i < first + count; ++i) {
@@ -84,7 +84,7 @@ inline std::vector<ring_node> address_nodes(std::size_t count, std::size_t first
 
 /// Distinct nodes with names of any bytes, some of them prefixes of others, of different weights
 /// (some of them 0) and in a few zones.
-inline std::vector<ring_node> strange_nodes(random_source& random, std::size_t count) {
+inline std::vector<ring_node> random_nodes(random_source& random, std::size_t count) {
   std::vector<ring_node> nodes;
   while (nodes.size() < count) {
     std::string name = random.bytes(1 + random.below(12));
@@ -128,7 +128,7 @@ inline hash_ring ring_of(const placement_options& placement, std::vector<ring_no
   return ring;
 }
 
-/// Whether two rings are one: the same fingerprint, and every token of the circle with one owner.
+/// Whether two rings have the same fingerprint, the same nodes, and the same owner for every hash.
 inline bool same_ring(const ring_table& a, const ring_table& b) {
   if (a.fingerprint() != b.fingerprint() || a.points() != b.points() || a.size() != b.size()) {
     return false;

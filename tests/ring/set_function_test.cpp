@@ -1,5 +1,5 @@
-// The ring is a function of the set of nodes: over many random sets and every placement, whatever
-// the order and the steps by which the set came about.
+// Checks with random sets of nodes that the ring depends only on the set, and not on the order of
+// the changes that led to it.
 #include <lifering/ring/hash.hpp>
 #include <map>
 
@@ -23,24 +23,24 @@ TEST_CASE("all orders of joins and leaves give one ring", "[ring][property]") {
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
       random_source random{static_cast<std::uint64_t>(round)};
-      auto nodes = strange_nodes(random, 1 + random.below(40));
+      auto nodes = random_nodes(random, 1 + random.below(40));
       const hash_ring expected = ring_of(placement, nodes);
 
       hash_ring walked{placement};
       random.shuffle(nodes);
-      const auto passers = strange_nodes(random, 5);  // Come and go between the others.
+      const auto transient_nodes = random_nodes(random, 5);  // These join and leave again.
       const auto remove_if_present = [&walked](const std::string& name) {
         if (walked.snapshot().find(name) != nullptr) walked.remove(name);
       };
       for (std::size_t i = 0; i < nodes.size(); ++i) {
-        const ring_node& passer = passers[i % passers.size()];
-        if (walked.snapshot().find(passer.name) == nullptr) walked.add(passer);
-        remove_if_present(nodes[i].name);  // In case a passer had its name.
+        const ring_node& transient = transient_nodes[i % transient_nodes.size()];
+        if (walked.snapshot().find(transient.name) == nullptr) walked.add(transient);
+        remove_if_present(nodes[i].name);  // In case a transient node had the same name.
         ring_node first = nodes[i];
         first.weight = weight_of(100 + random.below(3000));
         walked.add(first);
         walked.set_weight(first.name, nodes[i].weight);
-        remove_if_present(passers[random.below(passers.size())].name);
+        remove_if_present(transient_nodes[random.below(transient_nodes.size())].name);
         walked.assign([&] {
           std::vector<ring_node> so_far(nodes.begin(),
                                         nodes.begin() + static_cast<std::ptrdiff_t>(i) + 1);
@@ -58,7 +58,7 @@ TEST_CASE("a removal gives exactly the ring without that node", "[ring][property
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
       random_source random{100 + static_cast<std::uint64_t>(round)};
-      auto nodes = strange_nodes(random, 2 + random.below(60));
+      auto nodes = random_nodes(random, 2 + random.below(60));
       hash_ring ring = ring_of(placement, nodes);
       while (nodes.size() > 1) {
         const std::size_t victim = random.below(nodes.size());
@@ -133,7 +133,7 @@ TEST_CASE("a join takes keys only to the new node, and a leave only from the old
     CAPTURE(name_of_placement(placement));
     for (int round = 0; round < rounds; ++round) {
       random_source random{200 + static_cast<std::uint64_t>(round)};
-      auto nodes = strange_nodes(random, 3 + random.below(30));
+      auto nodes = random_nodes(random, 3 + random.below(30));
       const ring_node newcomer = nodes.back();
       nodes.pop_back();
       hash_ring ring = ring_of(placement, nodes);
@@ -160,7 +160,7 @@ TEST_CASE("a change of weight moves keys only to that node or from it", "[ring][
   for (const placement_options& placement : all_placements()) {
     CAPTURE(name_of_placement(placement));
     random_source random{300};
-    auto nodes = strange_nodes(random, 30);
+    auto nodes = random_nodes(random, 30);
     hash_ring ring = ring_of(placement, nodes);
     for (int round = 0; round < 60; ++round) {
       ring_node& node = nodes[random.below(nodes.size())];
@@ -222,7 +222,7 @@ TEST_CASE("every way to look a key up gives the same owner", "[ring][property]")
     CAPTURE(name_of_placement(placement));
     for (const std::size_t count : {1U, 2U, 17U, 300U}) {
       random_source random{count};
-      const hash_ring ring = ring_of(placement, strange_nodes(random, count));
+      const hash_ring ring = ring_of(placement, random_nodes(random, count));
       const auto view = ring.view();
       std::vector<std::string> texts;
       for (int i = 0; i < 500; ++i) {

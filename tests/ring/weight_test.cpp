@@ -1,4 +1,4 @@
-// Weights: what they hold, and their text.
+// The range of weights, and how they are parsed and printed.
 #include <lifering/ring/weight.hpp>
 
 #include "support/catch.hpp"

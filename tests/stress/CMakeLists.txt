@@ -1,4 +1,4 @@
-# Threads against threads. Under ThreadSanitizer they are tests of the order of memory as well.
+# Tests with concurrent readers and writers. Under ThreadSanitizer they also check the memory ordering.
 
 if(LIFERING_COMPAT)
   set(compat compat_stress.cpp)

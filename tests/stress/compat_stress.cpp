@@ -1,4 +1,4 @@
-// Readers of a foreign ring beside its writer: whole states, as with our own placements.
+// Readers of a ring with a foreign placement see only consistent states while a writer changes it.
 #include <atomic>
 #include <lifering/compat.hpp>
 #include <thread>
@@ -13,23 +13,23 @@ TEST_CASE("a reader of a foreign ring sees whole states while it is replaced", "
   for (const char* text : {"nginx", "haproxy:number=name", "envoy_ring:min=64,max=64",
                            "maglev:size=101", "redis_slots"}) {
     hash_ring ring = ring_of(compat::parse(text), address_nodes(5));
-    std::atomic<bool> over{false};
+    std::atomic<bool> is_done{false};
     std::atomic<std::uint64_t> faults{0};
-    std::atomic<std::uint64_t> looks{0};
+    std::atomic<std::uint64_t> lookups{0};
     std::thread reader{[&] {
       const auto keys = some_keys(64);
-      for (std::size_t i = 0; !over; ++i) {
+      for (std::size_t i = 0; !is_done; ++i) {
         const std::string& key = keys[i % keys.size()];
         const auto view = ring.view();
         const ring_node* owner = view.owner(key);
         const bool whole = owner != nullptr && view.owner_at(view.token(key)) == owner &&
                            view.find(owner->name) == owner && view.owners(key, 2)[0] == owner;
         faults += whole ? 0U : 1U;
-        ++looks;
+        ++lookups;
       }
     }};
     std::uint64_t changes = 0;
-    while (changes < 200 || looks < 200) {
+    while (changes < 200 || lookups < 200) {
       const std::string name = "10.1.0." + std::to_string(changes % 7) + ":80";
       if (ring.snapshot().find(name) == nullptr) {
         ring.add({name});
@@ -38,7 +38,7 @@ TEST_CASE("a reader of a foreign ring sees whole states while it is replaced", "
       }
       ++changes;
     }
-    over = true;
+    is_done = true;
     reader.join();
     CHECK(faults == 0);
   }

@@ -1,11 +1,12 @@
-// The publication protocol under real threads, on states that are poisoned instead of freed, whole
-// and with its checks taken out. What only the order of memory decides is for tests/model.
+// The publication protocol under real threads, with states that are poisoned instead of freed. It
+// also runs with single steps disabled, which must fail. tests/model checks the memory ordering.
 #include <array>
 #include <atomic>
 #include <chrono>
 #include <deque>
 #include <latch>
 #include <memory>
+#include <set>
 #include <thread>
 #include <vector>
 
@@ -18,27 +19,27 @@ using namespace lifering::ring_detail;
 
 constexpr std::uint64_t poison = 0xdddd'dddd'dddd'ddddU;
 
-/// A state of eight words, all of them its number. Words are atomic so that a read of a poisoned
-/// state is a finding of this test and not undefined.
+/// A state of eight words that all hold its serial number. The words are atomic, so that reading a
+/// poisoned state is a test failure and not undefined behaviour.
 struct canary {
   std::array<std::atomic<std::uint64_t>, 8> words{};
 };
 
-/// Gives out canaries; takes them back poisoned, and gives them out again after a while.
-class aviary {
+/// Allocates canaries. A released canary is poisoned, and reused only after some others.
+class canary_pool {
  public:
   std::shared_ptr<const canary> make(std::uint64_t number) {
-    if (resting_.size() < 16) {
+    if (released_.size() < 16) {
       all_.push_back(std::make_unique<canary>());
-      resting_.push_back(all_.back().get());
+      released_.push_back(all_.back().get());
     }
-    canary* bird = resting_.front();
-    resting_.pop_front();
-    fill(*bird, number);
+    canary* state = released_.front();
+    released_.pop_front();
+    fill(*state, number);
     ++alive_;
-    return {bird, [this](canary* returned) {
+    return {state, [this](canary* returned) {
               fill(*returned, poison);
-              resting_.push_back(returned);
+              released_.push_back(returned);
               --alive_;
             }};
   }
@@ -46,22 +47,23 @@ class aviary {
   std::size_t alive() const { return alive_; }
 
  private:
-  static void fill(canary& bird, std::uint64_t value) {
-    for (auto& word : bird.words) {
+  static void fill(canary& state, std::uint64_t value) {
+    for (auto& word : state.words) {
       word.store(value, std::memory_order_relaxed);
     }
   }
 
   std::vector<std::unique_ptr<canary>> all_;
-  std::deque<canary*> resting_;
+  std::deque<canary*> released_;
   std::size_t alive_ = 0;
 };
 
-/// A number if all words are the same one, not poisoned and never less than an earlier one.
-bool is_sound(const canary& bird, std::uint64_t& last) {
-  const std::uint64_t number = bird.words[0].load(std::memory_order_relaxed);
+/// Whether all words hold the same number, which is neither the poison nor below `last`. Updates
+/// `last`.
+bool is_valid(const canary& state, std::uint64_t& last) {
+  const std::uint64_t number = state.words[0].load(std::memory_order_relaxed);
   for (int round = 0; round < 4; ++round) {
-    for (const auto& word : bird.words) {
+    for (const auto& word : state.words) {
       if (word.load(std::memory_order_relaxed) != number) {
         return false;
       }
@@ -76,24 +78,24 @@ bool is_sound(const canary& bird, std::uint64_t& last) {
 
 struct outcome {
   std::uint64_t reads = 0;
-  std::uint64_t unsound = 0;
-  std::size_t retired_most = 0;
+  std::uint64_t invalid_reads = 0;
+  std::size_t most_retired = 0;
 };
 
 /// The writer's scan takes time. Meanwhile each of the three readers may move its hazard pointer to
 /// a state that it loaded before the publication, and so be found at two replaced states.
 constexpr std::size_t retired_max = 2 * 3;
 
-/// Three readers beside a writer that publishes as fast as it can, until so many publications or
-/// the first unsound read.
+/// Runs three readers and a writer that publishes as fast as it can. Stops after that many
+/// publications, or at the first invalid read.
 template <class Rules>
 outcome run(std::uint64_t publications) {
-  aviary birds;
+  canary_pool pool;
   outcome result;
   {
-    publication<canary, Rules> published{birds.make(0)};
+    publication<canary, Rules> published{pool.make(0)};
     std::atomic<std::uint64_t> reads{0};
-    std::atomic<std::uint64_t> unsound{0};
+    std::atomic<std::uint64_t> invalid_reads{0};
     std::atomic<bool> stop{false};
     std::latch begun(3);
     std::vector<std::jthread> readers;
@@ -103,8 +105,8 @@ outcome run(std::uint64_t publications) {
         std::uint64_t count = 0;
         while (!stop.load(std::memory_order_relaxed)) {
           const auto pin = published.acquire();
-          if (!is_sound(*pin.state, last)) {
-            unsound.fetch_add(1, std::memory_order_relaxed);
+          if (!is_valid(*pin.state, last)) {
+            invalid_reads.fetch_add(1, std::memory_order_relaxed);
           }
           pin.hazard->store(nullptr, std::memory_order_release);
           if (++count == 1) begun.count_down();
@@ -113,17 +115,17 @@ outcome run(std::uint64_t publications) {
       });
     }
     begun.wait();  // On a busy machine the writer could be done before a reader has run.
-    for (std::uint64_t n = 1; n <= publications && unsound.load(std::memory_order_relaxed) == 0;
-         ++n) {
-      published.publish(birds.make(n));
-      result.retired_most = std::max(result.retired_most, published.retired());
+    for (std::uint64_t n = 1;
+         n <= publications && invalid_reads.load(std::memory_order_relaxed) == 0; ++n) {
+      published.publish(pool.make(n));
+      result.most_retired = std::max(result.most_retired, published.retired());
     }
     stop = true;
     readers.clear();
     result.reads = reads;
-    result.unsound = unsound;
+    result.invalid_reads = invalid_reads;
   }
-  CHECK(birds.alive() == 0);
+  CHECK(pool.alive() == 0);
   return result;
 }
 
@@ -138,15 +140,15 @@ struct with_delays : publication_rules {
   }
 };
 
-struct without_second_look : with_delays {
-  static constexpr bool rereads = false;
+struct without_recheck : with_delays {
+  static constexpr bool reader_rechecks = false;
 };
 
 struct without_scan : publication_rules {
-  static constexpr bool scans = false;
+  static constexpr bool writer_checks_hazards = false;
 };
 
-/// As where membarrier is missing: a full fence on both sides.
+/// The rules on a system without membarrier: readers and writer both execute a full fence.
 struct with_full_fences : publication_rules {
   static void reader_fence() noexcept { asymmetric_fence::full(); }
   static void writer_fence() noexcept { asymmetric_fence::full(); }
@@ -162,84 +164,84 @@ constexpr std::uint64_t publications = 200'000;
 
 TEST_CASE("no reader ever sees a freed state", "[ring][stress]") {
   const outcome seen = run<publication_rules>(publications);
-  CHECK(seen.unsound == 0);
+  CHECK(seen.invalid_reads == 0);
   CHECK(seen.reads > 0);
-  CHECK(seen.retired_most <= retired_max);
+  CHECK(seen.most_retired <= retired_max);
 }
 
 TEST_CASE("no reader sees a freed state, however late it pins", "[ring][stress]") {
   const outcome seen = run<with_delays>(publications);
-  CHECK(seen.unsound == 0);
-  CHECK(seen.retired_most <= retired_max);
+  CHECK(seen.invalid_reads == 0);
+  CHECK(seen.most_retired <= retired_max);
 }
 
 TEST_CASE("no reader sees a freed state with full fences in place of membarrier",
           "[ring][stress]") {
   const outcome seen = run<with_full_fences>(publications);
-  CHECK(seen.unsound == 0);
-  CHECK(seen.retired_most <= retired_max);
+  CHECK(seen.invalid_reads == 0);
+  CHECK(seen.most_retired <= retired_max);
 }
 
 TEST_CASE("without the reader's second load, a reader sees a freed state", "[ring][stress]") {
-  CHECK(run<without_second_look>(100'000'000).unsound > 0);
+  CHECK(run<without_recheck>(100'000'000).invalid_reads > 0);
 }
 
 TEST_CASE("without the writer's scan of hazard pointers, a reader sees a freed state",
           "[ring][stress]") {
-  CHECK(run<without_scan>(100'000'000).unsound > 0);
+  CHECK(run<without_scan>(100'000'000).invalid_reads > 0);
 }
 
 TEST_CASE("a reader that sleeps for ever pins one state and holds up nobody", "[ring][stress]") {
-  aviary birds;
-  publication<canary> published{birds.make(0)};
+  canary_pool pool;
+  publication<canary> published{pool.make(0)};
   const auto pin = published.acquire();
   for (std::uint64_t n = 1; n <= 10'000; ++n) {
-    published.publish(birds.make(n));
+    published.publish(pool.make(n));
     REQUIRE(published.retired() == 1);
-    REQUIRE(birds.alive() == 2);
+    REQUIRE(pool.alive() == 2);
   }
   std::uint64_t last = 0;
-  CHECK(is_sound(*pin.state, last));
+  CHECK(is_valid(*pin.state, last));
   CHECK(last == 0);
   CHECK(published.is_pinned());
   pin.hazard->store(nullptr, std::memory_order_release);
   CHECK(!published.is_pinned());
-  CHECK(birds.alive() == 1);
+  CHECK(pool.alive() == 1);
 }
 
 TEST_CASE("threads that come and go leave no hazard pointers behind", "[ring][stress]") {
-  aviary birds;
-  publication<canary> published{birds.make(0)};
-  const auto read_once = [&published] {
+  canary_pool pool;
+  publication<canary> published{pool.make(0)};
+  std::set<const hazard_pointer*> used;
+  const auto read_once = [&] {
     const auto pin = published.acquire();
     std::uint64_t last = 0;
-    CHECK(is_sound(*pin.state, last));
+    CHECK(is_valid(*pin.state, last));
     pin.hazard->store(nullptr, std::memory_order_release);
+    used.insert(pin.hazard);
   };
-  std::thread{read_once}.join();
-  const std::size_t blocks = hazard_pointers::blocks();
   for (int i = 0; i < 300; ++i) {
     std::thread{read_once}.join();
   }
-  CHECK(hazard_pointers::blocks() == blocks);
+  CHECK(used.size() == 1);
   CHECK(!published.is_pinned());
 }
 
 TEST_CASE("a thread that ends while its view lives on elsewhere leaves the view pinned",
           "[ring][stress]") {
-  aviary birds;
-  publication<canary> published{birds.make(0)};
+  canary_pool pool;
+  publication<canary> published{pool.make(0)};
   publication<canary>::pin pin{};
   std::thread{[&] { pin = published.acquire(); }}.join();
-  published.publish(birds.make(1));
-  // The hazard pointer isn't given to another thread as long as it is full.
+  published.publish(pool.make(1));
+  // The hazard pointer isn't given to another thread as long as it is set.
   std::thread{[&] {
     const auto other = published.acquire();
     CHECK(other.hazard != pin.hazard);
     other.hazard->store(nullptr, std::memory_order_release);
   }}.join();
   std::uint64_t last = 0;
-  CHECK(is_sound(*pin.state, last));
+  CHECK(is_valid(*pin.state, last));
   CHECK(published.retired() == 1);
   pin.hazard->store(nullptr, std::memory_order_release);
   CHECK(!published.is_pinned());

@@ -34,8 +34,8 @@ placement_options small_slots() {
   return options;
 }
 
-// What holds in every state: all answers are from that one state.
-bool is_whole(const lifering::ring_view& view) {
+// Whether the answers of a view agree with each other, as they must if they come from one state.
+bool is_consistent(const lifering::ring_view& view) {
   const auto nodes = view.nodes();
   if (nodes.empty()) {
     return view.owner("key") == nullptr;
@@ -57,7 +57,7 @@ void run(const placement_options& placement) {
   hash_ring ring{placement};
   ring.add({"stays"});
   std::atomic<int> writing{writers_count};
-  std::atomic<int> torn{0};
+  std::atomic<int> inconsistent{0};
   std::atomic<int> went_back{0};
   {
     std::vector<std::jthread> threads;
@@ -78,7 +78,7 @@ void run(const placement_options& placement) {
         std::uint64_t last = 0;
         do {
           const auto view = ring.view();
-          torn += is_whole(view) ? 0 : 1;
+          inconsistent += is_consistent(view) ? 0 : 1;
           went_back += view.version() < last ? 1 : 0;
           last = view.version();
           std::this_thread::yield();  // A hundred readers would leave the writers no core.
@@ -86,9 +86,9 @@ void run(const placement_options& placement) {
       });
     }
   }
-  CHECK(torn == 0);
+  CHECK(inconsistent == 0);
   CHECK(went_back == 0);
-  // Every change was published once, and the outcome is that of the set.
+  // Every change was published once, and the final ring equals one built from the same nodes.
   CHECK(ring.view().version() == 1U + writers_count * (3 * changes_each + 1));
   std::vector<ring_node> expected{{"stays"}};
   for (int w = 0; w < writers_count; ++w) {
@@ -114,7 +114,7 @@ TEST_CASE("a hundred readers beside a hundred writers see whole states only: seg
   run(small_slots());
 }
 
-TEST_CASE("a view may be let go by another thread than took it", "[ring][stress]") {
+TEST_CASE("a view may be released by another thread than the one that took it", "[ring][stress]") {
   hash_ring ring{small_slots()};
   ring.assign({{"a"}});
   std::thread{[view = ring.view()] { CHECK(view.owner("key")->name == "a"); }}.join();
@@ -185,17 +185,18 @@ TEST_CASE("a forked child may read the ring, change it and end it, whatever thre
 
 TEST_CASE("the end of a ring waits for a hazard pointer that names its state without a view",
           "[ring][stress]") {
-  struct opened : lifering::ring_snapshot {
-    explicit opened(lifering::ring_snapshot from) : ring_snapshot(std::move(from)) {}
+  struct exposed_snapshot : lifering::ring_snapshot {
+    explicit exposed_snapshot(lifering::ring_snapshot from) : ring_snapshot(std::move(from)) {}
     const void* state() const { return state_; }
   };
   auto ring = std::make_unique<hash_ring>(lifering::placement_options::classic());
   ring->add({"a"});
-  const opened state{ring->snapshot()};
-  // As a reader of another ring between its pin and its second look, whose state had this memory.
+  const exposed_snapshot state{ring->snapshot()};
+  // Imitate a reader of another ring that has set its hazard pointer to a freed state at this
+  // address, and has not yet rechecked it.
   std::atomic<bool> pinned{false};
   std::jthread reader([&] {
-    auto& hazard = lifering::ring_detail::hazard_pointers::claim();
+    auto& hazard = lifering::ring_detail::hazard_pointers::find_unused();
     hazard.store(state.state(), std::memory_order_release);
     pinned = true;
     pinned.notify_one();

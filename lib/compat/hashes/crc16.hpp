@@ -22,7 +22,7 @@ inline constexpr auto crc16_table = [] {
 
 /// Returns the CRC in the low 16 bits. The upper bits hold leftovers of the computation. twemproxy
 /// doesn't mask them out, so we keep them to get the same hash.
-constexpr std::uint32_t crc16_uncut(std::string_view bytes) noexcept {
+constexpr std::uint32_t crc16_unmasked(std::string_view bytes) noexcept {
   std::uint32_t crc = 0;
   for (const char c : bytes) {
     crc = (crc << 8) ^ crc16_table[((crc >> 8) ^ static_cast<unsigned char>(c)) & 0xff];
@@ -31,7 +31,7 @@ constexpr std::uint32_t crc16_uncut(std::string_view bytes) noexcept {
 }
 
 constexpr std::uint32_t crc16(std::string_view bytes) noexcept {
-  return crc16_uncut(bytes) & 0xffff;
+  return crc16_unmasked(bytes) & 0xffff;
 }
 static_assert(crc16("123456789") == 0x31c3);
 

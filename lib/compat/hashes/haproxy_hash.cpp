@@ -10,7 +10,8 @@ namespace lifering::compat {
 
 namespace {
 
-/// hash * factor + byte. sdbm and Bernstein's djb2 differ only in these two numbers.
+/// Computes hash * Factor + byte for each byte. The hashes sdbm and djb2 differ only in `Start` and
+/// `Factor`.
 template <std::uint32_t Start, std::uint32_t Factor>
 std::uint32_t multiplicative(std::string_view key) noexcept {
   std::uint32_t hash = Start;
@@ -20,7 +21,7 @@ std::uint32_t multiplicative(std::string_view key) noexcept {
   return hash;
 }
 
-/// wt6 (Tarreau), whose rotations depend on the input.
+/// Willy Tarreau's hash function wt6, whose rotations depend on the input.
 std::uint32_t wt6(std::string_view key) noexcept {
   std::uint32_t h0 = 0xa53c'965a;
   std::uint32_t h1 = 0x5ca6'953a;
@@ -30,9 +31,9 @@ std::uint32_t wt6(std::string_view key) noexcept {
     const std::uint32_t byte = static_cast<unsigned char>(c);
     h0 = ~(h0 ^ byte);
     h1 = ~(h1 + byte);
-    const std::uint32_t turned = std::rotl(h1, static_cast<int>(step0));
+    const std::uint32_t rotated = std::rotl(h1, static_cast<int>(step0));
     h1 = std::rotl(h0, static_cast<int>(step1));
-    h0 = turned;
+    h0 = rotated;
     const std::uint32_t steps = ((h0 >> 16) ^ h1) & 0xffff;
     step0 = steps & 0x1f;
     step1 = steps >> 11;
@@ -42,7 +43,7 @@ std::uint32_t wt6(std::string_view key) noexcept {
 
 /// Reads an optional sign and the leading digits of the key, as HAProxy's read_int64() does. A
 /// number that overflows becomes the largest or the smallest value.
-std::uint32_t number(std::string_view key) noexcept {
+std::uint32_t leading_number(std::string_view key) noexcept {
   using limits = std::numeric_limits<std::int64_t>;
   if (key.starts_with('+') && !key.starts_with("+-")) key.remove_prefix(1);
   std::int64_t value = 0;
@@ -67,7 +68,7 @@ std::uint32_t haproxy_hash(haproxy::hashes hash, std::string_view key) noexcept 
     case haproxy::hashes::none:
       break;
   }
-  return number(key);
+  return leading_number(key);
 }
 
 }  // namespace lifering::compat

@@ -1,4 +1,4 @@
-// MD5, step by step as RFC 1321 has it.
+// MD5, implemented as RFC 1321 describes it.
 #include "compat/hashes/md5.hpp"
 
 #include <algorithm>
@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::size_t block_size = 64;
 
-// floor(2^32 * |sin(i + 1)|).
+// The constant of step i is floor(2^32 * |sin(i + 1)|).
 constexpr std::array<std::uint32_t, 64> md5_sines{
     0xd76a'a478U, 0xe8c7'b756U, 0x2420'70dbU, 0xc1bd'ceeeU, 0xf57c'0fafU, 0x4787'c62aU,
     0xa830'4613U, 0xfd46'9501U, 0x6980'98d8U, 0x8b44'f7afU, 0xffff'5bb1U, 0x895c'd7beU,
@@ -30,12 +30,13 @@ constexpr std::array<std::uint32_t, 64> md5_sines{
 /// words passed in rotating order, so that they need not be swapped.
 template <std::size_t Round, class Mix>
 void md5_round(std::array<std::uint32_t, 4>& words, const std::array<std::uint32_t, 16>& input,
-               std::size_t first, std::size_t stride, std::array<int, 4> turns, Mix mix) noexcept {
+               std::size_t first, std::size_t stride, std::array<int, 4> rotations,
+               Mix mix) noexcept {
   auto [a, b, c, d] = words;
   const auto step = [&](std::size_t i, std::uint32_t& to, std::uint32_t x, std::uint32_t y,
                         std::uint32_t z) {
     to += mix(x, y, z) + md5_sines[16 * Round + i] + input[(first + stride * i) % 16];
-    to = x + std::rotl(to, turns[i % 4]);
+    to = x + std::rotl(to, rotations[i % 4]);
   };
   for (std::size_t i = 0; i < 16; i += 4) {
     step(i, a, b, c, d);

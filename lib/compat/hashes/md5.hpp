@@ -9,7 +9,7 @@
 
 namespace lifering::compat {
 
-/// The digest's sixteen bytes as little-endian words.
+/// Returns the 16-byte MD5 digest as four little-endian words.
 std::array<std::uint32_t, 4> md5_words(std::string_view bytes) noexcept;
 
 }  // namespace lifering::compat

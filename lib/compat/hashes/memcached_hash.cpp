@@ -14,20 +14,20 @@ namespace lifering::compat {
 
 namespace {
 
-std::uint32_t plain(char c) noexcept {
+std::uint32_t zero_extended(char c) noexcept {
   return static_cast<unsigned char>(c);
 }
 
 /// Widens a byte with sign extension, as the clients do on x86, where `char` is signed.
-std::uint32_t widened(char c) noexcept {
+std::uint32_t sign_extended(char c) noexcept {
   return static_cast<std::uint32_t>(std::int32_t{static_cast<signed char>(c)});
 }
 
-/// Jenkins' one-at-a-time.
+/// Bob Jenkins' one-at-a-time hash function.
 std::uint32_t one_at_a_time(std::string_view bytes) noexcept {
   std::uint32_t hash = 0;
   for (const char c : bytes) {
-    hash += widened(c);
+    hash += sign_extended(c);
     hash += hash << 10;
     hash ^= hash >> 6;
   }
@@ -43,7 +43,7 @@ template <bool MultiplyFirst>
 std::uint32_t fnv(std::string_view bytes, std::uint32_t start, std::uint32_t prime) noexcept {
   std::uint32_t hash = start;
   for (const char c : bytes) {
-    hash = MultiplyFirst ? (hash * prime) ^ widened(c) : (hash ^ widened(c)) * prime;
+    hash = MultiplyFirst ? (hash * prime) ^ sign_extended(c) : (hash ^ sign_extended(c)) * prime;
   }
   return hash;
 }
@@ -55,30 +55,30 @@ constexpr std::uint32_t fnv32_prime = 16'777'619;
 
 /// Hsieh's SuperFastHash.
 std::uint32_t hsieh(std::string_view bytes) noexcept {
-  const auto pair = [bytes](std::size_t at) {
-    return plain(bytes[at]) | plain(bytes[at + 1]) << 8;
+  const auto two_bytes = [bytes](std::size_t at) {
+    return zero_extended(bytes[at]) | zero_extended(bytes[at + 1]) << 8;
   };
   std::uint32_t hash = 0;
   std::size_t at = 0;
   for (; at + 4 <= bytes.size(); at += 4) {
-    hash += pair(at);
-    hash = (hash << 16) ^ (pair(at + 2) << 11) ^ hash;
+    hash += two_bytes(at);
+    hash = (hash << 16) ^ (two_bytes(at + 2) << 11) ^ hash;
     hash += hash >> 11;
   }
   switch (bytes.size() - at) {
     case 3:
-      hash += pair(at);
+      hash += two_bytes(at);
       hash ^= hash << 16;
-      hash ^= widened(bytes[at + 2]) << 18;
+      hash ^= sign_extended(bytes[at + 2]) << 18;
       hash += hash >> 11;
       break;
     case 2:
-      hash += pair(at);
+      hash += two_bytes(at);
       hash ^= hash << 11;
       hash += hash >> 17;
       break;
     case 1:
-      hash += plain(bytes[at]);
+      hash += zero_extended(bytes[at]);
       hash ^= hash << 10;
       hash += hash >> 1;
       break;
@@ -100,7 +100,7 @@ std::uint32_t jenkins(std::string_view bytes) noexcept {
   std::uint32_t c = a;
   const auto add_word = [bytes](std::uint32_t& to, std::size_t at) {
     for (std::size_t i = 0; i < 4 && at + i < bytes.size(); ++i) {
-      to += plain(bytes[at + i]) << (8 * i);
+      to += zero_extended(bytes[at + i]) << (8 * i);
     }
   };
   std::size_t at = 0;
@@ -108,8 +108,8 @@ std::uint32_t jenkins(std::string_view bytes) noexcept {
     add_word(a, at);
     add_word(b, at + 4);
     add_word(c, at + 8);
-    const auto step = [](std::uint32_t& x, std::uint32_t& y, std::uint32_t& z, int turn) {
-      x = (x - z) ^ std::rotl(z, turn);
+    const auto step = [](std::uint32_t& x, std::uint32_t& y, std::uint32_t& z, int rotation) {
+      x = (x - z) ^ std::rotl(z, rotation);
       z += y;
     };
     step(a, b, c, 4);
@@ -125,8 +125,8 @@ std::uint32_t jenkins(std::string_view bytes) noexcept {
   add_word(a, at);
   add_word(b, at + 4);
   add_word(c, at + 8);
-  const auto step = [](std::uint32_t& x, std::uint32_t y, int turn) {
-    x = (x ^ y) - std::rotl(y, turn);
+  const auto step = [](std::uint32_t& x, std::uint32_t y, int rotation) {
+    x = (x ^ y) - std::rotl(y, rotation);
   };
   step(c, b, 14);
   step(a, c, 11);
@@ -156,7 +156,7 @@ std::uint32_t memcached_hash(ketama::hashes hash, std::string_view bytes) noexce
     case hashes::crc:
       return crc32(bytes) >> 16 & 0x7fff;
     case hashes::crc16:
-      return crc16_uncut(bytes);
+      return crc16_unmasked(bytes);
     case hashes::crc32a:
       return crc32(bytes);
     case hashes::fnv1_64:

@@ -1,4 +1,4 @@
-// The key hashes of libmemcached (libhashkit) and of twemproxy, which took them over.
+// The hash functions for keys in libmemcached (libhashkit) and in twemproxy, which copied them.
 #pragma once
 
 #include <cstdint>
@@ -7,7 +7,7 @@
 
 namespace lifering::compat {
 
-/// Hashes the bytes with the selected function, which must not be `automatic` (checked).
+/// Hashes the bytes with the selected function. Aborts if that is `automatic`.
 std::uint32_t memcached_hash(ketama::hashes hash, std::string_view bytes) noexcept;
 
 }  // namespace lifering::compat

@@ -7,10 +7,10 @@
 
 namespace lifering::compat {
 
-/// MurmurHash2, 32 bits: Kafka, libmemcached, twemproxy.
+/// The 32-bit MurmurHash2, which Kafka, libmemcached and twemproxy use.
 std::uint32_t murmur2(std::string_view bytes, std::uint32_t seed) noexcept;
 
-/// MurmurHash3_x86_32: libmemcached.
+/// MurmurHash3_x86_32, which libmemcached uses.
 std::uint32_t murmur3(std::string_view bytes, std::uint32_t seed) noexcept;
 
 /// MurmurHash64A, which Envoy uses. It is also the std::hash of libstdc++.

@@ -1,4 +1,5 @@
-// CRC-32 by tables, the portable implementation, and the choice among all implementations.
+// The portable CRC-32 with lookup tables (slicing-by-8), and the choice of the fastest
+// implementation.
 #include "ring/hashing/crc32.hpp"
 
 #include <algorithm>
@@ -15,8 +16,8 @@ std::uint32_t sliced(std::uint32_t crc, const char* bytes, std::size_t size) {
   const auto& t = crc32_tables;
   std::uint32_t state = ~crc;
   for (; size >= 8; size -= 8, bytes += 8) {
-    const std::uint32_t low = load_little<std::uint32_t>(bytes) ^ state;
-    const std::uint32_t high = load_little<std::uint32_t>(bytes + 4);
+    const std::uint32_t low = load_little_endian<std::uint32_t>(bytes) ^ state;
+    const std::uint32_t high = load_little_endian<std::uint32_t>(bytes + 4);
     state = t[7][low & 0xff] ^ t[6][(low >> 8) & 0xff] ^ t[5][(low >> 16) & 0xff] ^
             t[4][low >> 24] ^ t[3][high & 0xff] ^ t[2][(high >> 8) & 0xff] ^
             t[1][(high >> 16) & 0xff] ^ t[0][high >> 24];
@@ -32,18 +33,16 @@ std::uint32_t sliced_hash(std::string_view key) {
 }
 
 void sliced_many(const std::string_view* keys, std::size_t count, std::uint32_t* crcs) {
-  for (std::size_t i = 0; i < count; ++i) {
-    crcs[i] = sliced(0, keys[i].data(), keys[i].size());
-  }
+  std::transform(keys, keys + count, crcs, sliced_hash);
 }
 
 }  // namespace
 
-constinit const crc32_path crc32_sliced{"sliced", sliced, sliced_hash, sliced_many,
-                                        []() noexcept { return true; }};
+constinit const crc32_implementation crc32_sliced{"sliced", sliced, sliced_hash, sliced_many,
+                                                  []() noexcept { return true; }};
 
-std::span<const crc32_path> crc32_paths() noexcept {
-  static const std::array paths {
+std::span<const crc32_implementation> crc32_implementations() noexcept {
+  static const std::array implementations {
 #if defined(__x86_64__)
     crc32_x86,
 #elif defined(__aarch64__)
@@ -51,12 +50,12 @@ std::span<const crc32_path> crc32_paths() noexcept {
 #endif
         crc32_sliced
   };
-  return paths;
+  return implementations;
 }
 
-const crc32_path& crc32_best() noexcept {
-  static const crc32_path best =
-      *std::ranges::find_if(crc32_paths(), [](const crc32_path& each) { return each.supported(); });
+const crc32_implementation& crc32_best() noexcept {
+  static const crc32_implementation best = *std::ranges::find_if(
+      crc32_implementations(), [](const crc32_implementation& each) { return each.supported(); });
   return best;
 }
 

@@ -9,14 +9,15 @@
 
 namespace lifering::ring_detail {
 
-/// Continues a CRC: `crc` is that of what came before, 0 at the start. Reads exactly `size` bytes.
+/// Continues a CRC with `size` more bytes. `crc` is the CRC of the preceding bytes, or 0 at the
+/// start.
 using crc32_function = std::uint32_t (*)(std::uint32_t crc, const char* bytes, std::size_t size);
 
-/// The CRC of each of `count` keys, for the batch lookup: one call instead of many.
+/// Computes the CRC of each of `count` keys. It saves the batch lookup one call for each key.
 using crc32_many_function = void (*)(const std::string_view* keys, std::size_t count,
                                      std::uint32_t* crcs);
 
-struct crc32_path {
+struct crc32_implementation {
   const char* name;
   crc32_function run;
   std::uint32_t (*hash)(std::string_view key);  ///< The CRC of one whole key.
@@ -25,14 +26,14 @@ struct crc32_path {
 };
 
 /// All implementations compiled in, the best one first; the last is portable and always supported.
-std::span<const crc32_path> crc32_paths() noexcept;
+std::span<const crc32_implementation> crc32_implementations() noexcept;
 
 /// The fastest implementation that this processor supports. It is chosen at the first call.
-const crc32_path& crc32_best() noexcept;
+const crc32_implementation& crc32_best() noexcept;
 
-// These exist only on their own architecture; see crc32_x86.cpp and crc32_arm.cpp.
-extern const crc32_path crc32_x86;
-extern const crc32_path crc32_arm;
-extern const crc32_path crc32_sliced;
+// crc32_x86 and crc32_arm are defined only on their own architecture.
+extern const crc32_implementation crc32_x86;
+extern const crc32_implementation crc32_arm;
+extern const crc32_implementation crc32_sliced;  ///< The portable slicing-by-8 algorithm.
 
 }  // namespace lifering::ring_detail

@@ -1,4 +1,4 @@
-// CRC-32 by the CRC instructions of ARMv8, which know this polynomial.
+// CRC-32 with the CRC instructions of ARMv8, which have the IEEE polynomial built in.
 #if defined(__aarch64__)
 
 #include <arm_acle.h>
@@ -17,10 +17,10 @@ LIFERING_TARGET_CRC std::uint32_t instructions(std::uint32_t crc, const char* by
                                                std::size_t size) {
   std::uint32_t state = ~crc;
   for (; size >= 8; size -= 8, bytes += 8) {
-    state = __crc32d(state, load_little<std::uint64_t>(bytes));
+    state = __crc32d(state, load_little_endian<std::uint64_t>(bytes));
   }
   if ((size & 4) != 0) {
-    state = __crc32w(state, load_little<std::uint32_t>(bytes));
+    state = __crc32w(state, load_little_endian<std::uint32_t>(bytes));
     bytes += 4;
   }
   for (size &= 3; size > 0; --size, ++bytes) {
@@ -47,8 +47,8 @@ bool has_instructions() noexcept {
 
 }  // namespace
 
-constinit const crc32_path crc32_arm{"armv8-crc", instructions, instructions_hash,
-                                     instructions_many, has_instructions};
+constinit const crc32_implementation crc32_arm{"armv8-crc", instructions, instructions_hash,
+                                               instructions_many, has_instructions};
 
 }  // namespace lifering::ring_detail
 

@@ -41,7 +41,7 @@ constexpr std::uint32_t crc32_byte(std::uint32_t state, unsigned char byte) noex
 
 /// Loads a little-endian number from an address that need not be aligned.
 template <class Word>
-inline Word load_little(const char* bytes) noexcept {
+inline Word load_little_endian(const char* bytes) noexcept {
   Word word;
   std::memcpy(&word, bytes, sizeof word);
   if constexpr (std::endian::native == std::endian::big) {

@@ -24,27 +24,28 @@ namespace {
 
 // Computes x^n modulo the polynomial, bit-reflected. The result is shifted left by one bit, because
 // the carry-less product of two reflected numbers comes out one bit too low.
-constexpr long long power(unsigned n) {
+constexpr long long power_of_x(unsigned n) {
   std::uint32_t value = 0x8000'0000U;
   for (; n > 0; --n) {
     value = (value >> 1) ^ ((value & 1) != 0 ? crc32_polynomial : 0);
   }
   return static_cast<long long>(value) << 1;
 }
-static_assert(power(64) == 0x1'63cd'6124, "as in the paper");
+static_assert(power_of_x(64) == 0x1'63cd'6124, "as in the paper");
 
 // The constants by which the two halves of a 16-byte block are multiplied to "fold" it. The result
 // can be added to the block that comes `bits` bits later, without changing the CRC.
-constexpr long long early_half(unsigned bits) {
-  return power(bits + 32);
+constexpr long long first_half_multiplier(unsigned bits) {
+  return power_of_x(bits + 32);
 }
-constexpr long long late_half(unsigned bits) {
-  return power(bits - 32);
+constexpr long long second_half_multiplier(unsigned bits) {
+  return power_of_x(bits - 32);
 }
-static_assert(early_half(512) == 0x1'5444'2bd4 && late_half(512) == 0x1'c6e4'1596,
+static_assert(first_half_multiplier(512) == 0x1'5444'2bd4 &&
+                  second_half_multiplier(512) == 0x1'c6e4'1596,
               "as in the paper");
 
-constexpr std::uint64_t polynomial = 0x1'db71'0641;  // With its 33rd bit, reflected.
+constexpr std::uint64_t polynomial = 0x1'db71'0641;  // Bit-reflected, including its 33rd bit.
 
 // The inverse of the reflected polynomial: their carry-less product is 1 modulo x^64.
 constexpr std::uint64_t inverse = [] {
@@ -61,7 +62,7 @@ constexpr std::uint64_t inverse = [] {
 
 // A correction for short keys, by length. CRC-32 starts from all ones and inverts its result. The
 // effect of both depends only on the length, so it can be added to the plain remainder afterwards.
-constexpr auto ends = [] {
+constexpr auto length_corrections = [] {
   std::array<std::uint32_t, 17> result{};
   std::uint32_t state = ~std::uint32_t{0};
   for (auto& value : result) {
@@ -74,7 +75,7 @@ constexpr auto ends = [] {
 // Masks for the byte shuffle instruction. The 16 bytes at offset m move the first m bytes of a
 // register to its end, with zeros before them. The 16 bytes at offset 16 + m drop the first m
 // bytes, and fill the end with zeros.
-alignas(64) constexpr auto slides = [] {
+alignas(64) constexpr auto shift_masks = [] {
   std::array<char, 48> result{};
   for (std::size_t i = 0; i < result.size(); ++i) {
     result[i] = i >= 16 && i < 32 ? static_cast<char>(i - 16) : static_cast<char>(-128);
@@ -86,8 +87,8 @@ LIFERING_TARGET_FOLD LIFERING_INLINE __m128i load(const char* bytes) {
   return _mm_loadu_si128(reinterpret_cast<const __m128i*>(bytes));
 }
 
-LIFERING_TARGET_FOLD LIFERING_INLINE __m128i slide(__m128i value, std::size_t offset) {
-  return _mm_shuffle_epi8(value, load(slides.data() + offset));
+LIFERING_TARGET_FOLD LIFERING_INLINE __m128i shift_bytes(__m128i value, std::size_t offset) {
+  return _mm_shuffle_epi8(value, load(shift_masks.data() + offset));
 }
 
 LIFERING_TARGET_FOLD LIFERING_INLINE __m128i fold(__m128i value, __m128i multipliers,
@@ -112,28 +113,29 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t remainder(__m128i value) {
 // Reduces the last 16-byte block to 32 bits. As the definition of a CRC requires, the block is
 // first extended by 32 zero bits.
 LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t reduce(__m128i value) {
-  const __m128i multiplier = _mm_cvtsi64_si128(late_half(128));
+  const __m128i multiplier = _mm_cvtsi64_si128(second_half_multiplier(128));
   return remainder(
       _mm_xor_si128(_mm_clmulepi64_si128(value, multiplier, 0x00), _mm_srli_si128(value, 8)));
 }
 
 // The CRC of a whole key of up to 16 bytes. It uses loads that overlap each other, so that it never
 // reads outside the key.
-LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t short_key(const char* bytes, std::size_t size) {
+LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t crc_of_short_key(const char* bytes,
+                                                                    std::size_t size) {
   if (size >= 8) {
-    const auto early = load_little<std::uint64_t>(bytes);
-    const auto late = load_little<std::uint64_t>(bytes + size - 8);
+    const auto early = load_little_endian<std::uint64_t>(bytes);
+    const auto late = load_little_endian<std::uint64_t>(bytes + size - 8);
     // We shift twice by half the distance, because a single shift by 64 bits is undefined.
     const auto half = static_cast<unsigned>(4 * (16 - size));
     const __m128i value =
         _mm_set_epi64x(static_cast<long long>(late), static_cast<long long>(early << half << half));
-    return reduce(value) ^ ends[size];
+    return reduce(value) ^ length_corrections[size];
   }
   if (size >= 4) {
-    const std::uint64_t early = load_little<std::uint32_t>(bytes);
-    const std::uint64_t late = load_little<std::uint32_t>(bytes + size - 4);
+    const std::uint64_t early = load_little_endian<std::uint32_t>(bytes);
+    const std::uint64_t late = load_little_endian<std::uint32_t>(bytes + size - 4);
     const std::uint64_t value = (late << 32) | ((early << (8 * (8 - size))) & 0xffff'ffffU);
-    return remainder(_mm_cvtsi64_si128(static_cast<long long>(value))) ^ ends[size];
+    return remainder(_mm_cvtsi64_si128(static_cast<long long>(value))) ^ length_corrections[size];
   }
   std::uint32_t state = ~std::uint32_t{0};
   for (std::size_t i = 0; i < size; ++i) {
@@ -145,25 +147,25 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t short_key(const char* bytes, 
 // The state of a CRC computation in progress. `value` is all bytes before `next`, folded into one
 // block. `carry` must still be added to the block at `next`. The number of remaining bytes is a
 // multiple of 16.
-struct progress {
+struct fold_state {
   __m128i value;
   __m128i carry;
   const char* next;
-  std::size_t left;
+  std::size_t bytes_left;
 };
 
 // Begins a message of more than 16 bytes. It consumes 1 to 16 of them, so that whole blocks remain.
-LIFERING_TARGET_FOLD LIFERING_INLINE progress begin(std::uint32_t crc, const char* bytes,
-                                                    std::size_t size) {
-  const std::size_t odd = ((size - 1) & 15) + 1;
+LIFERING_TARGET_FOLD LIFERING_INLINE fold_state begin_folding(std::uint32_t crc, const char* bytes,
+                                                              std::size_t size) {
+  const std::size_t leading = ((size - 1) & 15) + 1;
   const __m128i start = _mm_cvtsi32_si128(static_cast<int>(~crc));
-  return {slide(_mm_xor_si128(load(bytes), start), odd), slide(start, 16 + odd), bytes + odd,
-          size - odd};
+  return {shift_bytes(_mm_xor_si128(load(bytes), start), leading), shift_bytes(start, 16 + leading),
+          bytes + leading, size - leading};
 }
 
-LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t end(progress p) {
-  const __m128i by_1 = _mm_set_epi64x(late_half(128), early_half(128));
-  for (; p.left != 0; p.left -= 16, p.next += 16) {
+LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t finish_folding(fold_state p) {
+  const __m128i by_1 = _mm_set_epi64x(second_half_multiplier(128), first_half_multiplier(128));
+  for (; p.bytes_left != 0; p.bytes_left -= 16, p.next += 16) {
     p.value = fold(p.value, by_1, _mm_xor_si128(load(p.next), p.carry));
     p.carry = _mm_setzero_si128();
   }
@@ -172,47 +174,49 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t end(progress p) {
 
 // Folds four independent blocks in each step, so that the processor need not wait for the result of
 // one multiplication before it starts the next.
-LIFERING_TARGET_FOLD LIFERING_INLINE progress by_four(progress p) {
-  if (p.left < 112) {
+LIFERING_TARGET_FOLD LIFERING_INLINE fold_state fold_four_at_a_time(fold_state p) {
+  if (p.bytes_left < 112) {
     return p;
   }
-  const __m128i by_4 = _mm_set_epi64x(late_half(512), early_half(512));
-  const __m128i by_1 = _mm_set_epi64x(late_half(128), early_half(128));
+  const __m128i by_4 = _mm_set_epi64x(second_half_multiplier(512), first_half_multiplier(512));
+  const __m128i by_1 = _mm_set_epi64x(second_half_multiplier(128), first_half_multiplier(128));
   __m128i a = p.value;
   __m128i b = _mm_xor_si128(load(p.next), p.carry);
   __m128i c = load(p.next + 16);
   __m128i d = load(p.next + 32);
   p.next += 48;
-  p.left -= 48;
-  for (; p.left >= 64; p.left -= 64, p.next += 64) {
+  p.bytes_left -= 48;
+  for (; p.bytes_left >= 64; p.bytes_left -= 64, p.next += 64) {
     a = fold(a, by_4, load(p.next));
     b = fold(b, by_4, load(p.next + 16));
     c = fold(c, by_4, load(p.next + 32));
     d = fold(d, by_4, load(p.next + 48));
   }
-  return {fold(fold(fold(a, by_1, b), by_1, c), by_1, d), _mm_setzero_si128(), p.next, p.left};
+  return {fold(fold(fold(a, by_1, b), by_1, c), by_1, d), _mm_setzero_si128(), p.next,
+          p.bytes_left};
 }
 
 LIFERING_TARGET_FOLD std::uint32_t folded(std::uint32_t crc, const char* bytes, std::size_t size) {
   if (size <= 16) {
-    return crc == 0 ? short_key(bytes, size) : crc32_sliced.run(crc, bytes, size);
+    return crc == 0 ? crc_of_short_key(bytes, size) : crc32_sliced.run(crc, bytes, size);
   }
-  return end(by_four(begin(crc, bytes, size)));
+  return finish_folding(fold_four_at_a_time(begin_folding(crc, bytes, size)));
 }
 
 LIFERING_TARGET_FOLD void folded_many(const std::string_view* keys, std::size_t count,
                                       std::uint32_t* crcs) {
   for (std::size_t i = 0; i < count; ++i) {
     const std::size_t size = keys[i].size();
-    crcs[i] = size <= 16 ? short_key(keys[i].data(), size) : folded(0, keys[i].data(), size);
+    crcs[i] = size <= 16 ? crc_of_short_key(keys[i].data(), size) : folded(0, keys[i].data(), size);
   }
 }
 
 LIFERING_TARGET_FOLD std::uint32_t folded_hash(std::string_view key) {
-  return key.size() <= 16 ? short_key(key.data(), key.size()) : folded(0, key.data(), key.size());
+  return key.size() <= 16 ? crc_of_short_key(key.data(), key.size())
+                          : folded(0, key.data(), key.size());
 }
 
-bool has_fold() noexcept {
+bool has_clmul() noexcept {
   __builtin_cpu_init();
   return __builtin_cpu_supports("pclmul") && __builtin_cpu_supports("ssse3") &&
          __builtin_cpu_supports("sse4.1");
@@ -220,7 +224,8 @@ bool has_fold() noexcept {
 
 }  // namespace
 
-constinit const crc32_path crc32_x86{"pclmulqdq", folded, folded_hash, folded_many, has_fold};
+constinit const crc32_implementation crc32_x86{"pclmulqdq", folded, folded_hash, folded_many,
+                                               has_clmul};
 
 }  // namespace lifering::ring_detail
 

@@ -16,15 +16,15 @@ constinit std::atomic<bool> asymmetric_fence::membarrier_works_{false};
 
 namespace {
 
-bool membarrier(int which) noexcept {
-  return ::syscall(SYS_membarrier, which, 0U, 0) == 0;
+bool membarrier(int command) noexcept {
+  return ::syscall(SYS_membarrier, command, 0U, 0) == 0;
 }
 
 bool register_process() noexcept {
   return membarrier(MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED);
 }
 
-bool barrier() noexcept {
+bool fence_all_threads() noexcept {
   // A child made by fork() may have to register again.
   return membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED) ||
          (errno == EPERM && register_process() && membarrier(MEMBARRIER_CMD_PRIVATE_EXPEDITED));
@@ -33,7 +33,7 @@ bool barrier() noexcept {
 }  // namespace
 
 void asymmetric_fence::prepare() noexcept {
-  static const bool works = register_process() && barrier();
+  static const bool works = register_process() && fence_all_threads();
   membarrier_works_.store(works, std::memory_order_relaxed);
 }
 
@@ -42,15 +42,15 @@ void asymmetric_fence::heavy() noexcept {
   if (membarrier_works_.load(std::memory_order_relaxed)) {
     // Readers rely on this barrier and omit their own fence. If it fails, we could free a state
     // that is in use, so we end the process instead.
-    LIFERING_CHECK(barrier());
+    LIFERING_CHECK(fence_all_threads());
   }
 }
 
 void asymmetric_fence::full() noexcept {
 #if defined(__SANITIZE_THREAD__)
   // ThreadSanitizer doesn't understand fences; a read-modify-write has the same effect.
-  static constinit std::atomic<unsigned> anything{0};
-  anything.fetch_add(1, std::memory_order_seq_cst);
+  static constinit std::atomic<unsigned> fence_substitute{0};
+  fence_substitute.fetch_add(1, std::memory_order_seq_cst);
 #else
   std::atomic_thread_fence(std::memory_order_seq_cst);
 #endif

@@ -11,13 +11,14 @@ namespace {
 // any thread can walk the list at any time without a lock.
 constinit std::atomic<hazard_block*> all_blocks{nullptr};
 
+/// Reuses a block of a thread that has ended, or else allocates one.
 hazard_block* take_block() {
   for (hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
        block = block->next) {
     // The acquire pairs with the release in ~reader_registration. It ensures that the block's
-    // previous thread has finished with the field `more` before we write to it.
-    if (!block->taken.load(std::memory_order_relaxed) &&
-        !block->taken.exchange(true, std::memory_order_acquire)) {
+    // previous thread has finished with the field `next_of_thread` before we write to it.
+    if (!block->is_in_use.load(std::memory_order_relaxed) &&
+        !block->is_in_use.exchange(true, std::memory_order_acquire)) {
       return block;
     }
   }
@@ -41,14 +42,14 @@ struct reader_registration {
   ~reader_registration() {
     hazard_block* block = std::exchange(hazard_pointers::own_blocks_, nullptr);
     while (block != nullptr) {
-      hazard_block* more = std::exchange(block->more, nullptr);
-      block->taken.store(false, std::memory_order_release);
-      block = more;
+      hazard_block* next = std::exchange(block->next_of_thread, nullptr);
+      block->is_in_use.store(false, std::memory_order_release);
+      block = next;
     }
   }
 };
 
-hazard_pointer& hazard_pointers::claim_slowly() noexcept {
+hazard_pointer& hazard_pointers::find_unused_slowly() noexcept {
   // The destructor of some other thread-local object may take a view after this object has been
   // destroyed. That is safe, but the block that the thread then takes is never reused.
   thread_local const reader_registration registration;
@@ -61,19 +62,10 @@ hazard_pointer& hazard_pointers::claim_slowly() noexcept {
         return hazard;
       }
     }
-    link = &(*link)->more;
+    link = &(*link)->next_of_thread;
   }
   *link = take_block();
-  return claim_slowly();
-}
-
-std::size_t hazard_pointers::blocks() noexcept {
-  std::size_t count = 0;
-  for (const hazard_block* block = all_blocks.load(std::memory_order_acquire); block != nullptr;
-       block = block->next) {
-    ++count;
-  }
-  return count;
+  return find_unused_slowly();
 }
 
 bool hazard_pointers::any_points_to(const void* state) noexcept {

@@ -21,18 +21,19 @@ struct alignas(64) hazard_block {
   static constexpr std::size_t capacity = 8;
 
   std::array<hazard_pointer, capacity> hazards{};
-  alignas(64) std::atomic<bool> taken{true};
+  alignas(64) std::atomic<bool> is_in_use{true};  ///< Whether a running thread has this block.
 
   /// The next block in the list of all blocks. It is set before this block enters the list.
   hazard_block* next = nullptr;
-  hazard_block* more = nullptr;  ///< The same thread's next block; only that thread uses it.
+  /// The next block of the same thread. Only that thread uses this field.
+  hazard_block* next_of_thread = nullptr;
 };
 
 class hazard_pointers {
  public:
   /// Returns an unused hazard pointer of the calling thread. It never waits. It allocates only at
   /// the thread's first call, and when all of the thread's hazard pointers are in use.
-  static hazard_pointer& claim() noexcept {
+  static hazard_pointer& find_unused() noexcept {
     // The load must be an acquire. If a view was moved, another thread has cleared this hazard
     // pointer. A writer that sees our next store to it may free that view's state, so that thread's
     // reads of the state must be ordered before our store.
@@ -40,18 +41,15 @@ class hazard_pointers {
         own_blocks_->hazards[0].load(std::memory_order_acquire) == nullptr) [[likely]] {
       return own_blocks_->hazards[0];
     }
-    return claim_slowly();
+    return find_unused_slowly();
   }
 
-  /// Whether a hazard pointer protects that state. An acquire load for each hazard pointer.
+  /// Whether any thread's hazard pointer protects that state. It reads each with an acquire load.
   static bool any_points_to(const void* state) noexcept;
-
-  /// The number of blocks allocated so far, by which a test sees that they are reused.
-  static std::size_t blocks() noexcept;
 
  private:
   friend struct reader_registration;
-  static hazard_pointer& claim_slowly() noexcept;
+  static hazard_pointer& find_unused_slowly() noexcept;
 
   static constinit thread_local hazard_block* own_blocks_
       __attribute__((tls_model("initial-exec")));

@@ -23,7 +23,6 @@
 // overwritten instead of freed, so that a late read is noticed.
 #pragma once
 
-#include <algorithm>
 #include <atomic>
 #include <cstddef>
 #include <memory>
@@ -37,9 +36,11 @@ namespace lifering::ring_detail {
 
 /// The steps of the protocol. Stress tests disable one at a time, to show that each is needed.
 struct publication_rules {
-  static constexpr bool rereads = true;  ///< The reader looks at the current state again.
-  static constexpr bool scans = true;    ///< The writer keeps the states that are pinned.
-  static void before_pin() noexcept {}   ///< Tests pause here to widen the race.
+  /// Whether the reader loads the current state again after it has set its hazard pointer.
+  static constexpr bool reader_rechecks = true;
+  /// Whether the writer keeps the states that a hazard pointer protects.
+  static constexpr bool writer_checks_hazards = true;
+  static void before_pin() noexcept {}  ///< Tests pause here to widen the race.
   static void prepare() noexcept { asymmetric_fence::prepare(); }
   static void reader_fence() noexcept { asymmetric_fence::light(); }
   static void writer_fence() noexcept { asymmetric_fence::heavy(); }
@@ -48,6 +49,7 @@ struct publication_rules {
 template <class State, class Rules = publication_rules>
 class publication {
  public:
+  /// A state that can't be freed until the reader sets `hazard` to null.
   struct pin {
     const State* state;
     hazard_pointer* hazard;
@@ -64,14 +66,14 @@ class publication {
   /// Pins the current state. May be called from any thread. It takes no lock, and repeats only if
   /// the state is replaced between its two loads.
   pin acquire() const noexcept {
-    hazard_pointer& hazard = hazard_pointers::claim();
+    hazard_pointer& hazard = hazard_pointers::find_unused();
     const State* state = current_.load(std::memory_order_acquire);
     for (;;) {
       Rules::before_pin();
       hazard.store(state, std::memory_order_release);
       Rules::reader_fence();
       const State* again = current_.load(std::memory_order_acquire);  // (2)
-      if (!Rules::rereads || again == state) [[likely]] {
+      if (!Rules::reader_rechecks || again == state) [[likely]] {
         return {state, &hazard};
       }
       state = again;
@@ -85,7 +87,7 @@ class publication {
     retired_.push_back(latest_);
     latest_ = std::move(next);
     current_.store(latest_.get(), std::memory_order_release);  // (1)
-    collect();
+    free_unpinned();
   }
 
   /// The current state, for the writer only.
@@ -97,14 +99,13 @@ class publication {
   /// another publication is about to retry: its hazard pointer still holds the address of a freed
   /// state, and one of our states has since been allocated at that address.
   bool is_pinned() noexcept {
-    bool found = false;
-    for_each_pinned([&found](const auto&) { found = true; });
-    return found;
+    free_unpinned();
+    return !retired_.empty() || hazard_pointers::any_points_to(latest_.get());
   }
 
   /// Calls `visit` with the std::shared_ptr of each state that makes is_pinned() true.
   void for_each_pinned(auto visit) {
-    collect();
+    free_unpinned();
     if (hazard_pointers::any_points_to(latest_.get())) visit(latest_);
     for (const auto& state : retired_)
       if (hazard_pointers::any_points_to(state.get())) visit(state);
@@ -116,10 +117,10 @@ class publication {
 
  private:
   /// Frees the retired states that no hazard pointer protects.
-  void collect() noexcept {
+  void free_unpinned() noexcept {
     Rules::writer_fence();
     std::erase_if(retired_, [](const std::shared_ptr<const State>& state) {
-      return !Rules::scans || !hazard_pointers::any_points_to(state.get());  // (4)
+      return !Rules::writer_checks_hazards || !hazard_pointers::any_points_to(state.get());  // (4)
     });
   }
 
