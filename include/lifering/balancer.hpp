@@ -21,7 +21,7 @@
 //     or paused.
 //   - A member that serves far less of a tenant than it was offered returns it within three rounds,
 //     and backs off.
-//   - Moves are paced by what cold caches cost, so they cause no further moves.
+//   - Moves are paced, so that the extra load of cold caches causes no further moves.
 //
 // Limits: during a move, both members get requests for about a second, and `max_width` can be
 // exceeded for two rounds. Keys of one segment move together. For spikes of a few seconds, use

@@ -54,7 +54,7 @@ class shell;
 /// again to a fresh object. Requests, answers and states are any bytes.
 class LIFERING_API tenant {
  public:
-  /// Runs when the tenant leaves the memory, and before it is loaded again.
+  /// Runs when the tenant is unloaded, and before it is loaded again.
   virtual ~tenant() = default;
   /// Applies a request, and returns the answer. To reject the request, throw: whatever the function
   /// has changed is undone, and no other request is affected.
@@ -80,7 +80,8 @@ std::unique_ptr<tenant> make_tenant(const std::string& /*key*/, std::string_view
 /// The options of a `tenants` object. All members must have the same `name`, `shard_bits` and
 /// stores. A rollout may change the other options. Sizes are in bytes, from 1 KiB to 256 MiB.
 struct LIFERING_API tenants_options {
-  /// Takes the bytes that have come back. Call it from any thread, at any time, or never.
+  /// Receives the reply to a message that `send` has sent. Call it from any thread, at any time, or
+  /// never.
   using reply_handler = std::function<void(std::string_view reply)>;
 
   /// Required. Brings `message` to tenants::receive() of the member whose `member::service` is
@@ -92,7 +93,7 @@ struct LIFERING_API tenants_options {
   std::function<void(const std::string& address, std::string message, reply_handler on_reply)>
       send{};
 
-  /// Is called at the holder for each request, on any thread. Call balancer::count() in it.
+  /// Called on the tenant's holder for each request, on any thread. Call balancer::count() in it.
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes.
@@ -100,13 +101,13 @@ struct LIFERING_API tenants_options {
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
-  /// A tenant leaves the memory after this time without requests; 2 s to 1 year, or 0 for never.
+  /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   /// Nothing else limits their number, and a read of an unknown key makes one too.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
   /// How long an idempotency key is remembered, at least; 1 s to 30 days. Only the time that the
-  /// tenant spends in memory counts, so that a wrong clock can't shorten it. Wall clocks are asked
-  /// when the keys have filled `answers_max`.
+  /// tenant spends in memory counts, so that a wrong clock can't shorten it. Once the stored
+  /// answers fill `answers_max`, wall-clock time counts too.
   std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
 
   std::size_t request_max = 64 << 10;  ///< Limits a request, and the answer to a change.
@@ -114,9 +115,9 @@ struct LIFERING_API tenants_options {
   /// Limits the requests that wait for one tenant, each of which counts 1 KiB more than its size.
   /// Those for all tenants together may have 64 times as much.
   std::size_t queue_max = 4 << 20;
-  /// Limits the answers that a tenant stores for idempotency keys, each of which counts 32 bytes
-  /// more than it has with its key. The same limit applies to the answers that are stored for
-  /// lifering's own repeats: one for each change that runs at a time, for a minute.
+  /// Limits the answers that a tenant stores for idempotency keys, each counted with its key and 32
+  /// extra bytes. The same limit applies to the answers that are stored for lifering's own repeats:
+  /// one for each change that runs at a time, for a minute.
   std::size_t answers_max = 1 << 20;
 
   /// How many calls of the state store may run at once, each on a thread of its own. 1 to 256.
@@ -141,11 +142,11 @@ struct request_options {
 /// The state of a `tenants` object, and its counters since it was constructed. The control address
 /// shows the same in `lifering status` and in /metrics.
 struct tenants_status {
-  ownership_status ownership{};  ///< Of the leases, and of the tenants in this member's memory.
+  ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
   std::string trouble{};         ///< What was wrong with the state store in the last 10 s, if any.
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
-  std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record was another.
+  std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record had changed.
   std::uint64_t store_errors = 0;  ///< Loads and saves that have failed.
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
@@ -153,7 +154,7 @@ struct tenants_status {
   std::uint64_t bad_messages = 0;  ///< Calls of receive() with something that no member has sent.
 };
 
-/// This member's part in serving tenants. Every function may be called from any thread.
+/// Serves this member's share of the tenants. Every function may be called from any thread.
 /// <lifering/callback.hpp> describes the forms with a callback, and <lifering/asio.hpp> has those
 /// with a completion token. Don't use a blocking form on a thread that your transport needs. After
 /// fork(), the child may only destroy the object.
@@ -192,7 +193,7 @@ class LIFERING_API tenants {
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
-  /// that arrive during a save share the next one. Those that are open at once have no order.
+  /// that arrive during a save share the next one. Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,

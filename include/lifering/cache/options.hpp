@@ -64,8 +64,8 @@ struct LIFERING_API cache_node_options {
   std::uint64_t move_bytes_per_second = 256 << 20;
 
   /// How many local gets may wait, and separately how many requests of peers. Further ones fail
-  /// with errc::busy. Once popular keys fill half of the places, they are also loaded locally. 1 to
-  /// 10,000,000.
+  /// with errc::busy. Once gets of popular keys reach half of this limit, those keys are also
+  /// loaded locally. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
   /// The first option that is out of range, if any.
@@ -113,9 +113,9 @@ struct cache_node_stats {
   std::size_t nodes = 0;          ///< Cache nodes, including this one.
   std::size_t shards_owned = 0;   ///< Shards that this node owns.
   std::size_t shards_held = 0;    ///< Shards of which it is the owner or a backup.
-  std::size_t shards_moving = 0;  ///< Shards that have yet to come or go.
+  std::size_t shards_moving = 0;  ///< Shards that have yet to move to or from this node.
   std::size_t entries = 0;        ///< The entries that it holds as owner or backup.
-  std::size_t bytes = 0;          ///< Their keys, their values and 80 bytes for each.
+  std::size_t bytes = 0;          ///< The entries' keys and values, plus 80 bytes for each.
 
   std::uint64_t evictions = 0;         ///< Entries that were dropped to make room.
   std::uint64_t entries_sent = 0;      ///< Entries sent while copying shards.

@@ -137,7 +137,8 @@ class member_view {
     return *this;
   }
   ~member_view() {
-    if (hazard_ != nullptr) hazard_->store(nullptr, std::memory_order_release);  // As a ring_view.
+    // Clears the hazard pointer that protects the ring, as ring_view does.
+    if (hazard_ != nullptr) hazard_->store(nullptr, std::memory_order_release);
   }
 
   /// Whether there is a member.
@@ -199,7 +200,7 @@ class LIFERING_API member_list {
 LIFERING_API std::string to_string(const member& subject);
 LIFERING_API std::string to_string(const member_list& members);
 LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< Or "none".
-LIFERING_API std::string to_string(const member_view& subject);            ///< As owner() returns.
-LIFERING_API std::string to_string(const std::vector<member>& members);    ///< As owners() returns.
+LIFERING_API std::string to_string(const member_view& subject);            ///< Or "none".
+LIFERING_API std::string to_string(const std::vector<member>& members);
 
 }  // namespace lifering

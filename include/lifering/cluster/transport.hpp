@@ -71,7 +71,8 @@ class LIFERING_API transport {
     virtual void peer_refused(const endpoint& peer) = 0;
 
     /// A peer has opened a stream. The port of `from` is ignored.
-    virtual void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> made) = 0;
+    virtual void stream_accepted(const endpoint& from,
+                                 std::shared_ptr<transport_stream> stream) = 0;
   };
 
   /// Reports the end of async_connect(), with the stream or an error. Only the first call counts.
@@ -80,9 +81,9 @@ class LIFERING_API transport {
   virtual ~transport() = default;
 
   /// Begins to listen, and returns this member's address: `return {{}, address};`. `bind` is
-  /// `options::bind`, and may be ignored. `told` may be called at once. cluster::start() throws any
-  /// error, and a later start() calls open() again.
-  virtual result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> told) = 0;
+  /// `options::bind`, and may be ignored. `receiver` may be called at once. cluster::start() throws
+  /// any error, and a later start() calls open() again.
+  virtual result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> receiver) = 0;
 
   /// Sends a datagram of at most `limits.datagram` bytes, or drops it rather than wait. The bytes
   /// are valid only during the call.

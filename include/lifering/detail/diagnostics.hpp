@@ -33,8 +33,8 @@ struct inspection {
   std::string join_problem{};   ///< The last seed that it failed to join, and why. Needs TCP.
 };
 
-/// A sender that this member has turned away. If `name` is empty, it knows only the source address
-/// of its packets, which anybody can forge.
+/// A sender that this member has rejected. If `name` is empty, only the source address of its
+/// packets is known, which anybody can forge.
 struct rejection {
   /// `wrong_version`, `wrong_cluster` or `wrong_key` for unreadable packets;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.

@@ -28,8 +28,8 @@ struct service_report {
   /// Whether the component can answer requests.
   bool available = true;
 
-  /// Empty while the component is rebalancing. Afterwards it is the member's phase that the moves
-  /// were for, so `draining` means that all data has been handed over.
+  /// Empty while the component is rebalancing. Afterwards it is the member's phase for which the
+  /// rebalancing was done, so `draining` means that all data has been handed over.
   std::optional<member_phase> settled_in{};
 
   /// The members for which a move of data is waiting.
@@ -80,10 +80,10 @@ class LIFERING_API part {
  public:
   virtual ~part() = default;
 
-  /// The member has begun to leave, and waits `patience` for the hand-over. A report made at that
-  /// deadline still counts. Called again only if a later leave() shortens the wait. Must not block
-  /// or throw.
-  virtual void on_leave(std::chrono::milliseconds /*patience*/) {}
+  /// Called when the member begins to leave. It waits `timeout` for the hand-over, and a report
+  /// made at that deadline still counts. Called again only if a later leave() shortens the wait.
+  /// Must not block or throw.
+  virtual void on_leave(std::chrono::milliseconds /*timeout*/) {}
 
   /// Whether this query changes its receiver. Without encryption such a query travels only over
   /// TCP, because datagrams can be forged. Called on both sides, on the protocol's thread.
@@ -141,7 +141,8 @@ class LIFERING_API extension {
   /// not listed. At most a second old.
   std::vector<member> unreplaced() const;
 
-  /// Those of unreplaced() that had keys, and have been gone for less than `protocol.missing_time`.
+  /// The members of unreplaced() that had keys, and have been gone for less than
+  /// `protocol.missing_time`.
   std::vector<member> missing() const;
 
   /// The members that flap damping keeps out of the ring, and for how much longer; see
@@ -176,7 +177,7 @@ class LIFERING_API extension {
   /// Replaces or withdraws a component's report, without waiting. The member is ready only while
   /// all components are available. cluster::leave(), and cluster::agreed() during a drain, wait
   /// until the available ones have finished rebalancing.
-  void report(const part& of, std::optional<service_report> condition) const;
+  void report(const part& component, std::optional<service_report> condition) const;
 
   /// The current reports, by the component's name.
   std::map<std::string, service_report> service_reports() const;

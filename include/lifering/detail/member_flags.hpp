@@ -11,7 +11,7 @@
 
 namespace lifering::detail {
 
-/// What the member's flags say.
+/// The settings that the flags of member_flags() produce.
 struct member_settings {
   lifering::options options;
   std::vector<std::string> seeds;
@@ -22,7 +22,8 @@ struct member_settings {
   /// it, so a program should exit with `exit_try_again` and not with `exit_usage`.
   std::string missing_secret;
 
-  /// Whether the program has to call join(), which it may have to even without seeds.
+  /// Whether the program has to call join(). A peers file or a bootstrap needs that even without
+  /// seeds.
   bool joins() const {
     return !seeds.empty() || !options.peers_file.empty() || !options.serve_alone;
   }
@@ -35,7 +36,8 @@ using foreign_placement_reader = foreign_placement (*)(const flag_value&);
 /// The rows for a table of flags. They store into `to`, which must outlive them.
 LIFERING_API std::vector<flag> member_flags(member_settings& to, foreign_placement_reader foreign);
 
-/// Applies what depends on several flags, and validates the options. Throws usage_error.
+/// Derives the settings that depend on several flags, and validates the options. Throws
+/// usage_error.
 LIFERING_API void complete(member_settings& settings);
 
 /// The rows of member_flags() that choose the placement. `lifering ring` has only these.

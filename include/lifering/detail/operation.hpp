@@ -1,4 +1,4 @@
-// Internal. How the library and those that are built on it begin an operation that ends later.
+// Internal. The types with which the library and its components implement asynchronous operations.
 //
 // An operation is written once, as a function that checks its arguments and returns a `request`.
 // The blocking form of the operation waits for that request, and the callback form connects it to
@@ -33,10 +33,10 @@ class completion {
 template <class Result>
 using request = std::function<void(std::shared_ptr<completion<Result>>)>;
 
-/// Reaches the private parts of `callback` and `pending_call`.
+/// Gives the library access to the private members of `callback` and `pending_call`.
 struct access;
 
-/// What a `pending_call` refers to.
+/// A running operation that a `pending_call` can cancel.
 class cancelable {
  public:
   virtual ~cancelable() = default;
@@ -72,9 +72,9 @@ void call_borrowed(void* function, Result&& answer) {
 template <class Function, class Result>
 std::unique_ptr<kept_function<Result>> keep_borrowed(void* function) {
   struct kept final : kept_function<Result> {
-    explicit kept(Function&& given) : own(std::forward<Function>(given)) {}
-    void operator()(Result&& answer) override { own(std::move(answer)); }
-    std::decay_t<Function> own;
+    explicit kept(Function&& source) : stored(std::forward<Function>(source)) {}
+    void operator()(Result&& answer) override { stored(std::move(answer)); }
+    std::decay_t<Function> stored;
   };
   return std::make_unique<kept>(
       std::forward<Function>(*reinterpret_cast<std::remove_reference_t<Function>*>(function)));

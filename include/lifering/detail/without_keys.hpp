@@ -8,10 +8,10 @@
 
 namespace lifering::detail {
 
-/// The text with "<secret>" in place of all that may be a key, or most of one. Use it for a message
-/// that quotes an argument, where somebody may have given a key instead of a path. That is a run of
-/// 24 or more characters of base64 that has 8 capitals, ends as a key does, or has 24 characters
-/// without a slash that are not all small letters. Ordinary paths are none of these.
+/// Replaces everything that looks like an encryption key with "<secret>". Use it for a message that
+/// quotes an argument, where somebody may have given a key instead of a path. A run of 24 or more
+/// base64 characters looks like a key if it has 8 capitals, has a key's length and ends in `=`, or
+/// has 24 characters without a slash that are not all small letters. Ordinary paths don't.
 inline std::string without_keys(std::string text) {
   constexpr std::string_view base64 =
       "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

@@ -24,10 +24,10 @@ class LIFERING_API memory_state_store final : public state_store {
   contents backup() const;         ///< Returns a copy of all records.
   void restore(contents records);  ///< Replaces all records, which a real store should never do.
 
-  /// As state_store::load() describes.
+  /// Implements state_store::load().
   result<state_record> load(const std::string& group, std::string_view key,
                             std::chrono::milliseconds timeout) override;
-  /// As state_store::save() describes.
+  /// Implements state_store::save().
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  std::chrono::milliseconds timeout) override;
 
