@@ -78,23 +78,23 @@ class LIFERING_API memory_lease_store final : public lease_store {
   /// Erases all records, which a real store must never do.
   void wipe();
 
-  /// As lease_store::list() describes.
+  /// Implements lease_store::list().
   result<std::vector<lease_record>> list(const std::string& group,
                                          std::chrono::milliseconds timeout) override;
-  /// As lease_store::get() describes.
+  /// Implements lease_store::get().
   result<std::vector<lease_record>> get(const std::string& group,
                                         const std::vector<std::string>& keys,
                                         std::chrono::milliseconds timeout) override;
-  /// As lease_store::write() describes.
+  /// Implements lease_store::write().
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            std::chrono::milliseconds timeout) override;
-  /// As lease_store::erase() describes.
+  /// Implements lease_store::erase().
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      std::chrono::milliseconds timeout) override;
 
  private:
-  struct link;
-  std::shared_ptr<link> link_;
+  struct connection;
+  std::shared_ptr<connection> connection_;
 };
 
 /// Tests a store against the rules of lease_store, and returns a message for each that it breaks.

@@ -11,43 +11,27 @@ namespace lifering {
 namespace cluster_detail {
 namespace {
 
-request<result<std::size_t>> join_request(engine& on, std::vector<std::string> seeds,
+request<result<std::size_t>> join_request(engine& impl, std::vector<std::string> seeds,
                                           milliseconds timeout) {
   for (const auto& seed : seeds)
     throw_if(validate_seed(seed));
-  if (seeds.empty()) seeds = on.options().seeds;
-  return make_request<std::size_t>(
-      on, [seeds = std::move(seeds), timeout](engine& e, swim::command_id id) {
-        e.join(id, seeds, bounded(timeout));
-      });
+  if (seeds.empty()) seeds = impl.options().seeds;
+  return make_request<std::size_t>(impl, &engine::join, std::move(seeds), clamp_timeout(timeout));
 }
 
-request<result<leave_report>> leave_request(engine& on, milliseconds timeout) {
-  return make_request<leave_report>(
-      on, [timeout](engine& e, swim::command_id id) { e.leave(id, bounded(timeout)); });
+request<result<leave_report>> leave_request(engine& impl, milliseconds timeout) {
+  return make_request<leave_report>(impl, &engine::leave, clamp_timeout(timeout));
 }
 
-request<result<>> serving_request(engine& on) {
-  return make_request(on, [](engine& e, swim::command_id id) { e.serve_when_joined(id); });
+request<result<>> end_request(engine& impl) {
+  return {impl, [&impl](const auto& done) { impl.await_end(done); }};
 }
 
-request<result<>> end_request(engine& on) {
-  return {on, [&on](const auto& done) { on.await_end(done); }};
-}
-
-request<result<>> phase_request(engine& on, member_phase phase) {
-  return make_request(on, [phase](engine& e, swim::command_id id) {
-    e.request_phase(phase);
-    e.finish(id);
-  });
-}
-
-request<result<>> update_request(engine& on, member_update change) {
-  if (!is_running(on)) return ended_request(on, {errc::stopped});
-  auto changed = swim::fields_of(*on.state().self);
-  throw_if(apply_update(on.options(), change, changed));
-  return make_request(
-      on, [change = std::move(change)](engine& e, swim::command_id id) { e.update(id, change); });
+request<result<>> update_request(engine& impl, member_update change) {
+  if (!is_running(impl)) return ended_request(impl, {errc::stopped});
+  auto changed = swim::fields_of(*impl.state().self);
+  throw_if(apply_update(impl.options(), change, changed));
+  return make_request(impl, &engine::update, std::move(change));
 }
 
 }  // namespace
@@ -55,8 +39,8 @@ request<result<>> update_request(engine& on, member_update change) {
 shared_threads::shared_threads()
     : threads_(std::make_shared<member_threads>(true, base::signal_mask::of_library())) {}
 
-std::unique_ptr<cluster> shared_threads::make_member(options given) const {
-  return std::unique_ptr<cluster>(new cluster(std::move(given), threads_));
+std::unique_ptr<cluster> shared_threads::make_member(options config) const {
+  return std::unique_ptr<cluster>(new cluster(std::move(config), threads_));
 }
 
 void set_ring_gather(const cluster& member, milliseconds time) {
@@ -74,6 +58,7 @@ void post_to_protocol_thread(const cluster& member, std::function<void()> work) 
 }  // namespace cluster_detail
 
 using cluster_detail::engine;
+using cluster_detail::make_request;
 using std::chrono::milliseconds;
 
 cluster::cluster(lifering::options options) : cluster(std::move(options), nullptr) {}
@@ -82,20 +67,20 @@ cluster::cluster(lifering::options options, std::shared_ptr<cluster_detail::memb
     : engine_(engine::make(std::move(options), std::move(shared))) {}
 
 cluster::~cluster() {
-  // A signal handler on another thread may be inside begin_leave(), which never blocks.
+  // Makes later calls of begin_leave() do nothing, and waits for those that signal handlers on
+  // other threads are making now. Spinning is fine, because begin_leave() never blocks.
   leave_callers_ += INT_MIN;
   while (leave_callers_ != INT_MIN && !engine_->is_forked_child())
     std::this_thread::yield();
-  engine_->abandon();
+  engine_->shut_down();
 }
 
 listener cluster::on_any_event(std::function<void(const event&)> function) {
-  auto& listeners = engine_->dispatcher();
-  return make_listener(listeners, listeners.on_event(std::move(function)));
+  return add_listener(*engine_, std::move(function));
 }
 
 cluster& cluster::start(std::string_view towards) {
-  throw_if(engine_->start(*this, towards));
+  engine_->start(*this, towards);
   return *this;
 }
 
@@ -113,11 +98,11 @@ pending_call cluster::join(std::vector<std::string> seeds, milliseconds timeout,
 }
 
 void cluster::serve_when_joined() {
-  static_cast<void>(cluster_detail::serving_request(*engine_).wait());
+  static_cast<void>(make_request(*engine_, &engine::serve_when_joined).wait());
 }
 
 pending_call cluster::serve_when_joined(callback<result<>> done) {
-  return cluster_detail::serving_request(*engine_).then(done);
+  return make_request(*engine_, &engine::serve_when_joined).then(done);
 }
 
 void cluster::begin_leave(milliseconds timeout) noexcept {
@@ -170,11 +155,11 @@ ring_view cluster::ring(std::string_view service) const {
 }
 
 member_view cluster::owner(std::string_view key) const {
-  return engine_->publisher().owner(key);
+  return engine_->publisher().cluster_ring().owner(key);
 }
 
 std::vector<member> cluster::owners(std::string_view key, std::size_t n) const {
-  return engine_->publisher().owners(key, n);
+  return engine_->publisher().cluster_ring().owners(key, n);
 }
 
 bool cluster::owns(std::string_view key) const noexcept {
@@ -194,7 +179,7 @@ member cluster::self() const {
 }
 
 readiness cluster::readiness() const {
-  return readiness_in(engine_->current_situation(), engine_->options());
+  return compute_readiness(engine_->current_readiness_inputs(), engine_->options());
 }
 
 void cluster::update(member_update change) {
@@ -206,22 +191,22 @@ pending_call cluster::update(member_update change, callback<result<>> done) {
   return cluster_detail::update_request(*engine_, std::move(change)).then(done);
 }
 
-// These fail only if the member has stopped, and then has no phase.
+// serve() and drain() ignore the result, because their only error is that the member has stopped.
 
 void cluster::serve() {
-  static_cast<void>(cluster_detail::phase_request(*engine_, member_phase::serving).wait());
+  static_cast<void>(make_request(*engine_, &engine::set_phase, member_phase::serving).wait());
 }
 
 pending_call cluster::serve(callback<result<>> done) {
-  return cluster_detail::phase_request(*engine_, member_phase::serving).then(done);
+  return make_request(*engine_, &engine::set_phase, member_phase::serving).then(done);
 }
 
 void cluster::drain() {
-  static_cast<void>(cluster_detail::phase_request(*engine_, member_phase::draining).wait());
+  static_cast<void>(make_request(*engine_, &engine::set_phase, member_phase::draining).wait());
 }
 
 pending_call cluster::drain(callback<result<>> done) {
-  return cluster_detail::phase_request(*engine_, member_phase::draining).then(done);
+  return make_request(*engine_, &engine::set_phase, member_phase::draining).then(done);
 }
 
 }  // namespace lifering

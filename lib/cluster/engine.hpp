@@ -1,5 +1,5 @@
-// The implementation of a cluster object: it connects the network driver and its protocol machine
-// to the application's threads.
+// The implementation of a cluster object: it connects the I/O driver and the protocol's state
+// machine to the application's threads.
 #pragma once
 
 #include <asio/posix/basic_stream_descriptor.hpp>
@@ -20,6 +20,7 @@
 #include "base/system/fork.hpp"
 #include "base/threads/callback_thread.hpp"
 #include "base/threads/mutex.hpp"
+#include "cluster/components.hpp"
 #include "cluster/events/dispatcher.hpp"
 #include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"
@@ -33,7 +34,6 @@
 #include "cluster/role/own_role.hpp"
 #include "cluster/role/readiness.hpp"
 #include "cluster/routing/pins.hpp"
-#include "cluster/services.hpp"
 #include "net/driver.hpp"
 
 namespace lifering::cluster_detail {
@@ -44,13 +44,14 @@ inline base::time_point steady_now() {
 
 /// The two threads that a member always has.
 struct member_threads {
-  /// `protocol_mask` is that of the application if the protocol's thread runs its transport.
+  /// `protocol_mask` is the signal mask of the protocol's thread. It is the application's mask if
+  /// that thread calls a transport of the application.
   member_threads(bool shared, const base::signal_mask& protocol_mask)
       : is_shared(shared),
         protocol("lifering", protocol_mask),
         events("lifering-events", base::signal_mask::of_this_thread()) {}
 
-  const bool is_shared;  ///< See shared_threads.
+  const bool is_shared;  ///< Several members use these threads; see shared_threads.
   loop_thread protocol;
   loop_thread events;
 };
@@ -69,8 +70,9 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Begins an operation on the strand. The operation ends when finish() is called with this id.
   using first_step = std::function<void(engine&, swim::command_id)>;
 
-  /// Starts threads of its own unless it is given some. Throws if the options are invalid.
-  static std::shared_ptr<engine> make(lifering::options given,
+  /// Creates an engine, which starts its own threads if `shared` is null. Throws if the options are
+  /// invalid.
+  static std::shared_ptr<engine> make(lifering::options config,
                                       std::shared_ptr<member_threads> shared);
 
   static engine& of(const cluster& member) noexcept { return *member.engine_; }
@@ -80,30 +82,31 @@ class engine : public std::enable_shared_from_this<engine> {
   const lifering::options& options() const noexcept { return options_; }
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
-  const own_role& own() const noexcept { return role_; }
-  cluster_detail::services& services() noexcept { return services_; }
+  const own_role& role_rules() const noexcept { return role_; }
+  cluster_detail::components& components() noexcept { return components_; }
   const observations& observed() const noexcept { return observed_; }
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
-  std::optional<problem> start(cluster& owner, std::string_view towards);
+  void start(cluster& owner, std::string_view towards);
   void stop();
 
-  /// For the cluster's destructor: stops, and calls no listener any more.
-  void abandon();
+  /// Stops the engine for the cluster's destructor. No listener is called afterwards.
+  void shut_down();
 
   bool is_forked_child() const noexcept { return process_.is_forked_child(); }
 
   /// Async-signal-safe. A forked child shares the eventfd, and must not make its parent leave.
   void begin_leave(std::chrono::milliseconds timeout) noexcept {
-    if (!is_forked_child()) leave_trigger_.pull(timeout);
+    if (!is_forked_child()) leave_trigger_.request_leave(timeout);
   }
 
-  /// Completes `done` with the outcome of the member's end, at once if that has come.
+  /// Completes `done` when the member has left or stopped, or at once if it already has.
   void await_end(std::shared_ptr<async_detail::completion<result<>>> done);
 
-  /// Empty while the engine is running, else not_started or stopped. Safe in a forked child.
-  std::error_code unavailable() const;
+  /// Returns no error while the engine is running, and otherwise not_started or stopped. Safe in a
+  /// forked child.
+  std::error_code not_running_error() const;
 
   /// Whether this thread runs the strand, so that waiting for the strand would be a deadlock.
   bool is_protocol_thread() const noexcept { return threads_->protocol.is_this_thread(); }
@@ -123,8 +126,8 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The state of the protocol as other threads see it.
   struct published_state {
     swim::record_ptr self;
-    present_members::list
-        members;  ///< Newer than the publisher's list while that waits for its ring.
+    /// Newer than the publisher's list while the publisher is waiting to build a ring.
+    present_members::list members;
     endpoint local_address;
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
@@ -132,7 +135,7 @@ class engine : public std::enable_shared_from_this<engine> {
   };
   published_state state() const;
 
-  situation current_situation() const;
+  readiness_inputs current_readiness_inputs() const;
   measurements measure() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -142,18 +145,20 @@ class engine : public std::enable_shared_from_this<engine> {
   void leave(swim::command_id id, base::duration timeout);
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
   void forget(swim::command_id id, const std::string& name);
+  void set_phase(swim::command_id id, member_phase phase);
+  /// An empty `to` means a broadcast.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
-  /// For commands that need nothing from the engine but to be passed on to the protocol.
-  void pass_on(swim::any_input given) { driver_->command(std::move(given)); }
+  /// Passes a command to the protocol, without waiting for its result.
+  void forward_command(swim::any_input command) { driver_->command(std::move(command)); }
 
-  /// Our record as the protocol has it, which may be ahead of state().
+  /// This member's record in the protocol, which may be newer than the one in state().
   const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
 
-  /// Changes our own record, unless the result breaks a limit.
+  /// Changes this member's record, unless the result would exceed a limit.
   void update(swim::command_id id, const member_update& change);
-  /// Likewise for our claims. Calls `done` when our rings show the change, or with the error.
+  /// Changes this member's claims, unless the result would exceed a limit. Calls `done` when its
+  /// rings show the change, or with the error.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
-  void request_phase(member_phase phase);
   void report_health(bool good) { role_.report_health(good, steady_now()); }
 
   /// Completes an operation as soon as all changes so far are published.
@@ -166,24 +171,27 @@ class engine : public std::enable_shared_from_this<engine> {
   enum class lifecycle { created, starting, running, stopping, stopped };
   using continuation = std::function<void(const swim::completed&)>;
 
-  engine(lifering::options given, std::shared_ptr<member_threads> shared);
+  engine(lifering::options config, std::shared_ptr<member_threads> shared);
 
   // Starting and stopping.
   net::driver_options driver_options(std::string_view towards) const;
-  std::optional<problem> open(cluster& owner, std::string_view towards);
+  void open(cluster& owner, std::string_view towards);
   void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
+  void start_protocol();
+  void announce_rings(const ring_table& ring, std::uint64_t services_digest);
   void end_start();
   void begin_stop();
   void stop_and_wait();
   void close();
   void close_control();
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
+  void run_task(const task& work);
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
   // Commands.
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
-  void issue(Command command, continuation then);
+  void run_command(Command command, continuation then);
   void post_when_published(task work);
   void join_in_background();
   void serve_unless_refused();
@@ -191,7 +199,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void watch_leave_trigger();
   void announce_leave(outcome hand_over);
   void end_leave(const outcome& hand_over, const swim::completed& announcement);
-  void announce(role value);
+  void gossip_role(role value);
 
   // The protocol's effects.
   void on_effects(std::span<const swim::effect> effects);
@@ -200,12 +208,12 @@ class engine : public std::enable_shared_from_this<engine> {
   void tick();
   void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
 
-  // The end of each task.
+  // These functions run after each task.
   void commit();
   void collect_connectivity();
   void collect_own_record();
   void submit_batch();
-  void check_members_waits();
+  void check_member_waits();
   void report_readiness();
   void wake_at_next_deadline();
 
@@ -215,14 +223,14 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Declared first, because the threads outlive everything that refers to their executors.
   std::shared_ptr<member_threads> threads_;
 
-  /// Made before the threads start: registering a process for the ring's memory barriers is quick
-  /// only while the process has one thread.
+  /// Created before the threads start, because it registers the process for membarrier(2), which is
+  /// quick only while the process has one thread.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   std::shared_ptr<base::callback_thread> callbacks_;
   std::atomic<std::uint64_t> next_id_{1};
   log_queue log_queue_;
-  cluster_detail::services services_;
+  cluster_detail::components components_;
   observations observed_{options_};
   leave_trigger leave_trigger_;
 
@@ -234,15 +242,16 @@ class engine : public std::enable_shared_from_this<engine> {
   std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
   std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
       LIFERING_GUARDED_BY(mutex_);
-  /// Only the strand writes it, with the mutex. So the strand alone may read it without the mutex.
+  /// Only the strand writes this field, and holds the mutex to do so. The strand may therefore read
+  /// it without the mutex.
   published_state state_;
 
-  // Set up by start(), and used on the strand only from then on.
+  // start() sets up the following fields. Afterwards only the strand uses them.
   const base::logger log_;
   status_log status_log_{log_};
   std::shared_ptr<net::driver> driver_;
   struct timers {
-    explicit timers(const net::driver::strand& on) : tick(on), ring(on), wake(on) {}
+    explicit timers(const net::driver::strand& strand) : tick(strand), ring(strand), wake(strand) {}
     net::io::timer tick, ring, wake;
     base::time_point wake_due = base::never;
   };
@@ -250,35 +259,40 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Borrows the descriptor of `leave_trigger_` until close().
   std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
-  pin_keeper pins_{*this};
+  own_pins pins_{*this};
   present_members members_;
   batch batch_;
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
-  std::map<swim::command_id, continuation> continuations_;  ///< Of the protocol's pending commands.
-  struct members_wait {
+  /// The function to call for each pending command of the protocol, when that command ends.
+  std::map<swim::command_id, continuation> continuations_;
+  struct member_wait {
     swim::command_id id;
     members_condition condition;
     base::time_point deadline;
   };
-  std::vector<members_wait> members_waits_;
-  /// Our role among the present members. The protocol is told only after the ring is published.
+  std::vector<member_wait> member_waits_;
+  /// Decides this member's phase and weight. A change is passed to the protocol only after the ring
+  /// with that change has been published.
   own_role role_{options_};
-  std::optional<swim::command_id> background_join_;  ///< For `options::seeds`. It may have ended.
+  /// The id of the join of `options::seeds` that no caller waits for. That join may have ended.
+  std::optional<swim::command_id> background_join_;
   int joins_under_way_ = 0;
   std::optional<outcome> last_join_;
-  std::vector<swim::command_id> serving_calls_;  ///< Of serve_when_joined(), waiting for a join.
-  std::optional<outcome> refusal_;               ///< The join for which we leave.
+  /// The calls of serve_when_joined() that are waiting for a join to end.
+  std::vector<swim::command_id> serving_calls_;
+  /// The outcome of the refused join that made serve_when_joined() begin a leave.
+  std::optional<outcome> refusal_;
   struct leave_progress {
-    std::vector<swim::command_id> calls;
-    base::time_point deadline = base::never;            ///< The earliest deadline of these calls.
-    base::time_point hand_over_deadline = base::never;  ///< Likewise for the parts.
+    std::vector<swim::command_id> calls;      ///< The calls of leave() that wait for the result.
+    base::time_point deadline = base::never;  ///< The earliest deadline of these calls.
+    base::time_point hand_over_deadline = base::never;  ///< When the wait for components ends.
     bool is_announced = false;
     std::optional<end_event> end;
   };
-  std::optional<leave_progress> leaving_;  ///< It stays set, because a leave is final.
+  std::optional<leave_progress> leaving_;  ///< Never reset, because a leave is final.
   bool superseded_ = false;
   bool announcing_role_ = false;
-  /// The last one that was put into a batch.
+  /// The connectivity that was last put into a batch, to detect changes.
   lifering::connectivity collected_connectivity_ = connectivity::alone;
   std::optional<readiness> reported_readiness_;
 };

@@ -3,7 +3,6 @@
 #include <map>
 
 #include "cluster/request.hpp"
-#include "cluster/routing/pins.hpp"
 #include "ring/claims.hpp"
 
 namespace lifering {
@@ -13,65 +12,59 @@ using cluster_detail::engine;
 namespace {
 
 /// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
-void add_claim_metrics(const member& of, std::vector<metric>& to) {
-  for (const auto& [ring, claims] : of.claims) {
-    const double counts = of.takes_keys(ring) ? 1 : 0;
-    for (const auto& [key, generation] : claims.pins) {
-      to.push_back({"routing_pin",
-                    "A pinned key: 1 while its member takes keys, else 0.",
-                    {{"key", key}, {"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
-    }
+void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
+  for (const auto& [ring_name, claims] : subject.claims) {
+    const std::string& ring = ring_name;  // Clang 14 can't capture a structured binding.
+    const auto add = [&](const char* name, const char* help, decltype(metric::labels) labels) {
+      labels.insert(labels.end(), {{"member", subject.name}, {"ring", ring}});
+      metrics.push_back({name, help, labels, false, subject.takes_keys(ring) ? 1.0 : 0.0});
+    };
+    for (const auto& [key, generation] : claims.pins)
+      add("routing_pin", "A pinned key: 1 while its member takes keys, else 0.", {{"key", key}});
     for (const std::uint32_t segment : claims.segments) {
-      to.push_back({"routing_claim",
-                    "A claimed segment: 1 while its member takes keys, else 0.",
-                    {{"segment", std::to_string(segment)}, {"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
+      add("routing_claim", "A claimed segment: 1 while its member takes keys, else 0.",
+          {{"segment", std::to_string(segment)}});
     }
-    if (claims.dedicated || claims.claims_only) {
-      to.push_back({"routing_dedicated",
-                    "A member that takes only its pins or claims.",
-                    {{"member", of.name}, {"ring", ring}},
-                    false,
-                    counts});
-    }
+    if (claims.dedicated || claims.claims_only)
+      add("routing_dedicated", "A member that takes only its pins or claims.", {});
   }
 }
 
-result<> change_own_claims(engine& on, cluster_detail::claim_change change) {
-  const auto step = [change = std::move(change)](engine& e, swim::command_id id) {
+/// Edits this member's claims on a ring, and waits until its own rings show the change.
+result<> change_own_claims(engine& impl, std::string_view ring,
+                           std::function<void(ring_claims&)> edit) {
+  const cluster_detail::claim_change change{std::string(ring), std::move(edit)};
+  const auto step = [change](engine& e, swim::command_id id) {
     e.change_claims(change, [&e, id](cluster_detail::outcome done) { e.complete(id, done); });
   };
-  result<> changed = make_request(on, step).wait();
-  const bool is_returned = changed.error == errc::too_many_claims ||
-                           changed.error == errc::stopped || changed.error == errc::canceled;
-  if (!is_returned) changed.or_throw();
+  result<> changed = make_request(impl, step).wait();
+  const bool is_expected_error = changed.error == errc::too_many_claims ||
+                                 changed.error == errc::stopped || changed.error == errc::canceled;
+  if (!is_expected_error) changed.or_throw();
   return changed;
 }
 
 }  // namespace
 
 bool extension::may_found() const noexcept {
-  return engine::of(*cluster_).own().may_found();
+  return engine::of(*cluster_).role_rules().may_found();
 }
 
 bool extension::warming_up() const noexcept {
-  return engine::of(*cluster_).own().is_warming_up();
+  return engine::of(*cluster_).role_rules().is_warming_up();
 }
 
 std::string extension::default_ring() const {
-  std::map<std::string_view, std::size_t> wishes;
+  std::map<std::string_view, std::size_t> votes;
   std::size_t voters = 0;
   const member_list members = cluster_->members();
   for (const member& each : members) {
     if (!each.takes_keys()) continue;
     ++voters;
-    const auto wish = each.services.find(default_ring_service);
-    if (wish != each.services.end()) ++wishes[wish->second];
+    const auto vote = each.services.find(default_ring_service);
+    if (vote != each.services.end()) ++votes[vote->second];
   }
-  for (const auto& [ring, count] : wishes) {
+  for (const auto& [ring, count] : votes) {
     if (2 * count >= voters) return std::string(ring);
   }
   return {};
@@ -98,7 +91,7 @@ pending_call extension::inspect(const endpoint& address, callback<result<inspect
     throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
                                                 "; one host and its port would be right"});
   const auto step = [address](engine& e, swim::command_id id) {
-    e.pass_on(swim::inspect_command{id, address});
+    e.forward_command(swim::inspect_command{id, address});
   };
   return cluster_detail::make_request<inspection>(engine::of(*cluster_), step).then(done);
 }
@@ -121,33 +114,33 @@ pending_call extension::confirmed(std::chrono::milliseconds timeout,
 }
 
 std::string extension::reason_out_of_touch() const {
-  const engine& on = engine::of(*cluster_);
-  return cluster_detail::reason_out_of_touch(on.current_situation(), on.options(), true);
+  const engine& impl = engine::of(*cluster_);
+  return cluster_detail::reason_out_of_touch(impl.current_readiness_inputs(), impl.options(), true);
 }
 
 void extension::attach(part& added, std::string name) const {
-  engine::of(*cluster_).services().attach(added, std::move(name));
+  engine::of(*cluster_).components().attach(added, std::move(name));
 }
 
 void extension::detach(const part& removed) const {
-  engine& on = engine::of(*cluster_);
-  on.services().detach(removed);
-  on.post([](engine&) {});  // As in report().
+  engine& impl = engine::of(*cluster_);
+  impl.components().detach(removed);
+  impl.post([](engine&) {});  // Makes the engine re-evaluate readiness and hand-overs.
 }
 
-void extension::report(const part& of, std::optional<service_report> condition) const {
-  engine& on = engine::of(*cluster_);
-  // Every task looks at readiness and at the waits for a hand-over.
-  if (on.services().report(of, std::move(condition))) on.post([](engine&) {});
+void extension::report(const part& component, std::optional<service_report> condition) const {
+  engine& impl = engine::of(*cluster_);
+  // An empty task is enough: after every task the engine re-evaluates readiness and hand-overs.
+  if (impl.components().report(component, std::move(condition))) impl.post([](engine&) {});
 }
 
 std::map<std::string, service_report> extension::service_reports() const {
-  return engine::of(*cluster_).services().reports();
+  return engine::of(*cluster_).components().reports();
 }
 
 std::vector<metric> extension::service_metrics() const {
   std::vector<metric> all;
-  engine::of(*cluster_).services().for_each([&](part& each) { each.add_metrics(all); });
+  engine::of(*cluster_).components().for_each([&](part& each) { each.add_metrics(all); });
   for (const member& each : cluster_->members())
     add_claim_metrics(each, all);
   std::ranges::stable_sort(all, {}, &metric::name);
@@ -156,7 +149,7 @@ std::vector<metric> extension::service_metrics() const {
 
 std::vector<held_keys> extension::list_held_keys(std::size_t limit) const {
   std::vector<held_keys> all;
-  engine::of(*cluster_).services().for_each([&](part& each) {
+  engine::of(*cluster_).components().for_each([&](part& each) {
     if (auto held = each.list_keys(limit)) all.push_back(*std::move(held));
   });
   return all;
@@ -168,16 +161,16 @@ void extension::log(log_level level, std::string_view line) const {
 
 result<> extension::claim(std::string_view ring, std::vector<std::uint32_t> segments,
                           bool claims_only) const {
-  auto& on = engine::of(*cluster_);
+  auto& impl = engine::of(*cluster_);
   std::ranges::sort(segments);
   segments.erase(std::unique(segments.begin(), segments.end()), segments.end());
-  const ring_node self{.name = on.options().name,
+  const ring_node self{.name = impl.options().name,
                        .claims = {.segments = segments, .claims_only = claims_only}};
-  throw_if(ring_detail::check_claims(on.publisher().snapshot(ring).placement(), self));
-  return change_own_claims(on, {std::string(ring), [=](ring_claims& claims) {
-                                  claims.segments = segments;
-                                  claims.claims_only = claims_only;
-                                }});
+  throw_if(ring_detail::check_claims(impl.publisher().snapshot(ring).placement(), self));
+  return change_own_claims(impl, ring, [=](ring_claims& claims) {
+    claims.segments = segments;
+    claims.claims_only = claims_only;
+  });
 }
 
 result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const {
@@ -187,9 +180,8 @@ result<> extension::set_segment_bits(std::string_view ring, unsigned bits) const
                                               " segments; a service ring can have up to 2^" +
                                               std::to_string(named_ring_bits_max)});
   }
-  return change_own_claims(engine::of(*cluster_), {std::string(ring), [bits](ring_claims& claims) {
-                                                     claims.segment_bits = bits;
-                                                   }});
+  return change_own_claims(engine::of(*cluster_), ring,
+                           [bits](ring_claims& claims) { claims.segment_bits = bits; });
 }
 
 }  // namespace lifering

@@ -13,12 +13,12 @@
 
 namespace lifering::cluster_detail {
 
-/// A handler may neither lock nor allocate, so it can't post to Asio. It writes to an eventfd,
-/// which also keeps the request until the member has started.
+/// A signal handler may neither lock nor allocate, so it can't post to Asio. It writes to an
+/// eventfd instead, which also stores the request until the member has started.
 class leave_trigger {
  public:
-  /// Async-signal-safe.
-  void pull(std::chrono::milliseconds timeout) noexcept {
+  /// Requests a leave with this timeout. Async-signal-safe.
+  void request_leave(std::chrono::milliseconds timeout) noexcept {
     const int interrupted_errno = errno;
     const auto wanted = static_cast<int>(std::clamp<std::int64_t>(timeout.count(), 1, INT_MAX));
     for (int old = timeout_ms_; wanted < old && !timeout_ms_.compare_exchange_weak(old, wanted);) {
@@ -28,13 +28,13 @@ class leave_trigger {
     errno = interrupted_errno;
   }
 
-  /// The shortest timeout so far, if pull() has been called since the last take().
+  /// The shortest timeout so far, if request_leave() has been called since the last take().
   std::optional<std::chrono::milliseconds> take() {
     if (eventfd_t count = 0; ::eventfd_read(event_.get(), &count) != 0) return std::nullopt;
     return std::chrono::milliseconds(timeout_ms_);
   }
 
-  /// Readable while take() has something to return.
+  /// A file descriptor that is readable while take() has something to return.
   int descriptor() const noexcept { return event_.get(); }
 
  private:

@@ -28,7 +28,7 @@ struct log_queue::state : std::enable_shared_from_this<state> {
 
   void add(line next);
   void run();
-  void deliver(unique_lock& lock, const line& first) LIFERING_REQUIRES(mutex);
+  void deliver(unique_lock& lock, const line& entry) LIFERING_REQUIRES(mutex);
   bool await_idle(unique_lock& lock) LIFERING_REQUIRES(mutex);
 
   const base::fork_detector process{};
@@ -73,10 +73,10 @@ void log_queue::state::run() {
   while (changed.wait_for(lock, idle_max, [this]() LIFERING_REQUIRES(mutex) {
     return closed || !lines.empty();
   }) && !closed) {
-    const line first = std::move(lines.front());
+    const line entry = std::move(lines.front());
     lines.pop_front();
-    bytes -= first.bytes();
-    deliver(lock, first);
+    bytes -= entry.bytes();
+    deliver(lock, entry);
     if (lines.empty() && dropped > dropped_and_reported && !closed) {
       const std::uint64_t lost = dropped - dropped_and_reported;
       dropped_and_reported += lost;
@@ -88,22 +88,22 @@ void log_queue::state::run() {
   has_thread = false;
 }
 
-void log_queue::state::deliver(unique_lock& lock, const line& first) {
+void log_queue::state::deliver(unique_lock& lock, const line& entry) {
   call_began = std::chrono::steady_clock::now();
   lock.unlock();
   try {
-    sink ? sink(first.level, first.text)
-         : base::write_to_stderr(first.time, first.level, name, first.text);
+    sink ? sink(entry.level, entry.text)
+         : base::write_to_stderr(entry.time, entry.level, name, entry.text);
   } catch (...) {  // The sink has failed, and there is nowhere else to report that.
   }
   lock.lock();
   call_began.reset();
 }
 
-/// Waits until no line is queued or being written, and returns whether that came about. The time
-/// that the current call of the sink has already taken counts towards `patience`.
+/// Waits until no line is queued or being written, and returns false if that takes longer than
+/// `sink_timeout`. The time that the current call of the sink has already taken counts too.
 bool log_queue::state::await_idle(unique_lock& lock) {
-  const auto deadline = call_began.value_or(std::chrono::steady_clock::now()) + patience;
+  const auto deadline = call_began.value_or(std::chrono::steady_clock::now()) + sink_timeout;
   return changed.wait_until(
       lock, deadline, [this]() LIFERING_REQUIRES(mutex) { return lines.empty() && !call_began; });
 }
@@ -112,10 +112,6 @@ log_queue::log_queue(log_sink sink, const std::string& name) : state_(std::make_
   if (sink) state_->mask = base::signal_mask::of_this_thread();
   state_->sink = std::move(sink);
   state_->name = base::in_one_line(name);
-}
-
-log_queue::~log_queue() {
-  close();
 }
 
 log_sink log_queue::input() const {
@@ -132,7 +128,8 @@ void log_queue::flush() const {
 
 void log_queue::close() {
   if (state_->process.is_forked_child()) return base::leak_on_purpose(state_);
-  log_sink released;  // Destroying it runs code of the application, so not under the lock.
+  // Destroying the sink runs code of the application, so it must happen after the lock is released.
+  log_sink released;
   base::unique_lock lock(state_->mutex);
   state_->await_idle(lock);
   state_->closed = true;

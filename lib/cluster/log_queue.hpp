@@ -13,8 +13,8 @@ namespace lifering::cluster_detail {
 /// A bounded queue of log lines, and the thread "lifering-log" that passes them to the sink. Adding
 /// a line never waits for the sink: if the queue is full, the line is dropped and counted.
 ///
-/// Each member has its own queue, so that one blocked sink costs no other member its log. The
-/// thread exists only while there are lines, so a thousand quiet members in one process have none.
+/// Each member has its own queue, so that one blocked sink doesn't hold up the logs of other
+/// members. The thread exists only while there are lines, so idle members don't each keep a thread.
 ///
 /// spdlog's asynchronous logger is not used, because its destructor waits for a blocked sink for
 /// ever. Thread-safe. In a forked child, every function does nothing.
@@ -23,21 +23,20 @@ class log_queue {
   /// The limit of the queue, which is enough for about two thousand lines.
   static constexpr std::size_t bytes_max = 256 << 10;
 
-  /// A call of the sink that lasts longer than this counts as blocked, and is not waited for.
-  static constexpr std::chrono::seconds patience{2};
+  /// If a call of the sink lasts longer than this, flush() and close() stop waiting for it.
+  static constexpr std::chrono::seconds sink_timeout{2};
 
   /// If `sink` is empty, the lines go to stderr, marked with `name`.
   log_queue(log_sink sink, const std::string& name);
 
-  /// Calls close().
-  ~log_queue();
+  ~log_queue() { close(); }
   log_queue(const log_queue&) = delete;
   log_queue& operator=(const log_queue&) = delete;
 
   /// A sink that adds its lines to this queue. It may outlive the queue, and then does nothing.
   log_sink input() const;
 
-  /// Waits until the sink has received all lines, but for no longer than `patience`.
+  /// Waits until the sink has received all lines, but for no longer than `sink_timeout`.
   void flush() const;
 
   /// Calls flush(), discards the lines that are left, and accepts no more. Then waits for a call of

@@ -31,10 +31,6 @@ loop_thread::loop_thread(std::string_view name, const base::signal_mask& mask)
     : loop_(std::make_shared<loop>()),
       thread_(base::start_thread(name, mask, [loop = loop_] { loop->run(); })) {}
 
-loop_thread::~loop_thread() {
-  finish();
-}
-
 asio::any_io_executor loop_thread::executor() const {
   return loop_->context.get_executor();
 }
@@ -46,11 +42,7 @@ bool loop_thread::is_this_thread() const noexcept {
 void loop_thread::finish() {
   if (!thread_.joinable()) return;
   loop_->context.stop();
-  if (is_this_thread()) {
-    thread_.detach();
-  } else {
-    thread_.join();
-  }
+  is_this_thread() ? thread_.detach() : thread_.join();
 }
 
 }  // namespace lifering::cluster_detail

@@ -17,8 +17,7 @@ class loop_thread {
   explicit loop_thread(std::string_view name,
                        const base::signal_mask& mask = base::signal_mask::of_library());
 
-  /// Calls finish().
-  ~loop_thread();
+  ~loop_thread() { finish(); }
 
   asio::any_io_executor executor() const;
 

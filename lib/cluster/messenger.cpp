@@ -7,45 +7,34 @@ namespace lifering {
 namespace cluster_detail {
 namespace {
 
-void require_fits(std::string_view what, std::size_t size, std::size_t max) {
-  if (size > max) throw_if(too_long(errc::message_too_large, what, size, max));
-}
-
-/// The engine takes an empty `to` for a broadcast.
-engine::first_step send_step(std::string to, bool reliable, std::string payload) {
-  return [to = std::move(to), reliable, payload = std::move(payload)](engine& e,
-                                                                      swim::command_id id) mutable {
-    e.send(id, std::move(to), reliable, std::move(payload));
-  };
-}
-
 /// Sends a datagram to one member or, without `to`, a broadcast. Does not wait.
-result<> send_detached(engine& on, std::optional<std::string_view> to, std::string payload) {
-  if (auto check = check_peer(on, to); check.error) return std::move(check).as<void>();
-  const auto state = on.state();
-  require_fits("message", payload.size(),
-               to ? state.direct_payload_max : state.broadcast_payload_max);
-  make_request(on, send_step(std::string(to.value_or("")), false, std::move(payload)))
+result<> send_detached(engine& impl, std::optional<std::string_view> to, std::string payload) {
+  if (auto check = check_peer(impl, to); check.error) return std::move(check).as<void>();
+  const auto state = impl.state();
+  const auto size_max = to ? state.direct_payload_max : state.broadcast_payload_max;
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), size_max));
+  const std::string receiver(to.value_or(""));
+  make_request(impl, &engine::send, receiver, /*reliable=*/false, std::move(payload))
       .begin(nullptr);
   return {};
 }
 
-request<result<>> reliable_request(engine& on, std::string_view to, std::string payload) {
-  require_fits("message", payload.size(), swim::user_payload_max);
-  if (auto check = check_peer(on, to); check.error) return ended_request(on, std::move(check));
-  return make_request(on, send_step(std::string(to), true, std::move(payload)));
+request<result<>> reliable_request(engine& impl, std::string_view to, std::string payload) {
+  throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::user_payload_max));
+  if (auto check = check_peer(impl, to); check.error) return ended_request(impl, std::move(check));
+  return make_request(impl, &engine::send, std::string(to), /*reliable=*/true, std::move(payload));
 }
 
 }  // namespace
 
-request<result<query_result>> query_request(engine& on, question asked, milliseconds timeout) {
-  if (is_running(on)) {
-    require_fits("question", asked.topic.size() + asked.payload.size(),
-                 on.state().query_payload_max);
+request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout) {
+  if (is_running(impl)) {
+    const std::size_t size = asked.topic.size() + asked.payload.size();
+    throw_if(check_size(errc::message_too_large, "question", size, impl.state().query_payload_max));
   }
   return make_request<query_result>(
-      on, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
-        e.pass_on(swim::query_command{id, asked, bounded(timeout)});
+      impl, [asked = std::move(asked), timeout](engine& e, swim::command_id id) {
+        e.forward_command(swim::query_command{id, asked, clamp_timeout(timeout)});
       });
 }
 
@@ -55,17 +44,15 @@ using cluster_detail::engine;
 using std::chrono::milliseconds;
 
 listener messenger::on_message(std::function<void(const message&)> function) const {
-  auto& listeners = engine::of(*cluster_).dispatcher();
-  return make_listener(listeners, listeners.on_message(std::move(function)));
+  return add_listener(engine::of(*cluster_), std::move(function));
 }
 
 listener messenger::on_query(std::string topic,
                              std::function<void(const incoming_query&)> function) const {
-  auto& listeners = engine::of(*cluster_).dispatcher();
   auto filtered = [topic = std::move(topic), function = std::move(function)](const auto& asked) {
     if (function && asked.topic == topic) function(asked);
   };
-  return make_listener(listeners, listeners.on_query(std::move(filtered)));
+  return cluster_detail::add_listener<incoming_query>(engine::of(*cluster_), std::move(filtered));
 }
 
 result<> messenger::send(std::string_view to, std::string payload) const {

@@ -1,4 +1,4 @@
-// The presets and the checks of `options`. Every check answers with one message that names the
+// The presets and the validation of `options`. Every check fails with one message that names the
 // option and its value, and says what would be right.
 #include <algorithm>
 #include <lifering/cluster/options.hpp>
@@ -17,25 +17,34 @@ namespace {
 
 using base::option_checks;
 using base::to_text;
-using cluster_detail::port_fault;
 using namespace std::chrono_literals;
 
-void check_identity(const options& given, option_checks& check) {
-  check.require(!given.name.empty(), errc::empty_name, [] {
+void check_identity(const options& config, option_checks& check) {
+  check.require(!config.name.empty(), errc::empty_name, [] {
     return "the name is empty; it takes 1 to 255 bytes that no other member has";
   });
-  check.length("name", given.name, swim::name_max, errc::name_too_long);
-  check.require(!given.cluster.empty(), errc::empty_cluster_id, [] {
+  check.length("name", config.name, swim::name_max, errc::name_too_long);
+  check.require(!config.cluster.empty(), errc::empty_cluster_id, [] {
     return "the cluster id is empty; it takes 1 to 64 bytes that all members share";
   });
-  check.length("cluster id", given.cluster, swim::cluster_id_max, errc::cluster_id_too_long);
-  check.length("zone", given.zone, swim::zone_max, errc::zone_too_long);
-  check.length("service address", given.service, swim::service_max, errc::service_too_long);
-  check.require(to_string(given.phase) != "unknown", errc::invalid_option, [&] {
-    return "the phase is " + std::to_string(static_cast<unsigned>(given.phase)) +
+  check.length("cluster id", config.cluster, swim::cluster_id_max, errc::cluster_id_too_long);
+  check.length("zone", config.zone, swim::zone_max, errc::zone_too_long);
+  check.length("service address", config.service, swim::service_max, errc::service_too_long);
+  check.require(to_string(config.phase) != "unknown", errc::invalid_option, [&] {
+    return "the phase is " + std::to_string(static_cast<unsigned>(config.phase)) +
            "; it must be serving, joining or draining";
   });
-  check.length("metadata", given.metadata, swim::metadata_max, errc::metadata_too_large);
+  check.length("metadata", config.metadata, swim::metadata_max, errc::metadata_too_large);
+}
+
+/// The clause ", whose port is above 65535" if that is true of the address, else an empty string.
+std::string port_range_hint(std::string_view address) {
+  const auto colon = address.rfind(':');
+  if (colon == address.npos || (address.find(':') != colon && !address.starts_with('['))) return "";
+  const std::string_view digits = address.substr(colon + 1);
+  const bool is_number = !digits.empty() && digits.find_first_not_of("0123456789") == digits.npos;
+  std::uint16_t port = 0;
+  return is_number && !base::parse_number(digits, port) ? ", whose port is above 65535" : "";
 }
 
 /// Where a port may follow, an IPv6 address must be in brackets. Somebody who writes ::1:7000 means
@@ -44,95 +53,89 @@ bool is_unbracketed_v6(std::string_view text, const endpoint& parsed) {
   return !parsed.is_v4() && !text.starts_with('[');
 }
 
-void check_addresses(const options& given, option_checks& check) {
-  const auto bind = endpoint::parse(given.bind);
+void check_addresses(const options& config, option_checks& check) {
+  const auto bind = endpoint::parse(config.bind);
   const bool may_listen = bind && !bind->is_multicast() && !net::is_broadcast(*bind) &&
-                          !is_unbracketed_v6(given.bind, *bind);
+                          !is_unbracketed_v6(config.bind, *bind);
   check.require(may_listen, errc::invalid_address, [&] {
-    return "cannot listen on " + base::quoted(given.bind) + port_fault(given.bind) +
+    return "cannot listen on " + base::quoted(config.bind) + port_range_hint(config.bind) +
            "; IP:PORT of this machine would be right, such as 127.0.0.1:7946 or [::]:7946";
   });
-  check.merge(base::allow_list::validate(given.allow));
-  const auto server = endpoint::parse(given.name_server, 53);
-  check.require(given.name_server.empty() ||
-                    (server && server->is_v4() && !server->is_unspecified() && server->port != 0),
-                errc::invalid_address, [&] {
-                  return "no name server can be asked at " + base::quoted(given.name_server) +
-                         "; an IPv4 address would be right, such as 10.0.0.53";
-                });
-  if (given.advertise.empty()) return;
-  const auto advertise = net::advertise_option::parse(given.advertise);
+  check.merge(base::allow_list::validate(config.allow));
+  const auto server = endpoint::parse(config.name_server, 53);
+  const bool is_usable =
+      server && server->is_v4() && !server->is_unspecified() && server->port != 0;
+  check.require(config.name_server.empty() || is_usable, errc::invalid_address, [&] {
+    return "no name server can be asked at " + base::quoted(config.name_server) +
+           "; an IPv4 address would be right, such as 10.0.0.53";
+  });
+  if (config.advertise.empty()) return;
+  const auto advertise = net::advertise_option::parse(config.advertise);
   const auto address = advertise ? advertise->address : std::nullopt;
   const bool reachable = advertise && (!address || net::is_unicast(*address));
   check.require(reachable, errc::invalid_address, [&] {
-    return "others can't reach us at " + base::quoted(given.advertise) +
-           port_fault(given.advertise) +
+    return "others can't reach us at " + base::quoted(config.advertise) +
+           port_range_hint(config.advertise) +
            "; IP:PORT or HOST:PORT of one machine would be right, such as 10.0.0.1:7946";
   });
-  const bool is_deaf = address && !address->is_v4() && bind && bind->is_v4() && !given.transport;
-  check.require(!is_deaf, errc::invalid_address, [&] {
-    return "we would advertise the IPv6 address " + base::quoted(given.advertise) +
-           ", but listen only on IPv4, at " + base::quoted(given.bind) +
+  const bool is_family_mismatch =
+      address && !address->is_v4() && bind && bind->is_v4() && !config.transport;
+  check.require(!is_family_mismatch, errc::invalid_address, [&] {
+    return "we would advertise the IPv6 address " + base::quoted(config.advertise) +
+           ", but listen only on IPv4, at " + base::quoted(config.bind) +
            "; bind to [::] instead (--bind)";
   });
 }
 
-void check_protocol(const protocol_options& given, option_checks& check) {
-  check.range("protocol.probe_interval", given.probe_interval, 10ms, 1min);
-  check.range("protocol.probe_timeout", given.probe_timeout, 1ms, 1min);
-  check.require(given.probe_timeout < given.probe_interval, errc::invalid_option, [&] {
-    return "protocol.probe_timeout is " + to_text(given.probe_timeout) +
-           "; it must be below protocol.probe_interval, which is " + to_text(given.probe_interval) +
-           ", so that other members can be asked in time";
+void check_protocol(const protocol_options& config, option_checks& check) {
+  check.range("protocol.probe_interval", config.probe_interval, 10ms, 1min);
+  check.range("protocol.probe_timeout", config.probe_timeout, 1ms, 1min);
+  check.require(config.probe_timeout < config.probe_interval, errc::invalid_option, [&] {
+    return "protocol.probe_timeout is " + to_text(config.probe_timeout) +
+           "; it must be below protocol.probe_interval, which is " +
+           to_text(config.probe_interval) + ", so that other members can be asked in time";
   });
-  check.range("protocol.indirect_probes", given.indirect_probes, 0, 16);
-  check.range("protocol.suspicion_multiplier", given.suspicion_multiplier, 1, 100);
-  check.range("protocol.suspicion_stretch", given.suspicion_stretch, 1, 100);
-  check.range("protocol.tolerated_outage", given.tolerated_outage, 0ms, 1h);
-  check.range("protocol.gossip_interval", given.gossip_interval, 1ms, 1min);
-  check.range("protocol.gossip_peers", given.gossip_peers, 1, 100);
-  check.range("protocol.retransmit_multiplier", given.retransmit_multiplier, 1, 100);
-  check.zero_or_range("protocol.push_pull_interval", given.push_pull_interval, 100ms, 24h);
-  check.range("protocol.stream_timeout", given.stream_timeout, 10ms, 10min);
-  check.range("protocol.missing_time", given.missing_time, 0ms, 168h);
-  check.range("protocol.tombstone_time", given.tombstone_time, 10 * given.probe_interval, 168h);
-  check.zero_or_range("protocol.hold_down", given.hold_down, 1s, 1h);
+  check.range("protocol.indirect_probes", config.indirect_probes, 0, 16);
+  check.range("protocol.suspicion_multiplier", config.suspicion_multiplier, 1, 100);
+  check.range("protocol.suspicion_stretch", config.suspicion_stretch, 1, 100);
+  check.range("protocol.tolerated_outage", config.tolerated_outage, 0ms, 1h);
+  check.range("protocol.gossip_interval", config.gossip_interval, 1ms, 1min);
+  check.range("protocol.gossip_peers", config.gossip_peers, 1, 100);
+  check.range("protocol.retransmit_multiplier", config.retransmit_multiplier, 1, 100);
+  check.zero_or_range("protocol.push_pull_interval", config.push_pull_interval, 100ms, 24h);
+  check.range("protocol.stream_timeout", config.stream_timeout, 10ms, 10min);
+  check.range("protocol.missing_time", config.missing_time, 0ms, 168h);
+  check.range("protocol.tombstone_time", config.tombstone_time, 10 * config.probe_interval, 168h);
+  check.zero_or_range("protocol.hold_down", config.hold_down, 1s, 1h);
 }
 
-void check_limits(const options& given, option_checks& check) {
-  check.range("limits.datagram", given.limits.datagram, 512, 65507);
-  check.range("limits.members", given.limits.members, 2, 1'000'000);
-  check.range("bootstrap_expect", given.bootstrap_expect, 0, given.limits.members);
-  check.range("limits.tombstones", given.limits.tombstones, 16, 1'000'000);
-  check.range("limits.streams", given.limits.streams, 4, 10'000);
-  check.range("limits.streams_per_source", given.limits.streams_per_source, 1, 10'000);
-  check.range("limits.message_queue", given.limits.message_queue, std::size_t{64} << 10,
+void check_limits(const options& config, option_checks& check) {
+  check.range("limits.datagram", config.limits.datagram, 512, 65507);
+  check.range("limits.members", config.limits.members, 2, 1'000'000);
+  check.range("bootstrap_expect", config.bootstrap_expect, 0, config.limits.members);
+  check.range("limits.tombstones", config.limits.tombstones, 16, 1'000'000);
+  check.range("limits.streams", config.limits.streams, 4, 10'000);
+  check.range("limits.streams_per_source", config.limits.streams_per_source, 1, 10'000);
+  check.range("limits.message_queue", config.limits.message_queue, std::size_t{64} << 10,
               std::size_t{1} << 30);
 }
 
-void check_tokens(const options& given, option_checks& check) {
-  const auto check_token = [&](const std::string& what, const std::string& token) {
+void check_bearer_tokens(const options& config, option_checks& check) {
+  const auto check_bearer_token = [&](const std::string& what, const std::string& token) {
     const auto is_visible = [](char c) { return c > ' ' && c <= '~'; };
     const bool has_right_size = token.empty() || (token.size() >= 16 && token.size() <= 255);
-    // Unlike the other messages, this one must not show the value.
-    check.require(has_right_size && std::ranges::all_of(token, is_visible), errc::invalid_option,
-                  [&] {
-                    return "the " + what + " has " + std::to_string(token.size()) +
-                           " bytes; 16 to 255 random, visible ASCII characters without a space "
-                           "would be right";
-                  });
+    const bool is_valid = has_right_size && std::ranges::all_of(token, is_visible);
+    // The bearer token is a secret, so this message must not show the value.
+    check.require(is_valid, errc::invalid_option, [&] {
+      return "the " + what + " has " + std::to_string(token.size()) +
+             " bytes; 16 to 255 random, visible ASCII characters without a space would be right";
+    });
   };
-  check_token("control token", given.control_token);
-  check_token("control read token", given.control_read_token);
-  check.require(given.control_token.empty() || given.control_token != given.control_read_token,
+  check_bearer_token("control token", config.control_token);
+  check_bearer_token("control read token", config.control_read_token);
+  check.require(config.control_token.empty() || config.control_token != config.control_read_token,
                 errc::invalid_option,
                 [] { return "the control token and the control read token must differ"; });
-}
-
-void check_delays(const options& given, option_checks& check) {
-  check.zero_or_range("warm_up", given.warm_up, 100ms, 24h);
-  check.range("health.bad_for", given.health.bad_for, 0ms, 24h);
-  check.range("health.good_for", given.health.good_for, 0ms, 24h);
 }
 
 }  // namespace
@@ -146,7 +149,7 @@ options options::wan() {
   result.protocol.probe_interval = 3s;
   result.protocol.probe_timeout = 1500ms;  // Allows for round trips of up to a second.
   result.protocol.suspicion_multiplier = 3;
-  // One probe interval plus the shortest suspicion timeout.
+  // The tolerated outage is one probe interval plus the shortest suspicion timeout.
   result.protocol.tolerated_outage = 12s;
   result.protocol.gossip_interval = 500ms;
   result.protocol.gossip_peers = 4;
@@ -158,7 +161,7 @@ options options::wan() {
 options options::local() {
   options result;
   result.protocol.probe_interval = 200ms;
-  // Loopback is far faster, but on a busy machine a process waits for a core.
+  // A round trip on loopback is far shorter, but on a busy machine a process waits for a core.
   result.protocol.probe_timeout = 80ms;
   // A process may wait most of a second for a core, so a suspicion lasts at least that long. A
   // crashed process is detected sooner, because its port refuses packets.
@@ -167,7 +170,7 @@ options options::local() {
   result.protocol.gossip_interval = 50ms;
   result.protocol.push_pull_interval = 10s;
   result.protocol.stream_timeout = 5s;
-  // All members have the same IP address.
+  // All members have the same IP address, so the limit for one source must not be lower.
   result.limits.streams_per_source = result.limits.streams;
   return result;
 }
@@ -175,7 +178,7 @@ options options::local() {
 std::optional<problem> validate_seed(std::string_view text) {
   if (net::seed::parse(text)) return std::nullopt;
   return problem{errc::invalid_seed,
-                 base::quoted(text) + " is no seed" + cluster_detail::port_fault(text) +
+                 base::quoted(text) + " is no seed" + port_range_hint(text) +
                      "; HOST:PORT, HOST, [IPV6]:PORT, an address or srv:SERVICE would be right, "
                      "such as 10.0.0.1:7946"};
 }
@@ -191,8 +194,10 @@ std::optional<problem> options::validate() const {
   check.merge(placement.validate({&self, 1}));
   check_protocol(protocol, check);
   check_limits(*this, check);
-  check_delays(*this, check);
-  check_tokens(*this, check);
+  check.zero_or_range("warm_up", warm_up, 100ms, 24h);
+  check.range("health.bad_for", health.bad_for, 0ms, 24h);
+  check.range("health.good_for", health.good_for, 0ms, 24h);
+  check_bearer_tokens(*this, check);
   // The last check builds a record, which is possible only if the texts are within their limits.
   if (auto found = check.result()) return found;
   return cluster_detail::check_record(*this, cluster_detail::initial_record(*this),

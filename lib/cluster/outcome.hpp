@@ -4,7 +4,6 @@
 #include <cstddef>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/message.hpp>
-#include <lifering/cluster/metrics.hpp>
 #include <lifering/detail/diagnostics.hpp>
 #include <string>
 #include <system_error>
@@ -16,24 +15,24 @@ namespace lifering::cluster_detail {
 /// The result of any operation. Each kind of operation uses its own fields.
 struct outcome {
   std::error_code error{};
-  std::string reason{};    ///< The error message, if there is more to say than the code does.
+  std::string reason{};    ///< The error message. If it is empty, that of the code is used.
   std::size_t count = 0;   ///< Seeds that answered a join, or peers that acknowledged a leave.
   member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
   query_result replies{};
-  inspection found{};
+  inspection inspected{};
 
-  /// The public result of the operation that returns this type of value.
+  /// Converts to the public result type. `Value` selects the fields that become the result's value.
   template <class Value>
   result<Value> as() && {
-    result<Value> made;
-    made.error = error;
-    if (error) made.message = reason.empty() ? error.message() : std::move(reason);
-    if constexpr (std::is_same_v<Value, std::size_t>) made.value = count;
-    if constexpr (std::is_same_v<Value, member_names>) made.value = std::move(lagging);
-    if constexpr (std::is_same_v<Value, leave_report>) made.value = {count, std::move(lagging)};
-    if constexpr (std::is_same_v<Value, query_result>) made.value = std::move(replies);
-    if constexpr (std::is_same_v<Value, inspection>) made.value = std::move(found);
-    return made;
+    result<Value> output;
+    output.error = error;
+    if (error) output.message = reason.empty() ? error.message() : std::move(reason);
+    if constexpr (std::is_same_v<Value, std::size_t>) output.value = count;
+    if constexpr (std::is_same_v<Value, member_names>) output.value = std::move(lagging);
+    if constexpr (std::is_same_v<Value, leave_report>) output.value = {count, std::move(lagging)};
+    if constexpr (std::is_same_v<Value, query_result>) output.value = std::move(replies);
+    if constexpr (std::is_same_v<Value, inspection>) output.value = std::move(inspected);
+    return output;
   }
 };
 

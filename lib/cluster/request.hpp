@@ -1,5 +1,5 @@
-// What cluster, messenger, monitor and routing share: making an operation of the engine, and its
-// blocking form and its callback form.
+// Helpers with which cluster, messenger, monitor and routing offer each operation of the engine in
+// two forms: one that blocks, and one that takes a callback.
 #pragma once
 
 #include <algorithm>
@@ -18,12 +18,12 @@ namespace lifering::cluster_detail {
 
 using std::chrono::milliseconds;
 
-/// An operation that has not begun yet, with its two forms.
+/// An operation that has not begun yet. Begin it with either wait() or then().
 template <class Result>
 struct request {
-  /// The blocking form.
+  /// Begins the operation, and blocks until it has ended.
   Result wait() const {
-    if (on.is_protocol_thread()) {
+    if (impl.is_protocol_thread()) {
       throw_if(problem{errc::would_deadlock,
                        "this call waits for the protocol's thread, but it was made on that thread, "
                        "as from a transport; use its form with a callback"});
@@ -31,16 +31,17 @@ struct request {
     return base::wait_for_result(begin);
   }
 
-  /// The callback form.
+  /// Begins the operation, and calls `done` with its result later.
   pending_call then(callback<Result>& done) const {
-    return base::answer_later(on.callbacks(), done, begin);
+    return base::answer_later(impl.callbacks(), done, begin);
   }
 
-  const engine& on;
+  const engine& impl;
   async_detail::request<Result> begin;
 };
 
-/// Turns the outcome of an operation into its public result, and passes that on if anybody waits.
+/// Converts the engine's outcome of an operation into the public result type, and passes it to the
+/// caller. The receiver is null if the caller doesn't wait for a result.
 template <class Value>
 class public_operation final : public engine::operation {
  public:
@@ -59,54 +60,61 @@ class public_operation final : public engine::operation {
 };
 
 /// Limits a timeout to a year, so that adding it to a time point can't overflow.
-inline milliseconds bounded(milliseconds timeout, milliseconds min = milliseconds(1)) {
+inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milliseconds(1)) {
   return std::clamp<milliseconds>(timeout, min, std::chrono::hours(24 * 365));
 }
 
-/// Returns whether the engine is running, and false if it has stopped. Throws before start(),
-/// because only the caller can be at fault for that, while a peer can make an engine stop.
-inline bool is_running(const engine& on) {
-  const auto error = on.unavailable();
+/// Returns true if the engine is running, and false if it has stopped. Before start() it throws,
+/// because that is always the caller's mistake, whereas a stop can be caused by a peer.
+inline bool is_running(const engine& impl) {
+  const auto error = impl.not_running_error();
   if (error == errc::not_started) result<>{error}.or_throw();
   return !error;
 }
 
-/// The request for an operation that begins with `step` on the protocol's thread.
+/// The request for an operation that begins on the protocol's thread with a call of `step(engine,
+/// id, arguments...)`. `step` may be a member function of the engine.
 template <class Value = void>
-request<result<Value>> make_request(engine& on, engine::first_step step) {
-  is_running(on);
-  using operation = public_operation<Value>;
-  return {on, [&on, step = std::move(step)](typename operation::receiver done) mutable {
-            on.begin(std::make_shared<operation>(std::move(done)), std::move(step));
+request<result<Value>> make_request(engine& impl, auto step, auto... arguments) {
+  is_running(impl);
+  engine::first_step bound = [step, ... values = std::move(arguments)](
+                                 engine& e, swim::command_id id) mutable {
+    std::invoke(step, e, id, std::move(values)...);
+  };
+  return {impl, [&impl, bound = std::move(bound)](auto done) mutable {
+            impl.begin(std::make_shared<public_operation<Value>>(done), std::move(bound));
           }};
 }
 
 /// The request for an operation whose outcome is known already.
-inline request<result<>> ended_request(const engine& on, outcome ended) {
-  return {on, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
+inline request<result<>> ended_request(const engine& impl, outcome ended) {
+  return {impl, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
 }
 
-inline request<result<member_names>> agreed_request(
-    engine& on, milliseconds timeout, swim::confirmation wanted = swim::confirmation::same_rings) {
-  return make_request<member_names>(
-      on, [=](engine& e, swim::command_id id) { e.agree(id, bounded(timeout), wanted); });
+/// The request for cluster::agreed() or extension::confirmed(), depending on `wanted`.
+inline auto agreed_request(engine& impl, milliseconds timeout,
+                           swim::confirmation wanted = swim::confirmation::same_rings) {
+  return make_request<member_names>(impl, &engine::agree, clamp_timeout(timeout), wanted);
 }
 
 /// The request for messenger::query(), which is also a step of other operations.
-request<result<query_result>> query_request(engine& on, question asked, milliseconds timeout);
+request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout);
 
-/// Checks that we are a running member, and that `peer`, if given, is another present member.
-inline outcome check_peer(const engine& on, std::optional<std::string_view> peer) {
-  if (!is_running(on)) return {errc::stopped};
-  const auto state = on.state();
+/// Checks that this member is running, and that `peer`, if given, is another present member.
+inline outcome check_peer(const engine& impl, std::optional<std::string_view> peer) {
+  if (!is_running(impl)) return {errc::stopped};
+  const auto state = impl.state();
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
-  if (!peer || (*peer != on.options().name && find_member(*state.members, *peer))) return {};
+  if (!peer || (*peer != impl.options().name && find_member(*state.members, *peer))) return {};
   return {errc::unknown_member, "no other member is called " + base::quoted(*peer)};
 }
 
-/// The public handle of a listener. It doesn't keep the dispatcher alive.
-inline listener make_listener(dispatcher& at, listener_id id) {
-  return listener([weak = at.weak_from_this(), id] {
+/// Registers a listener, and returns its public handle. The handle doesn't keep the dispatcher
+/// alive.
+template <class Value>
+listener add_listener(const engine& impl, std::function<void(const Value&)> function) {
+  const listener_id id = impl.dispatcher().add_listener(std::move(function));
+  return listener([weak = impl.dispatcher().weak_from_this(), id] {
     if (const auto alive = weak.lock()) alive->remove_listener(id);
   });
 }

@@ -1,4 +1,4 @@
-// What our own tests and benchmarks need of a member, and no application should do.
+// Access to a member's internals for our own tests and benchmarks. Not for applications.
 #pragma once
 
 #include <functional>
@@ -9,20 +9,20 @@ namespace lifering::cluster_detail {
 
 struct member_threads;
 
-/// One protocol thread and one thread for listeners, which any number of members share. With
-/// threads for each of them, hundreds of members in one process would measure the scheduler.
+/// One protocol thread and one thread for listeners, which any number of members share. If each of
+/// hundreds of members had its own threads, a benchmark would measure only the scheduler.
 class LIFERING_API shared_threads {
  public:
   shared_threads();
 
   /// Destroy the member before this object.
-  std::unique_ptr<cluster> make_member(options given) const;
+  std::unique_ptr<cluster> make_member(options config) const;
 
  private:
   std::shared_ptr<member_threads> threads_;
 };
 
-/// Change two constants of a member that has not been started.
+/// Override extension::ring_gather() and the size of the event queue. Call these before start().
 LIFERING_API void set_ring_gather(const cluster& member, std::chrono::milliseconds time);
 LIFERING_API void set_event_queue_size(const cluster& member, std::size_t events);
 

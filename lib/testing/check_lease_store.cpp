@@ -16,11 +16,12 @@ using connector = std::function<std::shared_ptr<lease_store>()>;
 using freezer = std::function<void(bool)>;
 using record_list = std::vector<lease_record>;
 
-void expect(bool condition, const char* otherwise) {
-  if (!condition) throw std::runtime_error(otherwise);
+void expect(bool condition, const char* failure_message) {
+  if (!condition) throw std::runtime_error(failure_message);
 }
 
-/// One client and one group. An error of the store ends the case.
+/// A client of the store that works on one group. An error of the store is thrown, and so ends the
+/// test case.
 class store_client {
  public:
   store_client(const connector& connect, std::string group)
@@ -49,14 +50,14 @@ class store_client {
     return record;
   }
 
-  /// Makes one of the four calls, by its number, and ignores the outcome.
+  /// Calls list(), get(), write() or erase(), for a `number` of 0 to 3, and ignores the outcome.
   void call(std::size_t number, const lease_record& record, std::chrono::milliseconds limit) const
       try {
     if (number == 0) static_cast<void>(store_->list(group_, limit));
     if (number == 1) static_cast<void>(store_->get(group_, {record.key}, limit));
     if (number == 2) static_cast<void>(store_->write(group_, record, limit));
     if (number == 3) static_cast<void>(store_->erase(group_, record.key, record.version, limit));
-  } catch (const std::exception&) {  // A store may report an error in this way too.
+  } catch (const std::exception&) {  // A store may also report an error by throwing.
   }
 
   void clear() const {
@@ -77,8 +78,9 @@ class store_client {
   std::string group_;
 };
 
-/// Runs `work` with four clients at once, each with its number.
-void race(const store_client& first, const std::function<void(const store_client&, int)>& work) {
+/// Runs `work` on four threads at once. Each gets a client of its own, and its number from 0 to 3.
+void run_concurrently(const store_client& first,
+                      const std::function<void(const store_client&, int)>& work) {
   std::vector<std::future<void>> runs;
   for (int i = 0; i < 4; ++i)
     runs.push_back(std::async(std::launch::async, work, first.another(), i));
@@ -86,96 +88,98 @@ void race(const store_client& first, const std::function<void(const store_client
     each.get();
 }
 
-void check_reading(const store_client& one) {
-  expect(one.list().empty() && one.get({"a"}).empty(), "a new group has records");
-  const lease_record a = one.put({"a", "", "first"});
-  const lease_record ab = one.put({"a-b", "", "second"});
-  const store_client other = one.another();
+void check_reading(const store_client& client) {
+  expect(client.list().empty() && client.get({"a"}).empty(), "a new group has records");
+  const lease_record a = client.put({"a", "", "first"});
+  const lease_record ab = client.put({"a-b", "", "second"});
+  const store_client other = client.another();
   expect(other.list() == record_list{a, ab}, "list() differs from what another client has written");
   expect(other.get({"a"}) == record_list{a}, "get() of one key differs from what was written");
   expect(other.get({"a-b", "a"}) == record_list{a, ab}, "get() of two keys doesn't return both");
   expect(other.get({"c", "a"}) == record_list{a}, "get() doesn't leave out a missing key");
-  const lease_record changed = one.put({"a", a.version, "third"});
+  const lease_record changed = client.put({"a", a.version, "third"});
   expect(other.get({"a"}) == record_list{changed} && other.list() == record_list{changed, ab},
          "a client has read a value that another had replaced");
 }
 
-void check_conditions(const store_client& one) {
-  const lease_record first = one.put({"a", "", "first"});
-  expect(!one.write({"a", "", "second"}), "a write without a version has replaced a record");
-  const lease_record second = one.put({"a", first.version, "second"});
-  expect(!one.write({"a", first.version, "third"}), "a write with an old version has succeeded");
-  expect(!one.erase(first), "an erase with an old version has succeeded");
-  expect(one.list() == record_list{second}, "a refused call has changed the record");
-  expect(one.erase(second) && one.list().empty(), "an erase with the right version has failed");
-  expect(!one.erase(second), "an erase of a missing record has returned true");
-  expect(!one.write({"a", second.version, "fourth"}) && one.list().empty(),
+void check_conditions(const store_client& client) {
+  const lease_record first = client.put({"a", "", "first"});
+  expect(!client.write({"a", "", "second"}), "a write without a version has replaced a record");
+  const lease_record second = client.put({"a", first.version, "second"});
+  expect(!client.write({"a", first.version, "third"}), "a write with an old version has succeeded");
+  expect(!client.erase(first), "an erase with an old version has succeeded");
+  expect(client.list() == record_list{second}, "a refused call has changed the record");
+  expect(client.erase(second) && client.list().empty(),
+         "an erase with the right version has failed");
+  expect(!client.erase(second), "an erase of a missing record has returned true");
+  expect(!client.write({"a", second.version, "fourth"}) && client.list().empty(),
          "a write with a version has created an erased record again");
 }
 
-void check_versions(const store_client& one) {
+void check_versions(const store_client& client) {
   std::set<std::string> versions;
-  for (int life = 0; life < 3; ++life) {
+  for (int round = 0; round < 3; ++round) {
     lease_record record{"a", "", ""};
     for (const char* value : {"x", "y", "x"}) {
       record.value = value;
-      record = one.put(record);
+      record = client.put(record);
       expect(versions.insert(record.version).second, "a key has got a version that it had before");
     }
-    one.erase(record);
+    client.erase(record);
   }
 }
 
-void check_groups(const store_client& one) {
-  const store_client longer = one.in_group("-a");
-  const lease_record here = one.put({"a-b", "", "here"});
+void check_groups(const store_client& client) {
+  const store_client longer = client.in_group("-a");
+  const lease_record here = client.put({"a-b", "", "here"});
   const lease_record there = longer.put({"b", "", "there"});
-  const bool are_apart = one.list() == record_list{here} && longer.list() == record_list{there} &&
-                         one.get({"b"}).empty();
+  const bool are_apart = client.list() == record_list{here} &&
+                         longer.list() == record_list{there} && client.get({"b"}).empty();
   longer.clear();
   expect(are_apart, "the records of two groups are mixed up");
 }
 
-void check_sizes(const store_client& one) {
+void check_sizes(const store_client& client) {
   std::string value;
   while (value.size() < 65536)
     value += static_cast<char>(' ' + value.size() % 95);
-  const lease_record large = one.put({std::string(63, 'k'), "", value});
-  expect(one.list() == record_list{large}, "the longest key or value has not come back unchanged");
+  const lease_record large = client.put({std::string(63, 'k'), "", value});
+  expect(client.list() == record_list{large},
+         "the longest key or value has not come back unchanged");
   for (int i = 0; i < 300; ++i)
-    one.put({'k' + std::to_string(i), "", "v"});
-  expect(one.list().size() == 301, "list() doesn't return all of 301 records");
+    client.put({'k' + std::to_string(i), "", "v"});
+  expect(client.list().size() == 301, "list() doesn't return all of 301 records");
 }
 
-void check_races(const store_client& one) {
+void check_races(const store_client& client) {
   constexpr int rounds = 40;
   std::atomic<int> created = 0, increments = 0;
-  one.put({"count", "", "0"});
-  race(one, [&](const store_client& client, int number) {
+  client.put({"count", "", "0"});
+  run_concurrently(client, [&](const store_client& racer, int number) {
     for (int round = 0; round < rounds; ++round) {
-      created +=
-          client.write({'k' + std::to_string(round), "", std::to_string(number)}).has_value();
-      lease_record count = client.get({"count"}).at(0);
+      created += racer.write({'k' + std::to_string(round), "", std::to_string(number)}).has_value();
+      lease_record count = racer.get({"count"}).at(0);
       count.value = std::to_string(std::stoi(count.value) + 1);
-      increments += client.write(count).has_value();
+      increments += racer.write(count).has_value();
     }
   });
   expect(created == rounds, "of several clients that create one key, not exactly one succeeds");
-  expect(one.get({"count"}).at(0).value == std::to_string(increments),
+  expect(client.get({"count"}).at(0).value == std::to_string(increments),
          "two writes with the same version have both succeeded");
 }
 
-// Two clients keep erasing a record, and two keep writing it. Each version can be ended only once.
-void check_erasing(const store_client& one) {
+// Two clients keep erasing a record, and two keep writing it. For each version of the record, only
+// one of these calls may succeed.
+void check_erasing(const store_client& client) {
   std::mutex mutex;
   std::set<std::string> ended;
-  race(one, [&](const store_client& client, int number) {
+  run_concurrently(client, [&](const store_client& racer, int number) {
     for (int round = 0; round < 100; ++round) {
-      const record_list seen = client.get({"a"});
+      const record_list seen = racer.get({"a"});
       const lease_record record{"a", seen.empty() ? "" : seen[0].version,
                                 std::to_string(round * 4 + number)};
       const bool erases = number % 2 == 0 && !seen.empty();
-      const bool is_done = erases ? client.erase(record) : client.write(record).has_value();
+      const bool is_done = erases ? racer.erase(record) : racer.write(record).has_value();
       const std::lock_guard lock(mutex);
       expect(!is_done || seen.empty() || ended.insert(record.version).second,
              "two calls with the same version have both succeeded; an erase must compare and "
@@ -185,16 +189,17 @@ void check_erasing(const store_client& one) {
 }
 
 // The writer raises a before b and b before c, so at every moment a >= b >= c >= a - 1.
-void check_snapshots(const store_client& one) {
-  record_list records{one.put({"a", "", "0"}), one.put({"b", "", "0"}), one.put({"c", "", "0"})};
-  race(one, [&](const store_client& client, int number) {
+void check_snapshots(const store_client& client) {
+  record_list records{client.put({"a", "", "0"}), client.put({"b", "", "0"}),
+                      client.put({"c", "", "0"})};
+  run_concurrently(client, [&](const store_client& racer, int number) {
     for (int round = 1; round <= 60; ++round) {
       if (number == 0) {
         for (lease_record& each : records)
-          each = client.put({each.key, each.version, std::to_string(round)});
+          each = racer.put({each.key, each.version, std::to_string(round)});
         continue;
       }
-      const record_list seen = client.list();
+      const record_list seen = racer.list();
       expect(seen.size() == 3, "list() has missed a record that was being written");
       const int a = std::stoi(seen[0].value), b = std::stoi(seen[1].value),
                 c = std::stoi(seen[2].value);
@@ -205,10 +210,11 @@ void check_snapshots(const store_client& one) {
 
 /// Returns the names of the calls that outlast their timeout while the server is frozen. Each is
 /// made twice, since a client may have to connect again after the first.
-std::string late_calls(const store_client& one, const lease_record& stale, const freezer& freeze) {
+std::string late_calls(const store_client& client, const lease_record& stale,
+                       const freezer& freeze) {
   using namespace std::chrono_literals;
   constexpr const char* names[] = {" list()", " get()", " write()", " erase()"};
-  const std::vector clients{one.another(), one.another(), one.another(), one.another()};
+  const std::vector clients{client.another(), client.another(), client.another(), client.another()};
   for (const store_client& each : clients)
     each.list();
   if (freeze) freeze(true);
@@ -223,17 +229,17 @@ std::string late_calls(const store_client& one, const lease_record& stale, const
       if (calls[i].wait_until(deadline) == std::future_status::timeout) late += names[i];
     }
   }
-  if (freeze) freeze(false);  // Only then can the late calls end.
+  if (freeze) freeze(false);  // The late calls can end only after the server has resumed.
   return late;
 }
 
-void check_timeouts(const store_client& one, const freezer& freeze) {
+void check_timeouts(const store_client& client, const freezer& freeze) {
   // With an old version, a call that takes effect after its timeout changes nothing.
-  const lease_record stale = one.put({"a", "", "first"});
-  one.put({"a", stale.version, "second"});
+  const lease_record stale = client.put({"a", "", "first"});
+  client.put({"a", stale.version, "second"});
   std::string late;
   for (int attempt = 0; attempt < 3; ++attempt) {  // A busy machine may delay any one call.
-    late = late_calls(one, stale, freeze);
+    late = late_calls(client, stale, freeze);
     if (late.empty()) return;
   }
   throw std::runtime_error("a timeout of 1 s was ignored for more than 1.5 s by" + late);
@@ -251,7 +257,7 @@ std::vector<std::string> check_lease_store(const connector& connect, const freez
       {"races", check_races},
       {"erasing", check_erasing},
       {"snapshots", check_snapshots},
-      {"timeouts", [&](const store_client& one) { check_timeouts(one, freeze); }}};
+      {"timeouts", [&](const store_client& client) { check_timeouts(client, freeze); }}};
   std::vector<std::string> faults;
   for (const auto& [name, check] : cases) {
     std::string group = "check-" + name + '-' + std::to_string(std::random_device{}());

@@ -1,4 +1,4 @@
-// The lease store in memory.
+// testing::memory_lease_store, which keeps lease records in a map.
 #include <atomic>
 #include <cstdint>
 #include <lifering/testing.hpp>
@@ -8,7 +8,8 @@
 
 namespace lifering::testing {
 
-struct memory_lease_store::link {
+/// One client's access to the shared records. A client is down if it or its parent is stopped.
+struct memory_lease_store::connection {
   using group = std::map<std::string, lease_record>;
   struct records {
     base::mutex mutex;
@@ -18,8 +19,8 @@ struct memory_lease_store::link {
 
   /// Calls `work` with the records of the group and an unused version, unless the store is down.
   template <class Value>
-  result<Value> with(const std::string& name, auto work) {
-    for (const link* each = this; each != nullptr; each = each->parent.get()) {
+  result<Value> with_group(const std::string& name, auto work) {
+    for (const connection* each = this; each != nullptr; each = each->parent.get()) {
       if (each->is_stopped) return {{errc::unreachable, "the store in memory is stopped"}, {}};
     }
     const base::unique_lock lock(all->mutex);
@@ -27,60 +28,62 @@ struct memory_lease_store::link {
   }
 
   std::shared_ptr<records> all = std::make_shared<records>();
-  std::shared_ptr<const link> parent;
+  std::shared_ptr<const connection> parent;
   std::atomic<bool> is_stopped{false};
 };
 
-memory_lease_store::memory_lease_store() : link_(std::make_shared<link>()) {}
+memory_lease_store::memory_lease_store() : connection_(std::make_shared<connection>()) {}
 memory_lease_store::~memory_lease_store() = default;
 
 std::shared_ptr<memory_lease_store> memory_lease_store::connect() {
   auto other = std::make_shared<memory_lease_store>();
-  other->link_->all = link_->all;
-  other->link_->parent = link_;
+  other->connection_->all = connection_->all;
+  other->connection_->parent = connection_;
   return other;
 }
 
 void memory_lease_store::stop() {
-  link_->is_stopped = true;
+  connection_->is_stopped = true;
 }
 
 void memory_lease_store::start() {
-  link_->is_stopped = false;
+  connection_->is_stopped = false;
 }
 
 void memory_lease_store::wipe() {
-  const base::unique_lock lock(link_->all->mutex);
-  link_->all->groups.clear();
+  const base::unique_lock lock(connection_->all->mutex);
+  connection_->all->groups.clear();
 }
 
 result<std::vector<lease_record>> memory_lease_store::list(const std::string& group,
                                                            std::chrono::milliseconds) {
-  return link_->with<std::vector<lease_record>>(group, [](link::group& records, std::string) {
-    std::vector<lease_record> found;
-    for (const auto& [key, record] : records)
-      found.push_back(record);
-    return found;
-  });
+  return connection_->with_group<std::vector<lease_record>>(
+      group, [](connection::group& records, std::string) {
+        std::vector<lease_record> found;
+        for (const auto& [key, record] : records)
+          found.push_back(record);
+        return found;
+      });
 }
 
 result<std::vector<lease_record>> memory_lease_store::get(const std::string& group,
                                                           const std::vector<std::string>& keys,
                                                           std::chrono::milliseconds) {
-  return link_->with<std::vector<lease_record>>(group, [&](link::group& records, std::string) {
-    std::vector<lease_record> found;
-    for (const std::string& key : keys) {
-      if (records.contains(key)) found.push_back(records.at(key));
-    }
-    return found;
-  });
+  return connection_->with_group<std::vector<lease_record>>(
+      group, [&](connection::group& records, std::string) {
+        std::vector<lease_record> found;
+        for (const std::string& key : keys) {
+          if (records.contains(key)) found.push_back(records.at(key));
+        }
+        return found;
+      });
 }
 
 result<std::optional<std::string>> memory_lease_store::write(const std::string& group,
                                                              const lease_record& record,
                                                              std::chrono::milliseconds) {
-  return link_->with<std::optional<std::string>>(
-      group, [&](link::group& records, std::string version) -> std::optional<std::string> {
+  return connection_->with_group<std::optional<std::string>>(
+      group, [&](connection::group& records, std::string version) -> std::optional<std::string> {
         const auto found = records.find(record.key);
         if ((found == records.end() ? "" : found->second.version) != record.version) return {};
         records[record.key] = {record.key, version, record.value};
@@ -90,7 +93,7 @@ result<std::optional<std::string>> memory_lease_store::write(const std::string& 
 
 result<bool> memory_lease_store::erase(const std::string& group, const std::string& key,
                                        const std::string& version, std::chrono::milliseconds) {
-  return link_->with<bool>(group, [&](link::group& records, std::string) {
+  return connection_->with_group<bool>(group, [&](connection::group& records, std::string) {
     return records.contains(key) && records.at(key).version == version && records.erase(key) == 1;
   });
 }

@@ -1,4 +1,4 @@
-// The network in memory: a `transport` whose packets are function calls.
+// testing::network, whose `transport` delivers each packet by a direct function call.
 #include <algorithm>
 #include <lifering/cluster/transport.hpp>
 #include <lifering/testing.hpp>
@@ -59,18 +59,19 @@ class pipe {
 struct network::state {
   struct host {
     std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
-    std::size_t part = 0;            ///< Hosts reach each other if they are in the same part.
+    std::size_t side = 0;            ///< Hosts reach each other if their numbers are equal.
     std::optional<endpoint> member;  ///< The address of the member that this port belongs to.
   };
 
   bool is_cut(const endpoint& from, const endpoint& to) LIFERING_REQUIRES(mutex) {
-    const auto part = [&](const endpoint& at) LIFERING_REQUIRES(mutex) {
-      return hosts[hosts[at].member.value_or(at)].part;
+    const auto side = [&](const endpoint& at) LIFERING_REQUIRES(mutex) {
+      return hosts[hosts[at].member.value_or(at)].side;
     };
-    return part(from) != part(to);
+    return side(from) != side(to);
   }
 
-  /// Where a packet ends up: nothing if it is cut off, and null if no member listens there.
+  /// The listener that receives a packet. Returns nothing if a partition separates the two hosts,
+  /// and a null pointer if no member listens at `to`.
   std::optional<std::shared_ptr<transport::listener>> route(const endpoint& from,
                                                             const endpoint& to) {
     const base::unique_lock lock(mutex);
@@ -78,7 +79,7 @@ struct network::state {
     return hosts[to].listener;
   }
 
-  /// Whether bytes get from one host into `out` at the other. If not, that connection is broken.
+  /// Whether `from` can reach `to`. If not, marks the pipe `out` between them as broken.
   bool carries(const endpoint& from, const endpoint& to, const std::shared_ptr<pipe>& out) {
     const base::unique_lock lock(mutex);
     if (!is_cut(from, to)) return true;
@@ -86,17 +87,17 @@ struct network::state {
     return false;
   }
 
-  /// Tells the readers of all broken connections, as a reset by TCP would.
+  /// Reports a connection reset to the readers of all broken pipes, as TCP would.
   void reset_broken(std::unique_lock<std::mutex>& lock) LIFERING_REQUIRES(mutex) {
     const auto pipes = std::exchange(broken, {});
     lock.unlock();
     for (const auto& each : pipes) {
-      if (const auto held = each.lock())
-        held->end(std::make_error_code(std::errc::connection_reset));
+      if (const auto alive = each.lock())
+        alive->end(std::make_error_code(std::errc::connection_reset));
     }
   }
 
-  /// The first of 10.0.0.1, 10.0.0.2, ... that no name has.
+  /// The first of 10.0.0.1, 10.0.0.2, ... that is not assigned to a member.
   endpoint unused_address() const LIFERING_REQUIRES(mutex) {
     for (unsigned number = 1;; ++number) {
       const auto next = endpoint::v4(
@@ -106,22 +107,17 @@ struct network::state {
     }
   }
 
-  /// Counts through the ports from 49152 on, as a system does.
-  std::uint16_t unused_port() LIFERING_REQUIRES(mutex) {
-    return static_cast<std::uint16_t>(49152 + ports_used++ % 16384);
-  }
-
   bool loses_datagram() {
     const base::unique_lock lock(mutex);
     return std::bernoulli_distribution(loss)(random);
   }
 
-  base::mutex mutex;  ///< It is never held while a member is called.
+  base::mutex mutex;  ///< Never held during a call into a member.
   std::map<std::string, endpoint> addresses LIFERING_GUARDED_BY(mutex);  ///< By the member's name.
   std::map<endpoint, host> hosts LIFERING_GUARDED_BY(mutex);
   std::vector<std::weak_ptr<pipe>> broken LIFERING_GUARDED_BY(mutex);
-  std::size_t last_part LIFERING_GUARDED_BY(mutex) = 0;
-  unsigned ports_used LIFERING_GUARDED_BY(mutex) = 0;
+  std::size_t last_side LIFERING_GUARDED_BY(mutex) = 0;
+  std::uint16_t ports_used LIFERING_GUARDED_BY(mutex) = 0;
   double loss LIFERING_GUARDED_BY(mutex) = 0;
   std::minstd_rand random LIFERING_GUARDED_BY(mutex);
 };
@@ -167,19 +163,21 @@ class memory_stream final : public transport_stream {
 class memory_transport final : public transport {
  public:
   memory_transport(std::shared_ptr<network::state> shared, const endpoint& member,
-                   bool is_further_port = false)
-      : network_(std::move(shared)), member_(member), is_further_port_(is_further_port) {}
+                   bool is_extra_port = false)
+      : network_(std::move(shared)), member_(member), is_extra_port_(is_extra_port) {}
 
   std::shared_ptr<transport> another_port() override {
     return std::make_shared<memory_transport>(network_, member_, true);
   }
 
-  result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> ours) override {
+  result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> receiver) override {
     const base::unique_lock lock(network_->mutex);
-    if (is_further_port_) address_.port = bind.port != 0 ? bind.port : network_->unused_port();
+    if (is_extra_port_) address_.port = bind.port;
+    // Port 0 gets the ephemeral ports from 49152 (0xc000) on in turn, as in an operating system.
+    if (address_.port == 0) address_.port = 0xc000 | network_->ports_used++;
     auto& host = network_->hosts[address_];
     if (host.listener) return {{errc::address_in_use, address_.to_string() + " is taken"}};
-    host.listener = listener_ = std::move(ours);
+    host.listener = listener_ = std::move(receiver);
     host.member = member_;
     return {{}, address_};
   }
@@ -195,15 +193,15 @@ class memory_transport final : public transport {
     const auto receiver = network_->route(address_, to);
     if (!receiver) return;  // As behind a firewall that drops packets, the caller times out.
     if (!*receiver) return done(std::make_error_code(std::errc::connection_refused), nullptr);
-    const auto there = std::make_shared<pipe>();
-    const auto back = std::make_shared<pipe>();
+    const auto outbound = std::make_shared<pipe>();
+    const auto inbound = std::make_shared<pipe>();
     const auto is_connected = [weak = std::weak_ptr(network_), from = address_, to](auto& out) {
       const auto shared = weak.lock();
       return shared && shared->carries(from, to, out);
     };
     (*receiver)->stream_accepted(address_,
-                                 std::make_shared<memory_stream>(there, back, is_connected));
-    done({}, std::make_shared<memory_stream>(back, there, is_connected));
+                                 std::make_shared<memory_stream>(outbound, inbound, is_connected));
+    done({}, std::make_shared<memory_stream>(inbound, outbound, is_connected));
   }
 
   void close() override {
@@ -214,7 +212,7 @@ class memory_transport final : public transport {
  private:
   const std::shared_ptr<network::state> network_;
   const endpoint member_;
-  const bool is_further_port_;
+  const bool is_extra_port_;
   endpoint address_ = member_;
   std::shared_ptr<listener> listener_;
 };
@@ -224,24 +222,25 @@ class memory_transport final : public transport {
 network::network() : state_(std::make_shared<state>()) {}
 
 options network::options(std::string name) {
-  auto made = options::local();
-  made.name = std::move(name);
-  made.cluster = "test";
-  made.level = log_level::off;
-  return attach(std::move(made));
+  auto config = options::local();
+  config.name = std::move(name);
+  config.cluster = "test";
+  config.level = log_level::off;
+  return attach(std::move(config));
 }
 
-options network::attach(lifering::options given) {
+options network::attach(lifering::options config) {
   const base::unique_lock lock(state_->mutex);
-  auto& address = state_->addresses.try_emplace(given.name, state_->unused_address()).first->second;
-  const auto bind = endpoint::parse(given.bind);
+  auto& address =
+      state_->addresses.try_emplace(config.name, state_->unused_address()).first->second;
+  const auto bind = endpoint::parse(config.bind);
   if (bind && !bind->is_unspecified() && bind->port != 0) address = *bind;
-  given.transport = std::make_shared<memory_transport>(state_, address);
-  if (given.seeds.empty()) {
+  config.transport = std::make_shared<memory_transport>(state_, address);
+  if (config.seeds.empty()) {
     for (const auto& [name, each] : state_->addresses)
-      given.seeds.push_back(each.to_string());
+      config.seeds.push_back(each.to_string());
   }
-  return given;
+  return config;
 }
 
 void network::partition(const std::vector<std::string>& names) {
@@ -251,16 +250,16 @@ void network::partition(const std::vector<std::string>& names) {
     throw_if(problem{errc::unknown_member,
                      "no member called " + base::quoted(name) + " was attached to this network"});
   }
-  ++state_->last_part;
+  ++state_->last_side;
   for (const auto& name : names)
-    state_->hosts[state_->addresses.at(name)].part = state_->last_part;
-  state_->reset_broken(lock);  // The new part may join hosts that were apart.
+    state_->hosts[state_->addresses.at(name)].side = state_->last_side;
+  state_->reset_broken(lock);  // The new partition may reconnect hosts that were separated.
 }
 
 void network::heal() {
   base::unique_lock lock(state_->mutex);
   for (auto& [address, host] : state_->hosts)
-    host.part = 0;
+    host.side = 0;
   state_->reset_broken(lock);
 }
 

@@ -47,7 +47,7 @@ TEST_CASE("use_future waits for each operation of a member", "[async]") {
   CHECK(lifering::async_leave(second, 10s, asio::use_future).get().or_throw().acknowledged == 1);
 }
 
-TEST_CASE("a mistake is in the result, like a fault of the network", "[async]") {
+TEST_CASE("a caller's mistake is returned in the result, like a network error", "[async]") {
   cluster member(member_options("a"));
   CHECK(lifering::async_join(member, {}, asio::use_future).get().error == errc::not_started);
   member.start();
@@ -57,57 +57,58 @@ TEST_CASE("a mistake is in the result, like a fault of the network", "[async]") 
   CHECK_THAT(joined.message, Catch::Matchers::ContainsSubstring("127.0.0.1:1"));
 }
 
-TEST_CASE("a callback may be movable only, and runs on its associated executor", "[async]") {
-  asio::io_context own;
+TEST_CASE("a callback may be move-only, and runs on its associated executor", "[async]") {
+  asio::io_context loop;
   cluster member(member_options("a"));
   member.start();
-  auto token = std::make_unique<int>(7);
+  auto move_only = std::make_unique<int>(7);
   bool called = false;
-  lifering::async_join(
-      member, {},
-      asio::bind_executor(own, [&, token = std::move(token)](lifering::result<std::size_t> joined) {
-        CHECK(joined);
-        CHECK(joined.value == 0);
-        CHECK(*token == 7);
-        CHECK(own.get_executor().running_in_this_thread());
-        called = true;
-      }));
-  own.run();  // The operation counts as work of its executor.
+  lifering::async_join(member, {},
+                       asio::bind_executor(loop, [&, move_only = std::move(move_only)](
+                                                     lifering::result<std::size_t> joined) {
+                         CHECK(joined);
+                         CHECK(joined.value == 0);
+                         CHECK(*move_only == 7);
+                         CHECK(loop.get_executor().running_in_this_thread());
+                         called = true;
+                       }));
+  loop.run();  // The operation counts as work of its executor.
   CHECK(called);
 }
 
 TEST_CASE("a ready answer is posted too, also from the handler's own executor", "[async]") {
-  asio::io_context own;
+  asio::io_context loop;
   cluster member(member_options("a"));
   const monitor watch(member.start());
   bool called = false;
-  asio::post(own, [&] {
+  asio::post(loop, [&] {
     lifering::async_call<bool>([&](auto&& done) { return watch.wait_for(1, 1h, std::move(done)); },
-                               asio::bind_executor(own, [&](bool has_one) { called = has_one; }));
+                               asio::bind_executor(loop, [&](bool has_one) { called = has_one; }));
     CHECK_FALSE(called);
   });
-  own.run();
+  loop.run();
   CHECK(called);
 }
 
-TEST_CASE("what is pending when the object goes completes as canceled", "[async]") {
+TEST_CASE("a call that is pending when the cluster is destroyed completes as canceled", "[async]") {
   silent_seed seed;
-  asio::io_context own;
+  asio::io_context loop;
   std::error_code result;
   {
     cluster member(member_options("a"));
-    lifering::async_join(
-        member.start(), seed.text(), patience,
-        asio::bind_executor(own, [&](const lifering::result<>& joined) { result = joined.error; }));
+    lifering::async_join(member.start(), seed.text(), patience,
+                         asio::bind_executor(loop, [&](const lifering::result<>& joined) {
+                           result = joined.error;
+                         }));
   }
-  own.run();
+  loop.run();
   CHECK(result == errc::canceled);
 }
 
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
 TEST_CASE("a cancellation slot ends a join at once", "[async]") {
   silent_seed seed;
-  asio::io_context own;
+  asio::io_context loop;
   cluster member(member_options("a"));
   member.start();
   asio::cancellation_signal signal;
@@ -115,15 +116,15 @@ TEST_CASE("a cancellation slot ends a join at once", "[async]") {
   lifering::async_join(
       member, seed.text(), patience,
       asio::bind_cancellation_slot(signal.slot(),
-                                   asio::bind_executor(own, [&](const lifering::result<>& joined) {
+                                   asio::bind_executor(loop, [&](const lifering::result<>& joined) {
                                      result = joined.error;
                                    })));
   const auto begin = std::chrono::steady_clock::now();
   signal.emit(asio::cancellation_type::terminal);
-  own.run();
+  loop.run();
   CHECK(result == errc::canceled);
   CHECK(std::chrono::steady_clock::now() - begin < patience / 2);
-  signal.emit(asio::cancellation_type::terminal);  // too late, does nothing
+  signal.emit(asio::cancellation_type::terminal);  // The join has ended, so this does nothing.
 }
 #endif
 

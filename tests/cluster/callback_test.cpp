@@ -259,24 +259,26 @@ struct caller {
 
 TEST_CASE("every call works inside every listener and callback", "[callback]") {
   const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
-  caller on(where, call_everything);
-  REQUIRE(on.is_done());
-  CHECK(on.member->self().metadata == "from inside");
+  caller site(where, call_everything);
+  REQUIRE(site.is_done());
+  CHECK(site.member->self().metadata == "from inside");
 }
 
 TEST_CASE("an object may be stopped, and destroyed, inside every callback", "[callback]") {
   const auto where = GENERATE(call_site::in_event, call_site::in_message, call_site::in_completion);
   SECTION("stopped") {
-    caller on(where, [](cluster& member) { member.stop(); });
-    REQUIRE(on.is_done());
-    on.member->stop();
+    caller site(where, [](cluster& member) { member.stop(); });
+    REQUIRE(site.is_done());
+    site.member->stop();
   }
   SECTION("destroyed") {
-    std::promise<caller*> made;
-    caller on(where, [made = made.get_future().share()](cluster&) { made.get()->member.reset(); });
-    made.set_value(&on);
-    REQUIRE(on.is_done());
-    CHECK_FALSE(on.member);
+    std::promise<caller*> constructed;
+    caller site(where, [constructed = constructed.get_future().share()](cluster&) {
+      constructed.get()->member.reset();
+    });
+    constructed.set_value(&site);
+    REQUIRE(site.is_done());
+    CHECK_FALSE(site.member);
   }
 }
 

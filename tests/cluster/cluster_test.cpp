@@ -92,10 +92,10 @@ TEST_CASE("the caller's mistakes are thrown and change nothing; a stop is return
   member.drain();
   CHECK(member.self().weight == 1);
   CHECK(member.self().phase == lifering::member_phase::serving);
-  CHECK(member.members().size() == 1);  // the last view
+  CHECK(member.members().size() == 1);  // The last member list remains.
 }
 
-TEST_CASE("a port in use is said with its number, and another start may follow", "[cluster]") {
+TEST_CASE("a port in use is reported with its number, and another start may follow", "[cluster]") {
   auto first = std::make_unique<cluster>(reserved_port_options("a"));
   first->start();
   auto options = member_options("b");
@@ -178,7 +178,7 @@ TEST_CASE("a second process under one name is refused and told where the first i
   CHECK(find_member(seed, "same").value().address == monitor(first).local_address());
 }
 
-TEST_CASE("an instance that was replaced while frozen learns it from probes, and owns nothing",
+TEST_CASE("a process that was replaced while frozen learns it from probes, and owns nothing",
           "[cluster]") {
   const auto without_push_pull = [](const std::string& name) {
     auto options = member_options(name);
@@ -205,7 +205,7 @@ TEST_CASE("an instance that was replaced while frozen learns it from probes, and
   }));
 }
 
-TEST_CASE("a leave ends when the hosts of all peers say that nobody is there", "[cluster]") {
+TEST_CASE("a leave ends when the ports of all peers are closed", "[cluster]") {
   pair_of_members both;
   both.first.stop();
   CHECK(both.second.leave(patience).or_throw().acknowledged == 0);

@@ -40,7 +40,7 @@ TEST_CASE("a member that must not serve alone owns nothing until it has joined",
   first.serve();
   CHECK_FALSE(first.owner("key"));
 
-  SECTION("the only seed founds the cluster") {
+  SECTION("the only seed bootstraps the cluster") {
     first.join(seeds_of(first)).or_throw();
     CHECK(first.owns("key"));
   }
@@ -75,7 +75,7 @@ TEST_CASE("with bootstrap_expect no key has an owner until that many have met", 
   CHECK_FALSE(b.owner("key"));
   CHECK_THAT(b.readiness().reason, Catch::Matchers::ContainsSubstring("than bootstrap_expect"));
 
-  b.drain();  // That is no sign of a cluster that has been founded.
+  b.drain();  // A draining peer must not count as a sign of a bootstrapped cluster.
   b.agreed(patience).or_throw();
   a.agreed(patience).or_throw();
   CHECK(b.self().phase == lifering::member_phase::joining);

@@ -1,4 +1,4 @@
-// Error messages and log lines of the facade, and extreme timeouts.
+// Error messages and log lines of lifering::cluster, and extreme timeouts.
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
 #include <functional>
@@ -17,7 +17,7 @@ struct refusal {
   std::string what;
   std::function<void()> call;
   errc code;
-  std::string explanation;  ///< A part of it.
+  std::string explanation;  ///< Text that the message must contain.
 };
 
 void check(const std::vector<refusal>& refusals) {
@@ -31,7 +31,7 @@ void check(const std::vector<refusal>& refusals) {
       INFO(said);
       CHECK(error.code() == each.code);
       CHECK(said.find(each.explanation) != std::string::npos);
-      // The code's own words, which std::system_error adds, would say it twice.
+      // The message must not repeat the code's general text, which std::system_error would add.
       CHECK(said.find(": " + error.code().message()) == std::string::npos);
     }
   }
@@ -79,7 +79,7 @@ TEST_CASE("an error, thrown or returned, has one message that names the value", 
 }
 
 TEST_CASE("seeds that don't answer are named in the log, each with its reason", "[cluster]") {
-  // One accepts and says nothing, the other refuses.
+  // One seed accepts connections and stays silent, and the other refuses them.
   asio::io_context context;
   using asio::ip::tcp;
   const tcp::endpoint loopback(asio::ip::make_address(own_host()), 0);
@@ -106,7 +106,7 @@ TEST_CASE("seeds that don't answer are named in the log, each with its reason", 
   CHECK(log.says("Serving alone and retrying."));
 }
 
-TEST_CASE("a member that joins only itself isn't said to have joined", "[cluster]") {
+TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "[cluster]") {
   cluster other(member_options("other"));
   other.start();
   log_memory log;
@@ -129,7 +129,7 @@ TEST_CASE("a member that joins only itself isn't said to have joined", "[cluster
   CHECK_FALSE(log.says("Joined"));
 }
 
-TEST_CASE("a time below zero has passed, and one beyond all clocks doesn't end early",
+TEST_CASE("a negative timeout has already passed, and the largest one doesn't overflow",
           "[cluster]") {
   constexpr auto least = std::chrono::milliseconds::min();
   constexpr auto most = std::chrono::milliseconds::max();

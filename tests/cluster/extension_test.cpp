@@ -1,4 +1,4 @@
-// What <lifering/detail/extension.hpp> promises to the libraries on a cluster.
+// What <lifering/detail/extension.hpp> promises to components.
 #include <future>
 #include <lifering/detail/extension.hpp>
 #include <lifering/testing.hpp>
@@ -14,8 +14,8 @@ using lifering::cluster;
 using lifering::extension;
 using lifering::metric;
 
-/// A part that does what the test tells it to.
-struct scripted_part : lifering::part {
+/// A component whose behaviour the test supplies.
+struct scripted_component : lifering::part {
   void on_leave(std::chrono::milliseconds) override { when_leaving(); }
   void add_metrics(std::vector<metric>& all) override {
     when_measured();
@@ -25,35 +25,35 @@ struct scripted_part : lifering::part {
   std::function<void()> when_measured = [] {};
 };
 
-TEST_CASE("a part hears of a leave, and may detach itself then", "[extension]") {
+TEST_CASE("a component is notified of a leave, and may detach itself then", "[extension]") {
   int calls = 0;
-  scripted_part own;
+  scripted_component component;
   cluster member(member_options("a"));
   const extension host(member.start());
-  own.when_leaving = [&] {
+  component.when_leaving = [&] {
     ++calls;
-    host.detach(own);
+    host.detach(component);
   };
-  host.attach(own);
+  host.attach(component);
   CHECK(member.leave(patience));
   CHECK(calls == 1);
   CHECK(host.service_metrics().empty());
 }
 
-TEST_CASE("a part that has thrown can still be detached", "[extension]") {
-  scripted_part own;
-  own.when_measured = [] { throw std::runtime_error("broken"); };
+TEST_CASE("a component that has thrown can still be detached", "[extension]") {
+  scripted_component component;
+  component.when_measured = [] { throw std::runtime_error("broken"); };
   cluster member(member_options("a"));
   const extension host(member);
-  host.attach(own);
+  host.attach(component);
   CHECK_THROWS_WITH(host.service_metrics(), "broken");
-  std::async(std::launch::async, [&] { host.detach(own); }).get();
+  std::async(std::launch::async, [&] { host.detach(component); }).get();
   CHECK(host.service_metrics().empty());
 }
 
-TEST_CASE("a slow part holds up only its caller and its own removal", "[extension]") {
+TEST_CASE("a slow component holds up only its caller and its own removal", "[extension]") {
   std::promise<void> entered, released;
-  scripted_part slow, other;
+  scripted_component slow, other;
   cluster member(member_options("a"));
   const extension host(member.start());
   slow.when_measured = [&] {
@@ -74,8 +74,7 @@ TEST_CASE("a slow part holds up only its caller and its own removal", "[extensio
   CHECK(host.service_metrics().empty());
 }
 
-TEST_CASE("a service may found its group only when gossip has nobody left to wait for",
-          "[extension]") {
+TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[extension]") {
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
   cluster seed(network.attach(never_failing_options("seed")));

@@ -33,7 +33,7 @@ using lifering::monitor;
 using lifering::cluster_detail::set_event_queue_size;
 using lifering::cluster_detail::set_ring_gather;
 
-/// How long a test waits for what must come: long, since it only passes when something is broken.
+/// How long a test waits for an expected event. It is long, since it elapses only on a failure.
 inline constexpr std::chrono::seconds patience{30};
 
 inline lifering::options member_options(std::string name) {
@@ -68,7 +68,7 @@ inline lifering::options never_failing_options(std::string name) {
   return options;
 }
 
-/// A key of its own each time, and everything encrypted.
+/// A keyring with a new random key, in the mode `require`.
 inline std::shared_ptr<lifering::keyring> one_key() {
   auto keys = std::make_shared<lifering::keyring>();
   std::array<char, lifering::key_text_size> text{};

@@ -14,7 +14,7 @@ using lifering::event_kind;
 namespace {
 
 constexpr std::uint8_t members = 5;
-const endpoint nowhere = host_address(99);
+const endpoint forged_address = host_address(99);
 
 /// Applies these faults to the datagrams of a memory_network.
 class faulty_network {
@@ -24,36 +24,36 @@ class faulty_network {
   }
 
   /// Bytes sent from a forged address, and bytes sent to that address in reply.
-  std::uint64_t as_nobody() const { return as_nobody_; }
-  std::uint64_t to_nobody() const { return to_nobody_; }
+  std::uint64_t bytes_from_forged() const { return bytes_from_forged_; }
+  std::uint64_t bytes_to_forged() const { return bytes_to_forged_; }
 
  private:
   void carry(const memory_network::datagram& sent) {
     std::vector<memory_network::datagram> arriving;
     {
       const std::lock_guard lock(mutex_);
-      if (sent.to == nowhere) to_nobody_ += sent.bytes.size();
-      heard_.push_back(sent);
+      if (sent.to == forged_address) bytes_to_forged_ += sent.bytes.size();
+      recorded_.push_back(sent);
       if (!one_in(8)) (one_in(6) ? late_ : arriving).push_back(sent);
       if (one_in(8)) late_.push_back(sent);
       while (!late_.empty() && one_in(3))
         arriving.push_back(take(late_));
       while (one_in(3))
-        arriving.push_back(played_again());
+        arriving.push_back(replayed_datagram());
     }
     for (const auto& each : arriving)
       network_.inject(each.from, each.to, each.bytes);
   }
 
-  memory_network::datagram played_again() {
+  memory_network::datagram replayed_datagram() {
     // Prefer recent datagrams, which are still inside the replay window.
-    const auto back = one_in(2) ? std::min<std::size_t>(heard_.size(), 20) : heard_.size();
-    auto made = heard_[heard_.size() - 1 - random_() % back];
-    if (one_in(2)) made.to = anybody();
-    if (one_in(4)) made.from = anybody();
-    if (one_in(4)) made.from = nowhere;
-    if (made.from == nowhere) as_nobody_ += made.bytes.size();
-    return made;
+    const auto back = one_in(2) ? std::min<std::size_t>(recorded_.size(), 20) : recorded_.size();
+    auto replayed = recorded_[recorded_.size() - 1 - random_() % back];
+    if (one_in(2)) replayed.to = random_member();
+    if (one_in(4)) replayed.from = random_member();
+    if (one_in(4)) replayed.from = forged_address;
+    if (replayed.from == forged_address) bytes_from_forged_ += replayed.bytes.size();
+    return replayed;
   }
 
   memory_network::datagram take(std::vector<memory_network::datagram>& from) {
@@ -63,27 +63,29 @@ class faulty_network {
     return taken;
   }
 
-  endpoint anybody() { return host_address(static_cast<std::uint8_t>(1 + random_() % members)); }
+  endpoint random_member() {
+    return host_address(static_cast<std::uint8_t>(1 + random_() % members));
+  }
   bool one_in(unsigned times) { return random_() % times == 0; }
 
   memory_network& network_;
   std::mutex mutex_;
   std::mt19937 random_;
-  std::vector<memory_network::datagram> heard_;
+  std::vector<memory_network::datagram> recorded_;
   std::vector<memory_network::datagram> late_;
-  std::uint64_t as_nobody_ = 0;
-  std::uint64_t to_nobody_ = 0;
+  std::uint64_t bytes_from_forged_ = 0;
+  std::uint64_t bytes_to_forged_ = 0;
 };
 
-/// Names from one byte to as many as there may be.
+/// The members' names, which range from one byte to the greatest allowed length.
 std::string name_of(std::uint8_t number) {
   const std::size_t sizes[] = {1, 20, 120, 254, 255};
   return std::string(sizes[number - 1], static_cast<char>('a' + number));
 }
 
-struct dweller : memory_member {
-  dweller(const std::shared_ptr<memory_network>& network, std::uint8_t number,
-          const std::shared_ptr<lifering::keyring>& keys)
+struct long_named_member : memory_member {
+  long_named_member(const std::shared_ptr<memory_network>& network, std::uint8_t number,
+                    const std::shared_ptr<lifering::keyring>& keys)
       : memory_member([&] {
           auto options = options_of(network, number, keys);
           options.name = name_of(number);
@@ -106,7 +108,7 @@ struct dweller : memory_member {
   }
 };
 
-using dwellers = std::vector<std::unique_ptr<dweller>>;
+using member_group = std::vector<std::unique_ptr<long_named_member>>;
 
 void rotate(lifering::keyring& keys) {
   std::array<char, lifering::key_text_size> text{};
@@ -115,7 +117,7 @@ void rotate(lifering::keyring& keys) {
   keys.use(keys.ids().back());
 }
 
-void talk(dwellers& all, int round) {
+void send_messages(member_group& all, int round) {
   for (auto& each : all) {
     const auto text = each->member->self().name.substr(0, 1) + std::to_string(round);
     // The receiver may be unknown at the moment, and one of them is the sender itself.
@@ -137,10 +139,10 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     CAPTURE(seed);
     const auto keys = one_key();
     const auto network = std::make_shared<memory_network>();
-    faulty_network around(*network, seed);
-    dwellers all;
+    faulty_network faults(*network, seed);
+    member_group all;
     for (std::uint8_t number = 1; number <= members; ++number)
-      all.push_back(std::make_unique<dweller>(network, number, keys));
+      all.push_back(std::make_unique<long_named_member>(network, number, keys));
     for (auto& each : all)
       CHECK((each == all.front() || each->join()));
     for (auto& each : all)
@@ -148,20 +150,20 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
 
     int round = 0;
     for (; round < 5; ++round)
-      talk(all, round);
+      send_messages(all, round);
     rotate(*keys);
     for (; round < 10; ++round)
-      talk(all, round);
+      send_messages(all, round);
     // One member crashes and restarts at the same address.
     all[2].reset();
-    all[2] = std::make_unique<dweller>(network, 3, keys);
+    all[2] = std::make_unique<long_named_member>(network, 3, keys);
     // The seeds may be so far behind that they miss the answer to their ping, and refuse at first.
     CHECK(eventually([&] { return all[2]->join(); }));
     CHECK(monitor(*all[2]->member).wait_for(members, patience));
     for (; round < 15; ++round)
-      talk(all, round);
+      send_messages(all, round);
 
-    const auto are_told = [&] {
+    const auto all_got_last_round = [&] {
       return std::all_of(all.begin(), all.end(), [](const auto& each) {
         const std::lock_guard lock(each->mutex);
         const auto heard = [&](const char* kind) {
@@ -173,13 +175,13 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
       });
     };
     // On a busy machine the streams of so many rounds may time out, so the last one is repeated.
-    auto last_talk = std::chrono::steady_clock::now();
+    auto last_sent = std::chrono::steady_clock::now();
     CHECK(eventually([&, again = 14]() mutable {
-      if (const auto now = std::chrono::steady_clock::now(); now - last_talk > 10s) {
-        talk(all, again += 100);
-        last_talk = now;
+      if (const auto now = std::chrono::steady_clock::now(); now - last_sent > 10s) {
+        send_messages(all, again += 100);
+        last_sent = now;
       }
-      return are_told();
+      return all_got_last_round();
     }));
     const auto probes = stat(*all[0]->member, "probes");
     REQUIRE(eventually([&] { return stat(*all[0]->member, "probes") > probes + 8; }));
@@ -196,7 +198,7 @@ TEST_CASE("on a faulty network encrypted members find each other, and hear nothi
     }
     all.clear();
     // No amplification: a forged source address gets no more bytes than it sent.
-    CHECK(around.as_nobody() > 10'000);
-    CHECK(around.to_nobody() <= around.as_nobody());
+    CHECK(faults.bytes_from_forged() > 10'000);
+    CHECK(faults.bytes_to_forged() <= faults.bytes_from_forged());
   }
 }

@@ -1,4 +1,4 @@
-// What a user types first must compile, and do what it looks like.
+// The code that a new user writes first must compile, and behave as expected.
 #include <cmath>
 #include <lifering/detail/extension.hpp>
 #include <sstream>

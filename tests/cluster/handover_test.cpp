@@ -48,7 +48,7 @@ TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[
   cluster late(member_options("late"));
   late.start();
   cluster slow(member_options("slow"));
-  set_ring_gather(slow, 10s);  // It begins to gather with its join.
+  set_ring_gather(slow, 10s);  // It delays new rings from its join on.
   slow.start().join(seeds_of(late)).or_throw();
   REQUIRE(slow.agreed(patience));
   REQUIRE(slow.ring().find("late") != nullptr);
@@ -57,7 +57,7 @@ TEST_CASE("a drain is confirmed only when a peer's ring has been built anew", "[
   CHECK(slow.ring().find("late") != nullptr);
   auto confirmed = std::async(std::launch::async, [&] { return late.leave(patience); });
   while (confirmed.wait_for(10ms) != std::future_status::ready)
-    slow.serve();  // Publishes what it has gathered.
+    slow.serve();  // Makes it publish the delayed ring.
   CHECK(confirmed.get());
   CHECK(slow.ring().find("late") == nullptr);
 }
@@ -230,11 +230,11 @@ TEST_CASE("a restart shows in events and in the diff, though no key moves", "[ha
   cluster first(never_failing_options("a"));
   seen.attach(first);
   first.start();
-  freezable_member old_instance(member_options("b"), first);
+  freezable_member old_process(member_options("b"), first);
   REQUIRE(monitor(first).wait_for(2, patience));
-  old_instance.freeze();
-  cluster new_instance(member_options("b"));
-  new_instance.start().join(seeds_of(first)).or_throw();
+  old_process.freeze();
+  cluster new_process(member_options("b"));
+  new_process.start().join(seeds_of(first)).or_throw();
   REQUIRE(seen.has(event_kind::updated, "b"));
   first.stop();
   CHECK(std::ranges::count(seen.all_of<lifering::member_event>(), true,

@@ -1,4 +1,4 @@
-// How a service starts and ends: serve_when_joined(), begin_leave() and wait_for_end().
+// How an application starts and ends: serve_when_joined(), begin_leave() and wait_for_end().
 #include <csignal>
 #include <future>
 #include <lifering/testing.hpp>
@@ -27,7 +27,7 @@ lifering::options service_options(std::string name, std::vector<std::string> see
   return options;
 }
 
-/// Checks that all ways of asking give the same end, once, also when they come late.
+/// Checks that wait_for_end() and the end_event report the same end, once, also to late callers.
 result<> check_end(cluster& member, end_cause cause) {
   std::future<result<>> first;
   member.wait_for_end(into(first));
@@ -47,13 +47,13 @@ result<> check_end(cluster& member, end_cause cause) {
   return outcome;
 }
 
-/// A part that never settles by itself, and tells what patience it has been given.
-struct slow_part : lifering::part {
-  void on_leave(std::chrono::milliseconds given) override {
-    patience_ms = given.count();
+/// A component that never finishes its hand-over by itself, and records the timeout that it got.
+struct slow_component : lifering::part {
+  void on_leave(std::chrono::milliseconds timeout) override {
+    timeout_ms = timeout.count();
     ++calls;
   }
-  std::atomic<std::int64_t> patience_ms = 0;
+  std::atomic<std::int64_t> timeout_ms = 0;
   std::atomic<int> calls = 0;
 };
 
@@ -83,7 +83,7 @@ TEST_CASE("a member serves only when its seed has answered", "[life]") {
     CHECK(serving.get().error == errc::stopped);
     CHECK(check_end(member, end_cause::left));
   }
-  SECTION("so does stop(), with one") {
+  SECTION("stop() meanwhile ends it with an error") {
     member.stop();
     CHECK(serving.get().error == errc::canceled);
     CHECK(check_end(member, end_cause::stopped).error == errc::stopped);
@@ -98,7 +98,7 @@ TEST_CASE("the first member of a cluster serves", "[life]") {
   CHECK(member.readiness());
 }
 
-TEST_CASE("seeds that were given to join() and have not answered found no cluster", "[life]") {
+TEST_CASE("a member whose seeds of join() have not answered bootstraps no cluster", "[life]") {
   auto options = service_options("a");
   options.serve_alone = false;
   cluster member(options);
@@ -179,8 +179,8 @@ TEST_CASE("signals may come at any time in the life of a static member", "[life]
   }
 }
 
-TEST_CASE("only a leave with less time changes the patience of the parts", "[life]") {
-  slow_part queue;
+TEST_CASE("only a leave with a shorter timeout changes the components' timeout", "[life]") {
+  slow_component queue;
   std::string last_line;
   auto options = member_options("a");
   options.level = lifering::log_level::info;
@@ -192,18 +192,18 @@ TEST_CASE("only a leave with less time changes the patience of the parts", "[lif
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   member.leave(800s, ignore_result);
   member.update({.metadata = "the protocol's thread has run"});
-  CHECK(queue.patience_ms == 300'000);
+  CHECK(queue.timeout_ms == 300'000);
   member.begin_leave(40ms);
   const result<> outcome = check_end(member, end_cause::left);
-  CHECK(queue.patience_ms == 30);
+  CHECK(queue.timeout_ms == 30);
   CHECK(outcome.error == errc::timed_out);
   CHECK(last_line == R"(Left the cluster, although "queue" had not handed everything over.)");
 }
 
-TEST_CASE("a part that gives up when its patience ends is heard", "[life]") {
+TEST_CASE("a component that gives up at its timeout still has its error reported", "[life]") {
   const bool has_silent_peer = GENERATE(true, false);
   CHECK(is_once_quicker_than(1s, [&] {
-    slow_part queue;
+    slow_component queue;
     pair_of_members both(never_failing_options("b"));
     cluster& member = both.second;
     extension(member).attach(queue, "queue");
@@ -212,7 +212,7 @@ TEST_CASE("a part that gives up when its patience ends is heard", "[life]") {
     if (has_silent_peer) frozen.emplace(both.first);
     member.begin_leave(480ms);
     REQUIRE(eventually([&] { return queue.calls == 1; }));
-    std::this_thread::sleep_for(std::chrono::milliseconds(queue.patience_ms + 1));
+    std::this_thread::sleep_for(std::chrono::milliseconds(queue.timeout_ms + 1));
     const bool is_waiting = member.self().state != lifering::member_state::left;
     extension(member).report(
         queue, {{.settled_in = member_phase::draining, .handed_over = {errc::keys_lost, "lost"}}});
@@ -221,9 +221,10 @@ TEST_CASE("a part that gives up when its patience ends is heard", "[life]") {
   }));
 }
 
-TEST_CASE("a member that is held down hands over and ends like any other", "[life][long]") {
+TEST_CASE("a member that flap damping keeps out hands over and ends like any other",
+          "[life][long]") {
   lifering::testing::network network;
-  slow_part queue;
+  slow_component queue;
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefghi")) {
     auto options = network.attach(member_options({name}));
@@ -232,24 +233,24 @@ TEST_CASE("a member that is held down hands over and ends like any other", "[lif
     all.try_emplace(name, options).first->second.start();
   }
   cluster &a = all.at('a'), &i = all.at('i');
-  const auto is_held_down = [&] { return extension(i).hold_downs().contains("i"); };
+  const auto is_damped = [&] { return extension(i).hold_downs().contains("i"); };
   // On a busy machine a failure may not count. Nor does one that "i" hasn't noticed by a probe.
-  for (int failures = 0; failures < 8 && !is_held_down(); ++failures) {
-    REQUIRE(eventually([&] { return is_held_down() || a.ring().size() + i.ring().size() == 18; }));
+  for (int failures = 0; failures < 8 && !is_damped(); ++failures) {
+    REQUIRE(eventually([&] { return is_damped() || a.ring().size() + i.ring().size() == 18; }));
     const auto before = stat(i, "probes_failed");
     network.partition({"i"});
     REQUIRE(eventually([&] { return !find_member(a, "i"); }));
-    REQUIRE(eventually([&] { return is_held_down() || stat(i, "probes_failed") > before; }));
+    REQUIRE(eventually([&] { return is_damped() || stat(i, "probes_failed") > before; }));
     network.heal();
   }
-  REQUIRE(is_held_down());
+  REQUIRE(is_damped());
   extension(i).attach(queue, "queue");
   extension(i).report(queue, lifering::service_report{});
   i.begin_leave(10min);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   i.update({.metadata = "the protocol's thread has run"});
   CHECK(i.self().state != lifering::member_state::left);
-  extension(i).report(queue, {{.settled_in = member_phase::serving}});  // It has had no event.
+  extension(i).report(queue, {{.settled_in = member_phase::serving}});  // It got no drain event.
   CHECK(check_end(i, end_cause::left));
 }
 

@@ -1,4 +1,5 @@
-// Hundreds of members in one process, on one thread: how soon all see all, and nothing but that.
+// Hundreds of members in one process, on one thread: all must soon see each other, without
+// failures.
 #include <atomic>
 #include <chrono>
 #include <iostream>
@@ -18,16 +19,16 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Three hundred take two to five seconds, by the machine.
+// Three hundred take two to five seconds, depending on the machine.
 constexpr std::size_t count = 300;
 constexpr std::chrono::duration<double> bound = 15s;
 // Load on the machine may spoil one attempt, but a defect spoils all.
 constexpr int tries = 3;
 
 /// Members on one thread, with counts of their events.
-class crowd {
+class many_members {
  public:
-  explicit crowd(const std::shared_ptr<lifering::keyring>& keys) {
+  explicit many_members(const std::shared_ptr<lifering::keyring>& keys) {
     for (std::size_t i = 0; i < count; ++i) {
       auto options = lifering::options::lan();
       options.name = "n" + std::to_string(i);
@@ -44,12 +45,12 @@ class crowd {
     }
   }
 
-  ~crowd() {
+  ~many_members() {
     for (auto& each : members_)
       each->stop();
   }
-  crowd(const crowd&) = delete;
-  crowd& operator=(const crowd&) = delete;
+  many_members(const many_members&) = delete;
+  many_members& operator=(const many_members&) = delete;
 
   void join() {
     const std::vector<std::string> seeds{
@@ -84,14 +85,14 @@ TEST_CASE("hundreds that join one seed at once all see each other in seconds", "
   CAPTURE(encrypted);
   auto took = bound;
   for (int i = 0; i < tries && took >= bound; ++i) {
-    crowd all(encrypted ? one_key() : nullptr);
+    many_members all(encrypted ? one_key() : nullptr);
     const auto begin = std::chrono::steady_clock::now();
     all.join();
     CHECK(eventually([&] { return all.all_see_all(); }));
     took = std::chrono::steady_clock::now() - begin;
     std::cout << count << (encrypted ? " encrypted" : "") << " members saw each other after "
               << took.count() << " s\n";
-    std::this_thread::sleep_for(3s);  // A failure that was found in the crush would show by now.
+    std::this_thread::sleep_for(3s);  // A false failure from the mass join would show by now.
     CHECK(all.joined() == count * (count - 1));
     CHECK(all.others() == 0);
   }

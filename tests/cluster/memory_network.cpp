@@ -42,10 +42,10 @@ class tapped_transport final : public lifering::transport {
       : network_(std::move(network)), at_(at), inner_(network_->untapped_transport(at)) {}
 
   lifering::result<lifering::endpoint> open(const lifering::endpoint& bind,
-                                            std::shared_ptr<listener> told) override {
-    if (auto opened = inner_->open(bind, told); !opened) return opened;
+                                            std::shared_ptr<listener> receiver) override {
+    if (auto opened = inner_->open(bind, receiver); !opened) return opened;
     const std::lock_guard lock(network_->mutex_);
-    network_->listeners_[at_] = told;
+    network_->listeners_[at_] = receiver;
     return {{}, at_};  // Even if no member can have that address.
   }
 
@@ -63,8 +63,8 @@ class tapped_transport final : public lifering::transport {
 
   void async_connect(const lifering::endpoint& to, connected done) override {
     if (network_->is_cut(at_, to)) return;  // As a black hole does: nothing ever comes back.
-    inner_->async_connect(to, [&](std::error_code error, std::shared_ptr<transport_stream> made) {
-      done(error, made ? tap(to, std::move(made)) : nullptr);
+    inner_->async_connect(to, [&](std::error_code error, std::shared_ptr<transport_stream> opened) {
+      done(error, opened ? tap(to, std::move(opened)) : nullptr);
     });
   }
 
@@ -120,13 +120,14 @@ std::shared_ptr<memory_network::listener> memory_network::listener_at(
 
 void memory_network::inject(const lifering::endpoint& from, const lifering::endpoint& to,
                             std::span<const std::uint8_t> bytes) {
-  if (const auto told = listener_at(to)) told->datagram_received(from, bytes);
+  if (const auto receiver = listener_at(to)) receiver->datagram_received(from, bytes);
 }
 
 std::shared_ptr<transport_stream> memory_network::open_stream(const lifering::endpoint& from,
                                                               const lifering::endpoint& to) {
   std::shared_ptr<transport_stream> opened;
-  untapped_transport(from)->async_connect(to, [&](std::error_code, auto made) { opened = made; });
+  untapped_transport(from)->async_connect(to,
+                                          [&](std::error_code, auto opened) { opened = opened; });
   return opened;
 }
 

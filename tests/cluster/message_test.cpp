@@ -17,9 +17,9 @@ namespace {
 class mailbox {
  public:
   void attach(cluster& to) {
-    messenger(to).on_message([this](const message& heard) {
+    messenger(to).on_message([this](const message& received) {
       const std::lock_guard lock(mutex_);
-      all_.push_back(heard);
+      all_.push_back(received);
       changed_.notify_all();
     });
   }
@@ -27,8 +27,9 @@ class mailbox {
   /// The messages, once there are `count`; throws if they don't come.
   std::vector<message> await(std::size_t count) {
     std::unique_lock lock(mutex_);
-    const auto there = [&] { return all_.size() >= count; };
-    if (!changed_.wait_for(lock, patience, there)) throw std::runtime_error("a message is missing");
+    const auto have_arrived = [&] { return all_.size() >= count; };
+    if (!changed_.wait_for(lock, patience, have_arrived))
+      throw std::runtime_error("a message is missing");
     return all_;
   }
 
@@ -39,8 +40,8 @@ class mailbox {
 };
 
 /// Members that see each other.
-struct company {
-  explicit company(int count) {
+struct members_with_mailboxes {
+  explicit members_with_mailboxes(int count) {
     for (int i = 0; i < count; ++i) {
       all.push_back(std::make_unique<cluster>(member_options("n" + std::to_string(i))));
       boxes.push_back(std::make_unique<mailbox>());
@@ -52,7 +53,7 @@ struct company {
       REQUIRE(monitor(*each).wait_for(all.size(), patience));
   }
 
-  // The members go first: their handlers use the boxes.
+  // Declared first, because the members' listeners use the mailboxes until they are destroyed.
   std::vector<std::unique_ptr<mailbox>> boxes;
   std::vector<std::unique_ptr<cluster>> all;
 };
@@ -60,36 +61,38 @@ struct company {
 }  // namespace
 
 TEST_CASE("each kind of message brings its bytes, sender and kind", "[message]") {
-  company of(3);
+  members_with_mailboxes group(3);
   const std::string bytes("\0\xff\n\"", 4);
-  messenger(*of.all[1]).send("n0", bytes).or_throw();
-  auto heard = of.boxes[0]->await(1);
-  CHECK(heard[0].from == "n1");
-  CHECK(heard[0].kind == message_kind::direct);
-  CHECK(heard[0].payload == bytes);
+  messenger(*group.all[1]).send("n0", bytes).or_throw();
+  auto received = group.boxes[0]->await(1);
+  CHECK(received[0].from == "n1");
+  CHECK(received[0].kind == message_kind::direct);
+  CHECK(received[0].payload == bytes);
 
   std::future<lifering::result<>> sent;
-  messenger(*of.all[1]).send_reliably("n0", bytes + bytes, into(sent));
+  messenger(*group.all[1]).send_reliably("n0", bytes + bytes, into(sent));
   CHECK(sent.get());
-  heard = of.boxes[0]->await(2);
-  CHECK(heard[1].from == "n1");
-  CHECK(heard[1].kind == message_kind::reliable);
-  CHECK(heard[1].payload == bytes + bytes);
+  received = group.boxes[0]->await(2);
+  CHECK(received[1].from == "n1");
+  CHECK(received[1].kind == message_kind::reliable);
+  CHECK(received[1].payload == bytes + bytes);
 
-  messenger(*of.all[1]).broadcast("to all").or_throw();
+  messenger(*group.all[1]).broadcast("to all").or_throw();
   for (const std::size_t each : {std::size_t{0}, std::size_t{2}}) {
-    heard = of.boxes[each]->await(each == 0 ? 3 : 1);
-    CHECK(heard.back().from == "n1");
-    CHECK(heard.back().kind == message_kind::broadcast);
-    CHECK(heard.back().payload == "to all");
+    received = group.boxes[each]->await(each == 0 ? 3 : 1);
+    CHECK(received.back().from == "n1");
+    CHECK(received.back().kind == message_kind::broadcast);
+    CHECK(received.back().payload == "to all");
   }
-  CHECK(of.boxes[1]->await(0).empty());  // nothing for oneself
+  CHECK(group.boxes[1]->await(0).empty());  // The sender doesn't get its own broadcast.
 }
 
-TEST_CASE("a message of each kind's limit arrives, and one byte more is refused in words",
-          "[message]") {
-  company of(2);
-  auto& sender = *of.all[1];
+TEST_CASE(
+    "a message of each kind's limit arrives, and one byte more is refused with the limit in the "
+    "message",
+    "[message]") {
+  members_with_mailboxes group(2);
+  auto& sender = *group.all[1];
   const auto limit_of = [&](auto&& attempt) {
     try {
       attempt(std::string(2 << 20, 'x'));
@@ -111,18 +114,18 @@ TEST_CASE("a message of each kind's limit arrives, and one byte more is refused 
   CHECK(stream == std::size_t{1} << 20);
 
   CHECK(messenger(sender).send("n0", std::string(direct, 'd')));
-  CHECK(of.boxes[0]->await(1).back().payload == std::string(direct, 'd'));
+  CHECK(group.boxes[0]->await(1).back().payload == std::string(direct, 'd'));
   CHECK(thrown_by([&] { return messenger(sender).send("n0", std::string(direct + 1, 'd')); }) ==
         errc::message_too_large);
   CHECK(messenger(sender).broadcast(std::string(all, 'b')));
-  CHECK(of.boxes[0]->await(2).back().payload == std::string(all, 'b'));
+  CHECK(group.boxes[0]->await(2).back().payload == std::string(all, 'b'));
   CHECK(thrown_by([&] { return messenger(sender).broadcast(std::string(all + 1, 'b')); }) ==
         errc::message_too_large);
   CHECK(messenger(sender).send_reliably("n0", std::string(stream, 's')));
-  CHECK(of.boxes[0]->await(3).back().payload == std::string(stream, 's'));
+  CHECK(group.boxes[0]->await(3).back().payload == std::string(stream, 's'));
 }
 
-TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes nowhere",
+TEST_CASE("a message to nobody, to oneself, before start() or after a leave is refused",
           "[message]") {
   cluster alone(member_options("a"));
   const auto all_refused_with = [&](errc code) {
@@ -149,13 +152,13 @@ TEST_CASE("a message to nobody, to oneself or out of turn is refused and goes no
 }
 
 TEST_CASE("a member that died takes no reliable message, and its sender is told", "[message]") {
-  company of(2);
-  of.all[0]->stop();
-  auto error = messenger(*of.all[1]).send_reliably("n0", "x").error;
+  members_with_mailboxes group(2);
+  group.all[0]->stop();
+  auto error = messenger(*group.all[1]).send_reliably("n0", "x").error;
   CHECK((error == errc::unreachable || error == errc::unknown_member));
 }
 
-TEST_CASE("a reliable message may be given up", "[message]") {
+TEST_CASE("a reliable message can be canceled", "[message]") {
   pair_of_members both;
   cluster &first = both.first, &second = both.second;
   const freezer frozen(second);
@@ -204,8 +207,8 @@ TEST_CASE("a message may be answered as soon as it is heard", "[message]") {
   std::atomic<int> refused{0};
   mailbox box;
   cluster first(member_options("a"));
-  messenger(first).on_message([&](const message& heard) {
-    auto error = messenger(first).send(heard.from, "answer to " + heard.payload).error;
+  messenger(first).on_message([&](const message& received) {
+    auto error = messenger(first).send(received.from, "answer to " + received.payload).error;
     if (error) ++refused;
   });
   first.start();

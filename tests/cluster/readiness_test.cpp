@@ -54,7 +54,8 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   CHECK(seen.all_of<end_event>().size() == 1);
 }
 
-TEST_CASE("a part's report and its end take effect at once, on an idle member too", "[readiness]") {
+TEST_CASE("a component's report and its end take effect at once, on an idle member too",
+          "[readiness]") {
   std::atomic<bool> is_ready = false;
   lifering::part queue;
   auto options = member_options("a");
@@ -77,7 +78,7 @@ TEST_CASE("a part's report and its end take effect at once, on an idle member to
   }));
 }
 
-TEST_CASE("a part that becomes available for its hand-over doesn't make the member ready",
+TEST_CASE("a component that becomes available for its hand-over doesn't make the member ready",
           "[readiness]") {
   struct slow_starter : lifering::part {
     void on_leave(std::chrono::milliseconds) override {

@@ -13,9 +13,9 @@ using lifering::event_kind;
 
 namespace {
 
-struct witness : memory_member {
-  witness(const std::shared_ptr<memory_network>& network, std::uint8_t number,
-          const std::shared_ptr<lifering::keyring>& keys)
+struct replay_target : memory_member {
+  replay_target(const std::shared_ptr<memory_network>& network, std::uint8_t number,
+                const std::shared_ptr<lifering::keyring>& keys)
       : memory_member([&] {
           auto options = options_of(network, number, keys);
           options.limits.streams_per_source = 96;
@@ -57,7 +57,7 @@ bool replay(memory_network& network, const endpoint& from, const endpoint& to,
   return is_over;
 }
 
-/// An envelope tells its length in its first ten bytes.
+/// Splits a stream into its frames. The first ten bytes of a frame give its length.
 std::vector<std::vector<std::uint8_t>> frames_of(std::span<const std::uint8_t> stream) {
   std::vector<std::vector<std::uint8_t>> frames;
   while (stream.size() >= 10) {
@@ -78,17 +78,17 @@ std::vector<std::vector<std::uint8_t>> frames_of(std::span<const std::uint8_t> s
 TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   const auto keys = one_key();
   const auto network = std::make_shared<memory_network>();
-  witness one(network, 1, keys);
-  witness two(network, 2, keys);
-  witness three(network, 3, keys);
-  witness four(network, 4, keys);
-  const std::vector<witness*> all{&one, &two, &three, &four};
+  replay_target one(network, 1, keys);
+  replay_target two(network, 2, keys);
+  replay_target three(network, 3, keys);
+  replay_target four(network, 4, keys);
+  const std::vector<replay_target*> all{&one, &two, &three, &four};
   for (auto* each : {&two, &three, &four})
     REQUIRE(each->member->join({host_address(1).to_string()}).or_throw() == 1);
   for (auto* each : all)
     REQUIRE(monitor(*each->member).wait_for(4, patience));
 
-  // Something of each kind.
+  // Cause traffic of every kind.
   messenger(*one.member).send_reliably("member-2", "reliable").or_throw();
   messenger(*one.member).send("member-2", "direct").or_throw();
   messenger(*one.member).broadcast("broadcast").or_throw();
@@ -103,7 +103,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
     REQUIRE(each->events.has(event_kind::left, "member-4"));
   const auto agrees = [&] {
     const auto digest = stat(*one.member, "view_digest");
-    return std::all_of(all.begin(), all.begin() + 3, [&](witness* each) {
+    return std::all_of(all.begin(), all.begin() + 3, [&](replay_target* each) {
       return stat(*each->member, "view_digest") == digest &&
              stat(*each->member, "members_left") == 1;
     });
@@ -134,7 +134,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
     }
   }
 
-  // The members talk on, so that what has changed would have spread and shown.
+  // Wait for a few more probes, so that any change would have spread by now.
   const auto probes = stat(*one.member, "probes");
   REQUIRE(eventually([&] { return stat(*one.member, "probes") > probes + 2; }));
   CHECK(eventually(agrees));
@@ -154,7 +154,7 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
   }
   // A fresh member isn't fooled either: it challenges the senders, and accepts no packet from
   // before their responses.
-  witness five(network, 5, keys);
+  replay_target five(network, 5, keys);
   for (const auto& each : datagrams)
     network->inject(each.from, host_address(5), each.bytes);
   CHECK(eventually([&] {
@@ -168,8 +168,8 @@ TEST_CASE("replayed encrypted traffic changes nothing", "[replay][long]") {
 TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") {
   const auto keys = one_key();
   const auto network = std::make_shared<memory_network>();
-  witness one(network, 1, keys);
-  witness two(network, 2, keys);
+  replay_target one(network, 1, keys);
+  replay_target two(network, 2, keys);
   REQUIRE(two.member->join({host_address(1).to_string()}).or_throw() == 1);
   REQUIRE(monitor(*one.member).wait_for(2, patience));
   for (int round = 0; round < 5; ++round) {
@@ -177,10 +177,10 @@ TEST_CASE("a stream's frames can't be replayed as datagrams", "[replay][long]") 
     messenger(*one.member).send_reliably("member-2", text).or_throw();
     REQUIRE(eventually([&] { return two.times_heard(text) == 1; }));
     // Replay at once: later the sequence number would be outside of the replay window anyway.
-    const auto said = network->streams().back();
-    REQUIRE(said.from == host_address(1));
+    const auto last_stream = network->streams().back();
+    REQUIRE(last_stream.from == host_address(1));
     const auto dropped = two.dropped("repeated");
-    const auto frames = frames_of(said.bytes);
+    const auto frames = frames_of(last_stream.bytes);
     REQUIRE(frames.size() >= 2);
     for (const auto& each : frames)
       network->inject(host_address(1), host_address(2), each);

@@ -16,9 +16,8 @@ bool serves(const cluster& in, std::string_view name) {
 
 }  // namespace
 
-TEST_CASE(
-    "a member that is bad for long enough drains, and serves again when it is good for longer",
-    "[role]") {
+TEST_CASE("a member that is unhealthy for long enough drains, and serves when it is healthy again",
+          "[role]") {
   auto options = member_options("b");
   options.health.bad_for = 200ms;
   options.health.good_for = 400ms;
@@ -45,7 +44,7 @@ TEST_CASE(
   CHECK(stat(both.second, "unhealthy") == 0);
 }
 
-TEST_CASE("a drained member that gets well stays drained", "[role]") {
+TEST_CASE("a drained member that becomes healthy stays drained", "[role]") {
   auto options = member_options("b");
   options.health.bad_for = 0ms;
   options.health.good_for = 0ms;
@@ -116,7 +115,7 @@ TEST_CASE("agreement counts the peers that have our ring, and those not heard si
     const auto agreed = monitor(both.first).agreement().agreed_for;
     return agreed && *agreed > before;
   }));
-  both.second.stop();  // Never heard again: in the end nobody is there to agree.
+  both.second.stop();  // Once it has failed, no peer is left to agree.
   CHECK(eventually([&] {
     const auto seen = monitor(both.first).agreement();
     return seen.agreeing == 0 && seen.unheard == 0;

@@ -27,19 +27,19 @@ using testing::eventually;
 
 constexpr std::chrono::seconds long_enough{60};
 
-struct site {
+struct test_cluster {
   /// Options with which a stalled process is not declared failed.
   options options_of(const std::string& name, service_map services = {}) {
-    options made = network.options(name);
-    made.placement.segments = 10;
-    made.protocol.tolerated_outage = long_enough;
-    made.protocol.suspicion_multiplier = 100;
-    made.services = std::move(services);
-    return made;
+    options config = network.options(name);
+    config.placement.segments = 10;
+    config.protocol.tolerated_outage = long_enough;
+    config.protocol.suspicion_multiplier = 100;
+    config.services = std::move(services);
+    return config;
   }
 
-  cluster& add(options given) {
-    members.push_back(std::make_unique<cluster>(std::move(given)));
+  cluster& add(options config) {
+    members.push_back(std::make_unique<cluster>(std::move(config)));
     cluster_detail::set_ring_gather(*members.back(), std::chrono::milliseconds(10));
     members.back()->start();
     for (const auto& each : members)
@@ -52,19 +52,19 @@ struct site {
 };
 
 /// The members that have a pin of this key, as `viewer` sees it.
-member_names holders(cluster& viewer, const std::string& key) {
+member_names pinned_members(cluster& viewer, const std::string& key) {
   member_names names;
   for (const pin_status& each : routing(viewer).pins())
     if (each.key == key) names.push_back(each.member);
   return names;
 }
 
-/// Gives `holder` a pin of that generation, as a member with another clock would.
-void pin_with_generation(cluster& asker, const std::string& key, const std::string& holder,
+/// Gives `target` a pin of that generation, as a member with another clock would.
+void pin_with_generation(cluster& asker, const std::string& key, const std::string& target,
                          std::uint64_t generation) {
   const std::string request = std::string{'p', '\0'} + std::to_string(generation) + ' ' + key;
   REQUIRE(messenger(asker)
-              .query({"lifering.pin", request, {holder}}, long_enough)
+              .query({"lifering.pin", request, {target}}, long_enough)
               .value.answers.size() == 1);
 }
 
@@ -79,7 +79,7 @@ std::string neighbour_of(const ring_table& ring, const std::string& other) {
 }
 
 TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   cluster& c = all.add(all.options_of("c"));
@@ -110,7 +110,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
 }
 
 TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routing][long]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   all.add(all.options_of("c"));
@@ -126,78 +126,79 @@ TEST_CASE("of two pins of one key at the same time, one stays", "[cluster][routi
     for (const result<>& each : {to_c, to_d})
       CHECK((each || each.error == errc::pin_conflict));
     CHECK(eventually([&] {
-      const auto left = holders(a, "big");
-      return left == holders(b, "big") &&
+      const auto left = pinned_members(a, "big");
+      return left == pinned_members(b, "big") &&
              ((to_c && left == member_names{"c"}) || (to_d && left == member_names{"d"}));
     }));
   }
 }
 
 TEST_CASE("of two pins the later one stays, in whatever order they arrive", "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
-  struct story {
+  struct pin_order {
     std::string key;
     std::uint64_t first_at_b, then_at_a;
     std::string winner;
   };
-  for (const story& each : {story{"older", 5, 4, "b"}, {"newer", 5, 6, "a"}, {"tie", 5, 5, "a"}}) {
+  for (const pin_order& each :
+       {pin_order{"older", 5, 4, "b"}, {"newer", 5, 6, "a"}, {"tie", 5, 5, "a"}}) {
     CAPTURE(each.key);
     pin_with_generation(a, each.key, "b", each.first_at_b);
     pin_with_generation(b, each.key, "a", each.then_at_a);
     CHECK(eventually([&] {
-      return holders(a, each.key) == member_names{each.winner} &&
-             holders(b, each.key) == member_names{each.winner};
+      return pinned_members(a, each.key) == member_names{each.winner} &&
+             pinned_members(b, each.key) == member_names{each.winner};
     }));
     CHECK(a.ring().owns(each.winner, each.key));
   }
 }
 
-TEST_CASE("a pin outranks one from a clock that is ahead, and a pin that loses is told",
+TEST_CASE("a pin outranks one from a clock that is ahead, and a losing pin() gets an error",
           "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   all.add(all.options_of("b"));
   pin_with_generation(a, "big", "b", far_ahead);
-  REQUIRE(eventually([&] { return !holders(a, "big").empty(); }));
+  REQUIRE(eventually([&] { return !pinned_members(a, "big").empty(); }));
   REQUIRE(routing(a).pin("big", "a", long_enough));
-  CHECK(holders(a, "big") == member_names{"a"});
+  CHECK(pinned_members(a, "big") == member_names{"a"});
 
   // No generation is above this one, so b drops its new pin at once, as if it had lost a race.
   pin_with_generation(a, "big", "a", pin_generation_max);
   CHECK(routing(a).pin("big", "b", long_enough).error == errc::pin_conflict);
-  CHECK(holders(a, "big") == member_names{"a"});
+  CHECK(pinned_members(a, "big") == member_names{"a"});
 }
 
 TEST_CASE("a key stays with its pin until the member of the later pin serves",
           "[cluster][routing]") {
-  site all;
-  auto given = all.options_of("a");
-  given.pins = {{"big"}};
-  cluster& a = all.add(given);
-  given = all.options_of("b");
-  given.phase = member_phase::joining;
-  cluster& b = all.add(given);
+  test_cluster all;
+  auto config = all.options_of("a");
+  config.pins = {{"big"}};
+  cluster& a = all.add(config);
+  config = all.options_of("b");
+  config.phase = member_phase::joining;
+  cluster& b = all.add(config);
   REQUIRE(routing(a).pin("big", "b", long_enough));
-  CHECK(holders(a, "big") == member_names{"a", "b"});
+  CHECK(pinned_members(a, "big") == member_names{"a", "b"});
   b.serve();
-  CHECK(eventually([&] { return holders(a, "big") == member_names{"b"}; }));
+  CHECK(eventually([&] { return pinned_members(a, "big") == member_names{"b"}; }));
 }
 
 TEST_CASE(
     "a member keeps a pin from its options while it overlaps with the member that it replaces",
     "[cluster][routing]") {
-  site all;
+  test_cluster all;
   for (const char* name : {"a", "b"}) {
-    auto given = all.options_of(name);
-    given.pins = {{"big"}};
-    all.add(given);
+    auto config = all.options_of(name);
+    config.pins = {{"big"}};
+    all.add(config);
   }
   cluster& b = *all.members[1];
   REQUIRE(b.agreed(long_enough));
   CHECK(b.ring().owns("a", "big"));
-  CHECK(holders(b, "big") == member_names{"a", "b"});
+  CHECK(pinned_members(b, "big") == member_names{"a", "b"});
 }
 
 TEST_CASE("a pin that was moved while its member was cut off doesn't return with it",
@@ -217,7 +218,8 @@ TEST_CASE("a pin that was moved while its member was cut off doesn't return with
   REQUIRE(eventually([&] { return !!routing(a).pin("moved", "b"); }));
   network.heal();
   CHECK(eventually([&] {
-    return holders(a, "moved") == member_names{"b"} && holders(a, "kept") == member_names{"c"};
+    return pinned_members(a, "moved") == member_names{"b"} &&
+           pinned_members(a, "kept") == member_names{"c"};
   }));
 }
 
@@ -225,18 +227,18 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
           "[cluster][routing]") {
   const lifering_test::scratch_folder folder;
   const std::string file = folder / "pins";
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
-  auto given = all.options_of("b");
-  given.pins_file = file;
-  given.pins = {{"configured"}};
-  all.add(given);
+  auto config = all.options_of("b");
+  config.pins_file = file;
+  config.pins = {{"configured"}};
+  all.add(config);
   const auto restart_b = [&](auto meanwhile) {
     REQUIRE(all.members.back()->leave(long_enough));
     all.members.pop_back();
     REQUIRE(eventually([&] { return a.members().size() == 1; }));
     meanwhile();
-    all.add(all.network.attach(given));
+    all.add(all.network.attach(config));
   };
   const std::string binary("\xff\0\n ", 4);
   for (const std::string& key : member_names{binary, "unpinned", "moved"})
@@ -247,14 +249,14 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   REQUIRE(routing(a).unpin("moved", long_enough));
   REQUIRE(routing(a).dedicate("b", true, long_enough));
 
-  given.pins.clear();
+  config.pins.clear();
   restart_b([&] {
     REQUIRE(eventually([&] { return !monitor(a).tombstones().empty(); }));
-    CHECK(routing(a).unpin("away", long_enough));  // A member that has left holds nothing up.
+    CHECK(routing(a).unpin("away", long_enough));  // The pin of a left member is no obstacle.
     REQUIRE(routing(a).pin("away", "a", long_enough));
   });
-  CHECK(eventually([&] { return holders(a, "away") == member_names{"a"}; }));
-  CHECK(holders(a, binary) == member_names{"b"});
+  CHECK(eventually([&] { return pinned_members(a, "away") == member_names{"a"}; }));
+  CHECK(pinned_members(a, binary) == member_names{"b"});
   CHECK(routing(a).pins().size() == 2);
   CHECK(all.members.back()->self().claims_on().dedicated);
 
@@ -263,7 +265,7 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
   CHECK(routing(a).pins().size() == 2);
   CHECK_FALSE(all.members.back()->self().claims_on().dedicated);
   for (const bool is_in_options : {true, false}) {
-    given.dedicated = is_in_options;
+    config.dedicated = is_in_options;
     restart_b([] {});
     CHECK(all.members.back()->self().claims_on().dedicated == is_in_options);
   }
@@ -271,13 +273,13 @@ TEST_CASE("with a pins file a restart keeps pins and dedication, but not what wa
 
 TEST_CASE("a pin that a later one replaces leaves the pins file too", "[cluster][routing]") {
   const lifering_test::scratch_folder folder;
-  site all;
-  auto given = all.options_of("a");
-  given.pins_file = folder / "pins";
-  cluster& a = all.add(given);
+  test_cluster all;
+  auto config = all.options_of("a");
+  config.pins_file = folder / "pins";
+  cluster& a = all.add(config);
   all.add(all.options_of("b"));
   const auto is_in_file = [&] {
-    return lifering_test::content_of(given.pins_file).find("tenant") != std::string::npos;
+    return lifering_test::content_of(config.pins_file).find("tenant") != std::string::npos;
   };
   pin_with_generation(a, "tenant", "a", 5);
   CHECK(is_in_file());
@@ -289,12 +291,12 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
           "[cluster][routing]") {
   const lifering_test::scratch_folder folder;
   const std::string file = folder / "pins";
-  site all;
-  auto given = all.options_of("a");
-  given.pins_file = file;
-  given.level = log_level::warning;
+  test_cluster all;
+  auto config = all.options_of("a");
+  config.pins_file = file;
+  config.level = log_level::warning;
   {
-    cluster first(given);
+    cluster first(config);
     first.start();
     REQUIRE(routing(first).pin("big", "a", long_enough));
     // The file is complete when the call returns, so a crash now would lose nothing.
@@ -313,18 +315,18 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
     std::fstream(file).seekp(-9, std::ios::end).put('x');
   }
   SECTION("of another cluster") {
-    given.cluster = "other";
+    config.cluster = "other";
   }
   SECTION("unfit for the placement") {
-    given.placement = placement_options::classic();
+    config.placement = placement_options::classic();
   }
   SECTION("in a folder that is missing") {
-    given.pins_file += ".missing/pins";
+    config.pins_file += ".missing/pins";
     warning = "Can't keep our pins in";
   }
   lifering_test::log_memory log;
-  given.log = log.sink();
-  cluster second(all.network.attach(given));
+  config.log = log.sink();
+  cluster second(all.network.attach(config));
   second.start();
   CHECK(second.self().claims_on().pins.contains("big") == warning.empty());
   CHECK(eventually([&] { return warning.empty() || log.says(warning); }));
@@ -337,12 +339,12 @@ TEST_CASE("a pins file that can't be used gets one warning, and the member runs"
 
 TEST_CASE("a dedicated member takes only its pins, which fall back when it goes",
           "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
-  auto given = all.options_of("canary");
-  given.pins = {{"big"}};
-  given.dedicated = true;
-  cluster& canary = all.add(given);
+  auto config = all.options_of("canary");
+  config.pins = {{"big"}};
+  config.dedicated = true;
+  cluster& canary = all.add(config);
   CHECK(a.ring().owns("canary", "big"));
   CHECK(a.ring().share("canary") == 1U << 22);
   REQUIRE(routing(a).dedicate("canary", false, long_enough));
@@ -352,12 +354,12 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   CHECK(routing(a).pins().at(0).owner == "a");
   CHECK(extension(canary).service_metrics().at(0).value == 0);  // The pin has no effect.
 
-  given.placement = placement_options::classic();
-  CHECK(given.validate().value().code == errc::invalid_placement);
+  config.placement = placement_options::classic();
+  CHECK(config.validate().value().code == errc::invalid_placement);
 }
 
 TEST_CASE("pins and claims that don't fit into the record are refused", "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
@@ -390,7 +392,7 @@ TEST_CASE("a service ring has the members of one service, and events of its own"
   std::mutex mutex;
   std::vector<ring_event> events;
   std::vector<std::string> main_events;
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a", {{"history", "a:1"}}));
   routing(a, "history").on_change([&](const ring_event& change) {
     const std::lock_guard lock(mutex);
@@ -412,7 +414,7 @@ TEST_CASE("a service ring has the members of one service, and events of its own"
   CHECK(a.ring("history").fingerprint() == b.ring("history").fingerprint());
   CHECK_THROWS(extension(a).set_segment_bits("", 6));
   CHECK_THROWS(extension(a).set_segment_bits("history", named_ring_bits_max + 1));
-  REQUIRE(extension(a).set_segment_bits("history", 6));  // The fewest that anybody asks for count.
+  REQUIRE(extension(a).set_segment_bits("history", 6));  // The smallest value applies.
   REQUIRE(extension(b).set_segment_bits("history", 4));
   REQUIRE(routing(b, "history").pin("k", "b", long_enough));
   REQUIRE(b.agreed(long_enough));
@@ -435,7 +437,7 @@ TEST_CASE("a service ring has the members of one service, and events of its own"
 }
 
 TEST_CASE("a service ring that is in use follows each change of a member", "[cluster][routing]") {
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   cluster& b = all.add(all.options_of("b", {{"history", "b:1"}}));
   const routing history(a, "history");
@@ -462,7 +464,7 @@ TEST_CASE("a service ring that is in use follows each change of a member", "[clu
 }
 
 TEST_CASE("a member uses at most 64 service rings", "[cluster][routing]") {
-  site all;
+  test_cluster all;
   const cluster member(all.options_of("a"));
   for (int i = 0; i < 64; ++i)
     CHECK(member.ring(std::to_string(i)).empty());
@@ -471,18 +473,18 @@ TEST_CASE("a member uses at most 64 service rings", "[cluster][routing]") {
 }
 
 TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[cluster][routing]") {
-  site all;
-  auto given = all.options_of("slow");
-  given.weight = 2;
-  given.warm_up = std::chrono::hours(24);
-  cluster& slow = all.add(given);
+  test_cluster all;
+  auto config = all.options_of("slow");
+  config.weight = 2;
+  config.warm_up = std::chrono::hours(24);
+  cluster& slow = all.add(config);
   CHECK(slow.self().weight.thousandths() == 200);
   CHECK(eventually([&] { return extension(slow).warming_up(); }));
 
-  given = all.options_of("quick");
-  given.phase = member_phase::joining;
-  given.warm_up = std::chrono::milliseconds(100);
-  cluster& quick = all.add(given);
+  config = all.options_of("quick");
+  config.phase = member_phase::joining;
+  config.warm_up = std::chrono::milliseconds(100);
+  cluster& quick = all.add(config);
   quick.serve();
   CHECK(eventually([&] {
     const auto ring = slow.ring();
@@ -493,7 +495,7 @@ TEST_CASE("a slow start begins at a tenth of the weight and only raises it", "[c
 
 TEST_CASE("without a key a pin needs a stream, and its sender is logged", "[routing]") {
   lifering_test::log_memory log;
-  site all;
+  test_cluster all;
   cluster& a = all.add(all.options_of("a"));
   auto logging = all.options_of("b");
   logging.level = log_level::warning;

@@ -41,7 +41,8 @@ TEST_CASE("lost packets are datagrams, and streams still arrive", "[testing]") {
   CHECK(received == std::vector<std::string>{"stream"});
 }
 
-TEST_CASE("a name keeps its address over a restart, and the network may go first", "[testing]") {
+TEST_CASE("a name keeps its address over a restart, and the network may be destroyed first",
+          "[testing]") {
   std::optional<testing::network> network(std::in_place);
   cluster a(network->options("a"));
   std::optional<cluster> b(std::in_place, network->options("b"));
@@ -66,7 +67,7 @@ TEST_CASE("an address that one member has chosen is not given to another", "[tes
   CHECK(b.self().address.to_string() == "10.0.0.1:7946");
 }
 
-TEST_CASE("the network refuses what makes no sense, and eventually() can fail", "[testing]") {
+TEST_CASE("the network refuses invalid arguments, and eventually() can fail", "[testing]") {
   testing::network network;
   CHECK(thrown_by([&] { network.partition({"nobody"}); }) == errc::unknown_member);
   CHECK(thrown_by([&] { network.lose_packets(20); }) == errc::invalid_option);

@@ -1,4 +1,4 @@
-// Everything at once from many threads: what ThreadSanitizer and the checks of the library watch.
+// All calls at once from many threads, for ThreadSanitizer and the library's assertions to check.
 #include <thread>
 
 #include "cluster/facade_support.hpp"
@@ -21,7 +21,7 @@ bool is_expected(std::error_code error) {
 }
 
 /// Calls every query, and checks that the results are consistent.
-bool is_whole(const cluster& member) {
+bool is_consistent(const cluster& member) {
   const auto owner = member.owner("key");
   const auto all = member.members();
   const auto ring = member.ring();
@@ -60,8 +60,8 @@ std::error_code change_everything(cluster& member, int round) {
 
 constexpr int joins_min = 3;
 
-std::error_code come_and_go(cluster& member, const std::vector<std::string>& seeds, int round,
-                            std::atomic<int>& joins) {
+std::error_code join_and_leave(cluster& member, const std::vector<std::string>& seeds, int round,
+                               std::atomic<int>& joins) {
   auto error = member.join(seeds, 5s).error;
   if (!is_expected(error)) return error;
   if (!error) ++joins;
@@ -75,9 +75,9 @@ std::error_code come_and_go(cluster& member, const std::vector<std::string>& see
 }
 
 /// Runs all of these calls on several threads, and stops the member in the middle.
-void storm(cluster& member, const std::vector<std::string>& seeds) {
+void call_from_many_threads(cluster& member, const std::vector<std::string>& seeds) {
   std::atomic<bool> over{false};
-  std::atomic<bool> whole{true};
+  std::atomic<bool> consistent{true};
   std::atomic<int> joins{0};
   std::mutex mutex;
   std::error_code wrong;
@@ -89,7 +89,7 @@ void storm(cluster& member, const std::vector<std::string>& seeds) {
   for (int i = 0; i < 2; ++i) {
     threads.emplace_back([&] {
       while (!over)
-        whole = whole && is_whole(member);
+        consistent = consistent && is_consistent(member);
     });
     threads.emplace_back([&] {
       for (int round = 0; !over; ++round)
@@ -97,7 +97,7 @@ void storm(cluster& member, const std::vector<std::string>& seeds) {
     });
     threads.emplace_back([&] {
       for (int round = 0; !over; ++round)
-        note(come_and_go(member, seeds, round, joins));
+        note(join_and_leave(member, seeds, round, joins));
     });
   }
   std::this_thread::sleep_for(700ms);
@@ -108,14 +108,14 @@ void storm(cluster& member, const std::vector<std::string>& seeds) {
   over = true;
   for (auto& each : threads)
     each.join();
-  CHECK(whole);
+  CHECK(consistent);
   INFO(wrong.message());
   CHECK_FALSE(wrong);
 }
 
 /// Runs both functions at the same moment.
 template <class One, class Other>
-void together(One one, Other other) {
+void run_simultaneously(One one, Other other) {
   std::atomic<int> ready{0};
   const auto wait = [&] {
     for (++ready; ready < 2;)
@@ -148,8 +148,8 @@ TEST_CASE("Of two threads that start an object at once, one does", "[threads]") 
     cluster member(options);
     std::error_code first;
     std::error_code second;
-    together([&] { first = thrown_by([&] { member.start(); }); },
-             [&] { second = thrown_by([&] { member.start(); }); });
+    run_simultaneously([&] { first = thrown_by([&] { member.start(); }); },
+                       [&] { second = thrown_by([&] { member.start(); }); });
     REQUIRE(!first != !second);
     CHECK((first ? first : second) == errc::already_started);
     CHECK(member.self().metadata == options.metadata);
@@ -160,7 +160,7 @@ TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]"
   for (int round = 0; round < 50; ++round) {
     cluster member(member_options("a"));
     std::error_code error;
-    together([&] { error = thrown_by([&] { member.start(); }); }, [&] { member.stop(); });
+    run_simultaneously([&] { error = thrown_by([&] { member.start(); }); }, [&] { member.stop(); });
     CHECK((!error || error == errc::stopped));
     error = thrown_by([&] { member.start(); });
     CHECK(error == errc::stopped);
@@ -168,7 +168,7 @@ TEST_CASE("An object that is stopped while it starts stays stopped", "[threads]"
   }
 }
 
-TEST_CASE("an object stands everything at once, and a stop in the midst", "[thread]") {
+TEST_CASE("a cluster object withstands all calls at once, and a stop() among them", "[thread]") {
   cluster first(member_options("a"));
   messenger(first).on_message([](const lifering::message&) {});
   first.start();
@@ -178,7 +178,7 @@ TEST_CASE("an object stands everything at once, and a stop in the midst", "[thre
     cluster second(member_options("b"));
     watch(second, inside, overlap);
     second.start();
-    storm(second, seeds_of(first));
+    call_from_many_threads(second, seeds_of(first));
   }
   CHECK(inside == 0);
   CHECK_FALSE(overlap);

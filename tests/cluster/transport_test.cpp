@@ -13,8 +13,8 @@ using lifering::event_kind;
 
 namespace {
 
-bool heard(memory_member& by, const std::string& payload) {
-  return eventually([&] { return by.times_heard(payload) > 0; });
+bool receives(memory_member& receiver, const std::string& payload) {
+  return eventually([&] { return receiver.times_heard(payload) > 0; });
 }
 
 std::size_t open_sockets() {
@@ -29,7 +29,7 @@ std::size_t open_sockets() {
 
 }  // namespace
 
-TEST_CASE("members find, hear and miss each other over a transport without a socket",
+TEST_CASE("members join, exchange messages and detect failures over a transport without a socket",
           "[transport]") {
   const bool is_encrypted = GENERATE(false, true);
   const auto keys = is_encrypted ? one_key() : nullptr;
@@ -52,11 +52,11 @@ TEST_CASE("members find, hear and miss each other over a transport without a soc
   // Streams, in both directions and larger than one read.
   const std::string large(300'000, 'm');
   messenger(*two.member).send_reliably("member-4", large).or_throw();
-  CHECK(heard(four, large));
+  CHECK(receives(four, large));
   messenger(*one.member).send("member-2", "direct").or_throw();
-  CHECK(heard(two, "direct"));
+  CHECK(receives(two, "direct"));
   messenger(*three.member).broadcast("news").or_throw();
-  CHECK(heard(one, "news"));
+  CHECK(receives(one, "news"));
 
   // The largest metadata.
   const std::string metadata(512, 'd');
@@ -96,7 +96,7 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
     auto error = messenger(*one.member).send_reliably("member-2", "lost").error;
     CHECK((error == errc::timed_out || error == errc::unknown_member));
   }
-  SECTION("a stream that says nothing loses its place") {
+  SECTION("a silent stream is closed") {
     const auto silent = network->open_stream(host_address(9), host_address(1));
     REQUIRE(silent);
     REQUIRE(eventually([&] { return stat(*one.member, "streams_accepted") >= 2; }));
@@ -105,10 +105,10 @@ TEST_CASE("deadlines of streams hold whatever a transport does", "[transport]") 
   }
 }
 
-TEST_CASE("over a transport one source takes no more places than are its own", "[transport]") {
+TEST_CASE("over a transport one source opens no more streams than its limit", "[transport]") {
   const auto network = std::make_shared<memory_network>();
   auto options = memory_member::options_of(network, 1);
-  options.protocol.stream_timeout = 1min;  // No place becomes free during the test.
+  options.protocol.stream_timeout = 1min;  // No stream times out during the test.
   options.limits.streams_per_source = 16;
   memory_member one(std::move(options));
   std::vector<std::shared_ptr<lifering::transport_stream>> held;
@@ -139,7 +139,7 @@ TEST_CASE("what unknown senders send over a transport is judged as over sockets"
   network->inject(host_address(9), host_address(1), std::vector<std::uint8_t>(20'000));
   CHECK(eventually([&] { return dropped("too_large") == 1; }));
 
-  // Faster than anybody reads.
+  // Datagrams arrive faster than the member can read them.
   for (int i = 0; i < 20'000; ++i)
     network->inject(host_address(9), host_address(1), junk);
   CHECK(eventually([&] { return dropped("not_ours") + dropped("no_room") == 20'001; }));
@@ -161,13 +161,13 @@ TEST_CASE("a transport that can't open says why, and the start may be tried agai
 
   auto nowhere = member_options("nowhere");
   nowhere.transport = network->make_transport(lifering::endpoint{});
-  lifering::cluster homeless(std::move(nowhere));
-  const auto refused = start_problem(homeless);
+  lifering::cluster without_address(std::move(nowhere));
+  const auto refused = start_problem(without_address);
   REQUIRE(refused);
   CHECK(refused->code == errc::invalid_address);
 }
 
-TEST_CASE("what was opened is closed when a stop during the start returns", "[transport]") {
+TEST_CASE("a stop() during start() returns only when the transport is closed", "[transport]") {
   const auto network = std::make_shared<memory_network>();
   for (int round = 0; round < 200; ++round) {
     lifering::cluster first(memory_member::options_of(network, 1));

@@ -157,8 +157,8 @@ class rewriting_listener final : public lifering::transport::listener {
     inner_->datagram_received(from, bytes);
   }
   void peer_refused(const endpoint& peer) override { inner_->peer_refused(peer); }
-  void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> made) override {
-    inner_->stream_accepted(from, std::make_shared<rewriting_stream>(std::move(made), rewrite_));
+  void stream_accepted(const endpoint& from, std::shared_ptr<transport_stream> opened) override {
+    inner_->stream_accepted(from, std::make_shared<rewriting_stream>(std::move(opened), rewrite_));
   }
 
  private:
@@ -171,15 +171,17 @@ class rewriting_transport final : public lifering::transport {
   rewriting_transport(std::shared_ptr<transport> inner, edit rewrite)
       : inner_(std::move(inner)), rewrite_(std::move(rewrite)) {}
 
-  lifering::result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> told) override {
-    return inner_->open(bind, std::make_shared<rewriting_listener>(std::move(told), rewrite_));
+  lifering::result<endpoint> open(const endpoint& bind,
+                                  std::shared_ptr<listener> receiver) override {
+    return inner_->open(bind, std::make_shared<rewriting_listener>(std::move(receiver), rewrite_));
   }
   std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) override {
     return inner_->send(to, bytes_of(rewrite_({bytes.begin(), bytes.end()})));
   }
   void async_connect(const endpoint& to, connected done) override {
-    inner_->async_connect(to, [rewrite = rewrite_, done](std::error_code error, auto made) {
-      done(error, made ? std::make_shared<rewriting_stream>(std::move(made), rewrite) : nullptr);
+    inner_->async_connect(to, [rewrite = rewrite_, done](std::error_code error, auto opened) {
+      done(error,
+           opened ? std::make_shared<rewriting_stream>(std::move(opened), rewrite) : nullptr);
     });
   }
   void close() override { inner_->close(); }

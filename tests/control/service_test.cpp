@@ -128,7 +128,7 @@ TEST_CASE("a peer's drain, restart and crash each leave a line of JSON in the lo
   CHECK(eventually_logs(first, second.address() + ": draining."));
   second.own().signal(SIGSTOP);
   agent successor("b", {first.address()});
-  CHECK(eventually_logs(first, "restarted, and replaces the instance at " + second.address()));
+  CHECK(eventually_logs(first, "restarted, and replaces the process at " + second.address()));
   successor.kill();
   CHECK(eventually_logs(first, successor.address() + ": failed."));
   const auto& log = first.own().errors();

@@ -18,6 +18,7 @@
 #include <span>
 #include <string>
 #include <thread>
+#include <tuple>
 #include <vector>
 
 #include "base/threads/mutex.hpp"
@@ -38,13 +39,28 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   dispatcher(asio::any_io_executor executor, const limit_options& limits,
              std::function<void(const std::string&)> on_exception);
 
-  /// If the member has ended already, the new listener is first called with that end_event.
-  listener_id on_event(std::function<void(const event&)> listener);
-  /// These listeners get the events of all rings. Those of on_event() get only the cluster ring's.
-  listener_id on_ring(std::function<void(const ring_event&)> listener);
-  listener_id on_message(std::function<void(const message&)> listener);
-  listener_id on_query(std::function<void(const incoming_query&)> listener);
+  /// Registers a listener for `event`, `ring_event`, `message` or `incoming_query`. A listener for
+  /// `ring_event` gets the changes of all rings, whereas one for `event` gets only those of the
+  /// cluster ring. If the member has ended already, a new listener for `event` is first called with
+  /// the end_event.
+  template <class Value>
+  listener_id add_listener(std::function<void(const Value&)> listener) {
+    const base::unique_lock lock(mutex_);
+    const listener_id id{++last_listener_};
+    if (listener)
+      listeners_for<Value>()[id] = std::make_shared<decltype(listener)>(std::move(listener));
+    schedule();
+    return id;
+  }
+
+  /// Unregisters a listener, and waits if another thread is running it.
   void remove_listener(listener_id id);
+
+  template <class Value>
+  bool has_listener() {
+    const base::unique_lock lock(mutex_);
+    return !listeners_for<Value>().empty();
+  }
 
   /// Queues the events of one batch, in the order of the arguments.
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
@@ -58,9 +74,6 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Posts a query to its listeners. Queries need no limit here, because the protocol limits how
   /// many may be unanswered.
   void push(incoming_query query);
-
-  bool takes_messages() const;
-  bool takes_queries() const;
 
   /// Whether push() would accept a payload of that size. Counts a refusal if not.
   bool has_room(std::size_t payload);
@@ -91,44 +104,43 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
  private:
   using unique_lock = std::unique_lock<std::mutex>;
 
-  /// Shared pointers, so that a listener may remove itself while it runs.
+  /// Holds shared pointers, so that a listener may remove itself while it runs.
   template <class Value>
   using listeners = std::map<listener_id, std::shared_ptr<std::function<void(const Value&)>>>;
 
   template <class Value>
-  listener_id add(listeners<Value> dispatcher::*to, std::function<void(const Value&)> listener);
-  void deliver_some();
+  listeners<Value>& listeners_for() LIFERING_REQUIRES(mutex_) {
+    return std::get<listeners<Value>>(listeners_);
+  }
 
+  void deliver_some();
   template <class Value>
-  void deliver(unique_lock& lock, const listeners<Value>& to, const Value& value,
-               listener_id after = {}) LIFERING_REQUIRES(mutex_);
-  void call_unlocked(unique_lock& lock, listener_id id, const std::function<void()>& function)
+  void deliver(unique_lock& lock, const Value& value, listener_id after = {})
       LIFERING_REQUIRES(mutex_);
   void schedule() LIFERING_REQUIRES(mutex_);
-  bool fits(std::size_t payload) const noexcept LIFERING_REQUIRES(mutex_);
-  bool owes_end() const noexcept LIFERING_REQUIRES(mutex_);
-  bool is_calling_elsewhere() const noexcept LIFERING_REQUIRES(mutex_);
+  bool fits(std::size_t payload) LIFERING_REQUIRES(mutex_);
+  bool is_end_event_undelivered() LIFERING_REQUIRES(mutex_);
+  bool is_listener_on_other_thread() const noexcept LIFERING_REQUIRES(mutex_);
 
   const asio::strand<asio::any_io_executor> strand_;
   const std::function<void(const std::string&)> on_exception_;
   const std::size_t message_bytes_max_;
 
   mutable base::mutex mutex_;
-  std::condition_variable progressed_;
-  listeners<event> event_listeners_ LIFERING_GUARDED_BY(mutex_);
-  listeners<ring_event> ring_listeners_ LIFERING_GUARDED_BY(mutex_);
-  listeners<message> message_listeners_ LIFERING_GUARDED_BY(mutex_);
-  listeners<incoming_query> query_listeners_ LIFERING_GUARDED_BY(mutex_);
+  std::condition_variable state_changed_;
+  std::tuple<listeners<event>, listeners<ring_event>, listeners<message>, listeners<incoming_query>>
+      listeners_ LIFERING_GUARDED_BY(mutex_);
   std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
   event_queue events_ LIFERING_GUARDED_BY(mutex_);
   std::optional<event> delivered_end_ LIFERING_GUARDED_BY(mutex_);
-  listener_id last_told_of_end_ LIFERING_GUARDED_BY(mutex_){};  ///< Later ones have missed it.
+  /// The last listener that has received the end_event. Those with greater ids have not.
+  listener_id last_listener_given_end_ LIFERING_GUARDED_BY(mutex_){};
   std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);
   bool message_is_next_ LIFERING_GUARDED_BY(mutex_) = false;
   bool scheduled_ LIFERING_GUARDED_BY(mutex_) = false;  ///< deliver_some() is posted or running.
   bool closed_ LIFERING_GUARDED_BY(mutex_) = false;
-  std::thread::id calling_thread_
-      LIFERING_GUARDED_BY(mutex_);  ///< The thread that is in the application's code, if any.
+  /// The thread that is running a listener, if any.
+  std::thread::id calling_thread_ LIFERING_GUARDED_BY(mutex_);
   listener_id called_listener_ LIFERING_GUARDED_BY(mutex_){};
   counts counts_ LIFERING_GUARDED_BY(mutex_);
 };

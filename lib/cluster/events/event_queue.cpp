@@ -11,24 +11,12 @@ namespace {
 /// The kind of the one event that describes the change from `before` to `after`. Empty if the
 /// member was absent before and is absent afterwards, so that there is nothing to report.
 std::optional<event_kind> kind_between(const swim::record_ptr& before, const swim::record& after) {
-  if (!before) {
-    return after.present() ? std::optional(event_kind::joined) : std::nullopt;
-  }
-  switch (after.state) {
-    case member_state::failed:
-      return event_kind::failed;
-    case member_state::left:
-      return event_kind::left;
-    case member_state::suspect:
-      if (before->state == member_state::alive) return event_kind::suspected;
-      break;
-    case member_state::alive:
-      if (before->state == member_state::suspect && before->epoch == after.epoch) {
-        return event_kind::recovered;
-      }
-      break;
-  }
-  return event_kind::updated;
+  if (!before) return after.present() ? std::optional(event_kind::joined) : std::nullopt;
+  if (after.state == member_state::failed) return event_kind::failed;
+  if (after.state == member_state::left) return event_kind::left;
+  if (before->state == after.state) return event_kind::updated;
+  if (after.state == member_state::suspect) return event_kind::suspected;
+  return before->epoch == after.epoch ? event_kind::recovered : event_kind::updated;
 }
 
 }  // namespace
@@ -46,31 +34,31 @@ event_queue::merge_key event_queue::key_of(const entry& value) {
 void event_queue::insert(position before, entry value) {
   if (const auto* ring = std::get_if<ring_event>(&value)) ring_bytes_ += ring->after.bytes();
   const auto at = entries_.insert(before, std::move(value));
-  last_.erase(key_of(*at));
-  last_.emplace(key_of(*at), at);
+  last_entry_by_key_.erase(key_of(*at));
+  last_entry_by_key_.emplace(key_of(*at), at);
 }
 
 event_queue::entry event_queue::take(position at) {
   if (const auto* ring = std::get_if<ring_event>(&*at)) ring_bytes_ -= ring->after.bytes();
-  const auto last = last_.find(key_of(*at));
-  if (last != last_.end() && last->second == at) last_.erase(last);
+  const auto last = last_entry_by_key_.find(key_of(*at));
+  if (last != last_entry_by_key_.end() && last->second == at) last_entry_by_key_.erase(last);
   entry result = std::move(*at);
   entries_.erase(at);
-  LIFERING_CHECK(!entries_.empty() || (last_.empty() && ring_bytes_ == 0));
+  LIFERING_CHECK(!entries_.empty() || (last_entry_by_key_.empty() && ring_bytes_ == 0));
   return result;
 }
 
-/// Removes the last waiting event that `newer` can be merged with, if there is one.
+/// Removes and returns the last queued event that `newer` can be merged with, if there is one.
 template <class Event>
-std::optional<Event> event_queue::take_last_like(const Event& newer) {
-  const auto last = last_.find(key_of(newer));
-  if (last == last_.end()) return std::nullopt;
+std::optional<Event> event_queue::take_last_mergeable(const Event& newer) {
+  const auto last = last_entry_by_key_.find(key_of(newer));
+  if (last == last_entry_by_key_.end()) return std::nullopt;
   ++merged_;
   return std::get<Event>(take(last->second));
 }
 
 void event_queue::push(member_change change) {
-  if (const auto older = size() >= events_max_ ? take_last_like(change) : std::nullopt) {
+  if (const auto older = size() >= events_max_ ? take_last_mergeable(change) : std::nullopt) {
     const auto kind =
         is_notice(change.kind) ? change.kind : kind_between(older->before, *change.after);
     if (!kind) {
@@ -87,7 +75,7 @@ void event_queue::push(member_change change) {
 
 void event_queue::push(ring_event change) {
   const bool is_full = ring_bytes_ + change.after.bytes() > ring_bytes_max_;
-  if (const auto older = is_full ? take_last_like(change) : std::nullopt) {
+  if (const auto older = is_full ? take_last_mergeable(change) : std::nullopt) {
     change.before = older->before;
     change.moved = std::min(1.0, change.moved + older->moved);
     change.merged = older->merged + 1;
@@ -96,7 +84,7 @@ void event_queue::push(ring_event change) {
 }
 
 void event_queue::push(own_event change) {
-  if (size() >= events_max_) take_last_like(change);
+  if (size() >= events_max_) take_last_mergeable(change);
   insert(entries_.end(), std::move(change));
 }
 
@@ -109,11 +97,8 @@ std::optional<event> event_queue::pop() {
   }
   const auto number = ++last_number_;
   if (auto* own = std::get_if<own_event>(&first)) {
-    const auto numbered = [number](auto& each) -> event {
-      each.number = number;
-      return std::move(each);
-    };
-    return std::visit(numbered, *own);
+    std::visit([number](auto& change) { change.number = number; }, *own);
+    return std::visit([](auto& change) -> event { return std::move(change); }, *own);
   }
   const auto& [kind, time, before, after, merged] = std::get<member_change>(first);
   const bool restarted = before && after->present() && before->epoch != after->epoch;

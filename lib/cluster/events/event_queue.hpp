@@ -23,13 +23,13 @@ struct member_change {
   std::uint32_t merged = 0;  ///< How many earlier changes were merged into this one.
 };
 
-/// A notice is an event about our own member that does not change the member list.
+/// Whether the event is a notice, which is about this member and doesn't change the member list.
 constexpr bool is_notice(event_kind kind) noexcept {
   return kind == event_kind::superseded || kind == event_kind::isolated ||
          kind == event_kind::declared_failed;
 }
 
-/// An event about the state of our own member, of which only the latest matters.
+/// An event about the state of this member. Only the latest event of each type matters.
 using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 
 /// A queue that accepts every event and still stays bounded, by merging events when it is full.
@@ -43,12 +43,12 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 /// In a full queue, an event about our own state replaces the previous one of its type. Ring events
 /// hold whole rings, so they are merged when those exceed a limit in bytes.
 ///
-/// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. Those
-/// of service rings get no number, because most listeners don't see them. Not thread-safe.
+/// Events are numbered when they leave the queue, so merging leaves no gap in the numbers. The
+/// events of service rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
   static constexpr std::size_t default_events_max = 4096;
-  /// Enough for about 120 rings of the default placement.
+  /// The memory for the rings in queued events: about 120 rings of the default placement.
   static constexpr std::size_t ring_bytes_max = std::size_t{64} << 20;
 
   event_queue(std::size_t events_max, std::size_t ring_bytes)
@@ -79,7 +79,7 @@ class event_queue {
   static merge_key key_of(const entry& value);
 
   template <class Event>
-  std::optional<Event> take_last_like(const Event& newer);
+  std::optional<Event> take_last_mergeable(const Event& newer);
   void insert(position before, entry value);
   entry take(position at);
 
@@ -87,7 +87,7 @@ class event_queue {
   const std::size_t ring_bytes_max_;
   std::list<entry> entries_;
   /// The last queued entry for each key. The name in a key is a view into that entry.
-  std::map<merge_key, position> last_;
+  std::map<merge_key, position> last_entry_by_key_;
   std::size_t ring_bytes_ = 0;
   std::uint64_t last_number_ = 0;
   std::uint64_t merged_ = 0;

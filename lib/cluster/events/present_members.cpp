@@ -1,7 +1,6 @@
 #include "cluster/events/present_members.hpp"
 
 #include <algorithm>
-#include <utility>
 
 #include "base/check.hpp"
 #include "ring/claims.hpp"
@@ -13,21 +12,22 @@ bool in_ring(const swim::record* subject) noexcept {
   return subject != nullptr && subject->present() && subject->phase == member_phase::serving;
 }
 
-/// A member of which only the services and the claims are filled in. Most records have neither.
-member services_and_claims(const swim::record& of) {
+/// Decodes only the named services and the claims of a record, which is cheaper than to_member().
+member services_and_claims(const swim::record& record) {
   member result;
-  swim::from_text(of.text(swim::text_field::services), result.services);
-  swim::from_text(of.text(swim::text_field::claims), result.claims);
+  swim::from_text(record.text(swim::text_field::services), result.services);
+  swim::from_text(record.text(swim::text_field::claims), result.claims);
   return result;
 }
 
-/// The member's term in present_members::services_digest().
+/// The amount that this member adds to present_members::services_digest().
 std::uint64_t digest_of_services(const swim::record* subject) {
   if (!in_ring(subject) || subject->text(swim::text_field::services).empty()) return 0;
-  const member parts = services_and_claims(*subject);
+  const member decoded = services_and_claims(*subject);
   std::uint64_t sum = 0;
-  for (const auto& [service, address] : parts.services) {
-    const ring_node node{.name = std::string(subject->name()), .claims = parts.claims_on(service)};
+  for (const auto& [service, address] : decoded.services) {
+    const ring_node node{.name = std::string(subject->name()),
+                         .claims = decoded.claims_on(service)};
     ring_detail::hash64 term{8};
     term.add(node.name).add(service).add(node.claims.segment_bits);
     sum += term.add(ring_detail::digest_of_claims(node)).value();
@@ -35,7 +35,7 @@ std::uint64_t digest_of_services(const swim::record* subject) {
   return sum;
 }
 
-bool have_same_main_claims(const swim::record& a, const swim::record& b) {
+bool have_same_cluster_ring_claims(const swim::record& a, const swim::record& b) {
   return a.text(swim::text_field::claims) == b.text(swim::text_field::claims) ||
          services_and_claims(a).claims_on() == services_and_claims(b).claims_on();
 }
@@ -45,14 +45,14 @@ bool changes_ring(const swim::record* before, const swim::record* after) {
   if (in_ring(before) != in_ring(after)) return true;
   return in_ring(after) &&
          (before->weight != after->weight || before->zone() != after->zone() ||
-          before->epoch != after->epoch || !have_same_main_claims(*before, *after));
+          before->epoch != after->epoch || !have_same_cluster_ring_claims(*before, *after));
 }
 
 }  // namespace
 
-swim::record_ptr find_member(const record_list& in, std::string_view name) {
-  const auto position = std::ranges::lower_bound(in, name, {}, &swim::record::name);
-  return position != in.end() && (*position)->name() == name ? *position : nullptr;
+swim::record_ptr find_member(const record_list& members, std::string_view name) {
+  const auto position = std::ranges::lower_bound(members, name, {}, &swim::record::name);
+  return position != members.end() && (*position)->name() == name ? *position : nullptr;
 }
 
 swim::record_ptr present_members::apply(swim::record_ptr subject) {
@@ -63,14 +63,12 @@ swim::record_ptr present_members::apply(swim::record_ptr subject) {
   swim::record_ptr before = known ? *position : nullptr;
   if (changes_ring(before.get(), subject.get())) ++ring_changes_;
   services_digest_ += digest_of_services(subject.get()) - digest_of_services(before.get());
-  if (subject->present()) {
-    if (known) {
-      *position = std::move(subject);
-    } else {
-      members.insert(position, std::move(subject));
-    }
+  if (known && subject->present()) {
+    *position = std::move(subject);
   } else if (known) {
     members.erase(position);
+  } else if (subject->present()) {
+    members.insert(position, std::move(subject));
   }
   return before;
 }
@@ -83,10 +81,6 @@ present_members::list present_members::publish() {
   return published_;
 }
 
-std::size_t present_members::take_ring_changes() noexcept {
-  return std::exchange(ring_changes_, 0);
-}
-
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
                                   placement_options& placement) {
   std::vector<ring_node> nodes;
@@ -96,9 +90,9 @@ std::vector<ring_node> ring_nodes(const record_list& members, std::string_view s
     if (!in_ring(each.get())) continue;
     ring_claims claims;
     if (!service.empty() || !each->text(swim::text_field::claims).empty()) {
-      const member parts = services_and_claims(*each);
-      if (!service.empty() && !parts.services.contains(service)) continue;
-      claims = parts.claims_on(service);
+      const member decoded = services_and_claims(*each);
+      if (!service.empty() && !decoded.services.contains(service)) continue;
+      claims = decoded.claims_on(service);
     }
     const unsigned bits = std::exchange(claims.segment_bits, 0);
     if (bits != 0 && (fewest_bits == 0 || bits < fewest_bits)) fewest_bits = bits;
@@ -106,6 +100,8 @@ std::vector<ring_node> ring_nodes(const record_list& members, std::string_view s
                      each->epoch, std::move(claims)});
   }
   if (!service.empty() && fewest_bits != 0) placement = placement_options::slots(fewest_bits);
+  // Drops invalid claims: first only the claimed segments, and then everything if that wasn't
+  // enough.
   for (ring_node& node : nodes) {
     if (ring_detail::check_claims(placement, node)) node.claims.segments.clear();
     if (ring_detail::check_claims(placement, node)) node.claims = {};

@@ -5,6 +5,7 @@
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "swim/values/record.hpp"
@@ -30,11 +31,11 @@ class present_members {
   /// Returns how many changes since the last call affect the ring, and resets that count. A change
   /// affects the ring if it adds or removes a serving member, or changes its weight, zone, epoch
   /// or claims on the cluster ring.
-  std::size_t take_ring_changes() noexcept;
+  std::size_t take_ring_changes() noexcept { return std::exchange(ring_changes_, 0); }
 
-  /// A hash of what decides the service rings but not the cluster ring: which serving members offer
-  /// which services, and their claims on those. It is 0 if there are no services. Members whose
-  /// cluster rings and digests are equal have equal service rings, without building any of them.
+  /// A hash of the inputs that only the service rings depend on: which serving members offer which
+  /// services, and their claims on those rings. It is 0 if there are no services. If two members
+  /// have equal cluster rings and equal digests, their service rings are equal too.
   std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
@@ -45,11 +46,12 @@ class present_members {
 };
 
 /// The member of that name, or null.
-swim::record_ptr find_member(const record_list& in, std::string_view name);
+swim::record_ptr find_member(const record_list& members, std::string_view name);
 
-/// The nodes of a service's ring, or of the cluster ring if `service` is empty. `placement` is
-/// the cluster's, and is replaced if the service asks for its own number of segments. Claims that
-/// don't suit the placement are left out, since a cluster can't refuse its members' records.
+/// The ring nodes for a service's ring, or for the cluster ring if `service` is empty. Pass the
+/// cluster's placement in `placement`; it is replaced if the service asks for its own number of
+/// segments. Claims that are invalid for the placement are left out, because a peer's record can't
+/// be rejected here.
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
                                   placement_options& placement);
 

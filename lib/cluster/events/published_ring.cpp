@@ -8,27 +8,18 @@
 namespace lifering::cluster_detail {
 namespace {
 
-/// Keeps states whose ring has been destroyed for as long as a view refers to them.
-class orphaned_states {
- public:
-  /// It is never destroyed, since a cluster object may be destroyed after all static objects.
-  static orphaned_states& of_process() {
-    static auto* const all = new orphaned_states;
-    return *all;
-  }
-
-  void add(std::shared_ptr<const void> state) {
-    const base::unique_lock lock(mutex_);
-    std::erase_if(states_, [](const auto& each) {
-      return !ring_detail::hazard_pointers::any_points_to(each.get());
-    });
-    states_.push_back(std::move(state));
-  }
-
- private:
-  base::mutex mutex_;
-  std::vector<std::shared_ptr<const void>> states_ LIFERING_GUARDED_BY(mutex_);
-};
+/// Keeps the state of a destroyed ring alive while a view still refers to it. Each call frees the
+/// earlier states that no view refers to any more.
+void keep_while_viewed(std::shared_ptr<const void> state) {
+  // These are never destroyed, since a cluster object may be destroyed after all static objects.
+  static auto& mutex = *new base::mutex;
+  static auto& states = *new std::vector<std::shared_ptr<const void>>;
+  const base::unique_lock lock(mutex);
+  std::erase_if(states, [](const auto& kept) {
+    return !ring_detail::hazard_pointers::any_points_to(kept.get());
+  });
+  states.push_back(std::move(state));
+}
 
 }  // namespace
 
@@ -48,10 +39,11 @@ const member* published_ring::state::member_of(const ring_node& node) const {
     return known;
   const swim::record_ptr record = find_member(*members, node.name);
   if (!record) return nullptr;
-  auto made = std::make_unique<const member>(swim::to_member(*record));
+  auto created = std::make_unique<const member>(swim::to_member(*record));
   // The release pairs with the acquire above. If another reader was faster, we use its copy.
-  const bool is_first = slot.compare_exchange_strong(known, made.get(), std::memory_order_acq_rel);
-  return is_first ? made.release() : known;
+  const bool is_first =
+      slot.compare_exchange_strong(known, created.get(), std::memory_order_acq_rel);
+  return is_first ? created.release() : known;
 }
 
 published_ring::published_ring(std::string_view service, const placement_options& placement)
@@ -61,7 +53,7 @@ published_ring::published_ring(std::string_view service, const placement_options
                                                std::make_shared<const record_list>())) {}
 
 published_ring::~published_ring() {
-  published_.for_each_pinned([](const auto& pinned) { orphaned_states::of_process().add(pinned); });
+  published_.for_each_pinned([](const auto& pinned) { keep_while_viewed(pinned); });
 }
 
 member_view published_ring::owner(std::string_view key) const {

@@ -24,7 +24,8 @@ class published_ring {
   /// unless the members of a service ring ask for a number of segments.
   published_ring(std::string_view service, const placement_options& placement);
 
-  /// Views may outlive this object. What they refer to is then freed by a later destructor.
+  /// Views may outlive this object. The state that they refer to is then freed later, by the
+  /// destructor of another published_ring.
   ~published_ring();
 
   const std::string& service() const noexcept { return service_; }
@@ -40,8 +41,8 @@ class published_ring {
   /// Throws as hash_ring::assign() does, and then changes nothing.
   std::optional<ring_event> rebuild(const present_members::list& members);
 
-  /// Publishes members whose changes don't affect the ring. A node of the ring that is not among
-  /// them, as after a rebuild that has failed, is left out by owner() and owners().
+  /// Replaces the member list without rebuilding the ring. If a ring node has no member in the new
+  /// list, as after a failed rebuild, owner() and owners() leave it out.
   void set_members(const present_members::list& members);
 
  private:
@@ -52,8 +53,9 @@ class published_ring {
 
     const std::shared_ptr<const ring_detail::snapshot> ring;
     const present_members::list members;
-    /// The public form of each node's record, by node number. The first reader that needs one makes
-    /// it, because it is several times larger than the record, and most are never asked for.
+    /// Each ring node's record, decoded as a lifering::member, by the node's number. The first
+    /// reader that needs an entry creates it, because a decoded member is several times larger than
+    /// its record, and most are never needed.
     mutable std::vector<std::atomic<const member*>> decoded;
   };
 

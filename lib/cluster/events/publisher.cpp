@@ -14,11 +14,14 @@
 namespace lifering::cluster_detail {
 namespace {
 
+/// A build that is estimated to take longer than this runs on the thread of ring_builder.
+constexpr std::chrono::milliseconds inline_build_max{1};
+
 void append(auto& to, auto& from) {
   std::move(from.begin(), from.end(), std::back_inserter(to));
 }
 
-void gather(batch& earlier, batch later) {
+void merge_batches(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
   earlier.services_digest = later.services_digest;
   earlier.ring_changes += later.ring_changes;
@@ -54,16 +57,11 @@ member_list publisher::members() const {
   return result;
 }
 
-ring_snapshot publisher::snapshot(std::string_view service) const {
-  const published_ring* const found = kept(service);
-  return found != nullptr ? found->view().keep() : named_.build(service, records())->view().keep();
-}
-
-std::vector<member> publisher::owners(std::string_view key, std::size_t n,
-                                      std::string_view service) const {
-  const published_ring* const found = kept(service);
-  return found != nullptr ? found->owners(key, n)
-                          : named_.build(service, records())->owners(key, n);
+std::shared_ptr<const published_ring> publisher::ring_of(std::string_view service) const {
+  const published_ring* const kept = service.empty() ? &ring_ : service_rings_.find(service);
+  if (kept == nullptr) return service_rings_.build(service, records());
+  return {std::shared_ptr<void>(),
+          kept};  // Owns nothing: a kept ring lives as long as this object.
 }
 
 publisher::counts publisher::count() const {
@@ -73,21 +71,21 @@ publisher::counts publisher::count() const {
 
 // --- The writer ---
 
-void publisher::bind(environment given) {
+void publisher::bind(environment dependencies) {
   LIFERING_CHECK(!environment_);
-  environment_.emplace(std::move(given));
+  environment_.emplace(std::move(dependencies));
 }
 
 void publisher::expect_join() {
   // If a batch is already waiting, it must not be delayed further.
-  if (!handed_over_ && !pending_) start_gathering({});
+  if (!is_build_posted_ && !pending_) start_gathering({});
 }
 
 /// Starts a period in which changes are collected instead of published. It lasts at least
-/// `ring_gather`. If changes keep coming, it lasts ten times as long as the last build took, so
-/// that building uses about a tenth of the time, but never longer than ten times `ring_gather`.
-/// Without this, hundreds of members that start on one machine would use all its processors for
-/// building rings.
+/// `ring_gather`. If changes keep coming, the period lasts ten times as long as the last build
+/// took, so that building uses about a tenth of the time, but never longer than ten times
+/// `ring_gather`. Without this, hundreds of members that start on one machine would use all its
+/// processors for building rings.
 void publisher::start_gathering(base::duration last_build) {
   const auto now = environment_->now();
   earliest_due_ = now + gather_;
@@ -102,50 +100,48 @@ base::time_point publisher::due() const {
 
 void publisher::submit(batch next) {
   // A change of the services causes a build only if somebody uses a service ring.
-  if (std::exchange(submitted_services_, next.services_digest) != next.services_digest &&
-      named_.in_use())
+  if (std::exchange(submitted_services_digest_, next.services_digest) != next.services_digest &&
+      service_rings_.in_use())
     ++next.ring_changes;
   const auto now = environment_->now();
   if (next.ring_changes > 0) last_ring_change_ = now;
   const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
   {
     const base::unique_lock lock(mutex_);
-    if (too_soon || handed_over_ || pending_) ++counts_.gathered;
-    gather(pending_ ? *pending_ : pending_.emplace(), std::move(next));
+    if (too_soon || is_build_posted_ || pending_) ++counts_.gathered;
+    merge_batches(pending_ ? *pending_ : pending_.emplace(), std::move(next));
   }
   advance();
 }
 
 swim::record_ptr publisher::record_in_rings(std::string_view name) const {
   const base::unique_lock lock(mutex_);
-  for (const record_list* members :
-       {records_.get(), building_.get(), pending_ ? pending_->members.get() : nullptr}) {
-    if (members == nullptr) continue;
-    if (swim::record_ptr found = find_member(*members, name)) return found;
+  for (const auto& members : {records_, building_, pending_ ? pending_->members : nullptr}) {
+    if (auto found = members ? find_member(*members, name) : nullptr) return found;
   }
   return nullptr;
 }
 
 void publisher::advance() {
-  if (is_closed_ || handed_over_ || !pending_) return;
+  if (is_closed_ || is_build_posted_ || !pending_) return;
   if (pending_->ring_changes > 0) {
     if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
     const ring_snapshot current = ring_.view().keep();
     const ring_detail::placement_rule& rule = ring_detail::rule_of(current.placement());
     const std::chrono::nanoseconds estimate(rule.build_nanoseconds(
         current.placement(), current.points(), pending_->members->size(), pending_->ring_changes));
-    // The estimate covers only the cluster ring.
-    const bool is_long = estimate > environment_->inline_build_max || named_.in_use();
+    // The estimate covers only the cluster ring, so any build with service rings counts as long.
+    const bool is_long = estimate > inline_build_max || service_rings_.in_use();
     if (is_long && hand_to_builder()) return;
   }
   publish_now(*std::exchange(pending_, std::nullopt));
 }
 
 void publisher::publish_now(batch next) {
-  LIFERING_CHECK(!handed_over_ || is_closed_);
+  LIFERING_CHECK(!is_build_posted_ || is_closed_);
   build_began_ = environment_->now();
   publish(next);
-  conclude(next);
+  finish_publication(next);
 }
 
 /// Asks the builder's thread to publish the pending batch. That thread takes the batch only when it
@@ -157,7 +153,7 @@ bool publisher::hand_to_builder() try {
                if (auto self = weak.lock()) build_pending(std::move(self));
              });
   build_began_ = environment_->now();
-  handed_over_ = true;
+  is_build_posted_ = true;
   return true;
 } catch (const std::system_error& error) {
   environment_->log(
@@ -182,8 +178,8 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
   me.publish(work);
   lock.lock();
   asio::post(me.environment_->strand, [self = std::move(self), work = std::move(work)] {
-    self->handed_over_ = false;
-    self->conclude(work);
+    self->is_build_posted_ = false;
+    self->finish_publication(work);
     self->advance();
     self->environment_->on_built();
   });
@@ -191,7 +187,8 @@ void publisher::build_pending(std::shared_ptr<publisher> self) {
   me.build_ended_.notify_all();
 }
 
-/// Runs on the strand or on the builder's thread, never on both at once.
+/// Makes a batch visible to readers, and queues its events. Runs on the strand or on the builder's
+/// thread, never on both at once.
 void publisher::publish(batch& next) {
   std::vector<ring_event> rings = publish_rings(next);
   std::optional<member_list> old;  // Freed outside of the lock.
@@ -222,22 +219,24 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
     if (auto changed = ring_.rebuild(next.members)) events.push_back(std::move(*changed));
   });
   attempt([&] {
-    // A batch without ring changes is always published on the strand.
-    if (next.ring_changes > 0 || next.services_digest != concluded_services_)
-      named_.rebuild(next.members, events);
+    // Reading `published_services_digest_` is safe: a batch without ring changes is always
+    // published on the strand.
+    if (next.ring_changes > 0 || next.services_digest != published_services_digest_)
+      service_rings_.rebuild(next.members, events);
   });
   // The rings that were not rebuilt, or could not be, get the new addresses and states too.
   attempt([&] {
     ring_.set_members(next.members);
-    named_.set_members(next.members);
+    service_rings_.set_members(next.members);
   });
   return events;
 }
 
-void publisher::conclude(const batch& done) {
+/// The last step of a publication, which always runs on the strand.
+void publisher::finish_publication(const batch& done) {
   if (done.error)
     environment_->log(log_level::error, "The ring stays as it was: " + done.error.message());
-  if (std::exchange(concluded_services_, done.services_digest) != done.services_digest ||
+  if (std::exchange(published_services_digest_, done.services_digest) != done.services_digest ||
       done.ring_changes > 0)
     environment_->on_ring(ring_.view(), done.services_digest);
   if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);

@@ -6,7 +6,6 @@
 #include <asio/any_io_executor.hpp>
 #include <asio/strand.hpp>
 #include <atomic>
-#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <functional>
@@ -20,8 +19,8 @@
 #include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
-#include "cluster/events/named_rings.hpp"
 #include "cluster/events/present_members.hpp"
+#include "cluster/events/service_rings.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -34,7 +33,8 @@ struct batch {
   std::uint64_t services_digest = 0;  ///< present_members::services_digest() after the changes.
   /// Called on the strand once the batch is published. They must not call submit().
   std::vector<std::function<void()>> when_published;
-  bool urgent = false;      ///< Concerns our own member, so `ring_gather` doesn't delay it.
+  /// The batch concerns this member itself, so it is published without waiting for other changes.
+  bool urgent = false;
   std::error_code error{};  ///< Set by the publisher if the ring could not be built.
 
   bool can_wait() const noexcept { return !urgent && when_published.empty(); }
@@ -48,21 +48,23 @@ struct batch {
 /// are gathered: they are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
-  explicit publisher(const options& given) : ring_({}, given.placement), named_(given.placement) {}
+  explicit publisher(const options& config)
+      : ring_({}, config.placement), service_rings_(config.placement) {}
 
-  // For readers; the functions of lifering::cluster with the same names document these.
+  // Functions for any thread. Most are documented at their namesakes in lifering::cluster.
 
   ring_view ring() const noexcept { return ring_.view(); }
   ring_view ring(std::string_view service) const {
-    return service.empty() ? ring_.view() : named_.view(service);
+    return service.empty() ? ring_.view() : service_rings_.view(service);
   }
-  ring_snapshot snapshot(std::string_view service) const;  ///< See routing::snapshot().
+  ring_snapshot snapshot(std::string_view service) const { return ring_of(service)->view().keep(); }
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
   present_members::list records() const;
   member_list members() const;
-  member_view owner(std::string_view key) const { return ring_.owner(key); }
-  std::vector<member> owners(std::string_view key, std::size_t n,
-                             std::string_view service = {}) const;
+  const published_ring& cluster_ring() const noexcept { return ring_; }
+  /// The ring of a service, or the cluster ring for the empty name. Unlike ring(), this doesn't
+  /// make a service ring a kept one, so it may have to build the ring.
+  std::shared_ptr<const published_ring> ring_of(std::string_view service) const;
 
   struct counts {
     std::uint64_t publications = 0;
@@ -71,7 +73,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   };
   counts count() const;
 
-  // For the writer.
+  // Functions for the writer, which runs on the protocol's strand.
 
   void set_ring_gather(base::duration time) { gather_ = time; }  ///< For tests, before bind().
 
@@ -83,26 +85,25 @@ class publisher : public std::enable_shared_from_this<publisher> {
     std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
     /// Called on the strand when the cluster ring or the digest of the services has changed.
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
-    /// A build that is estimated to take longer than this runs on the thread of ring_builder.
-    std::chrono::microseconds inline_build_max{1000};
-    /// Called on the strand after a publication by that thread. All others happen within a call.
+    /// Called on the strand after the thread of ring_builder has published a batch. All other
+    /// publications happen within a call of this class.
     std::function<void()> on_built = [] {};
   };
 
   /// Must be called once, before the first batch.
-  void bind(environment given);
+  void bind(environment dependencies);
 
-  /// Publishes the batch now, or gathers it for later.
+  /// Publishes the batch now, or merges it into the pending batch, which is published later.
   void submit(batch next);
 
   /// Publishes the batch on this thread, however long the build takes.
   void publish_now(batch next);
 
-  /// See swim::config::record_in_rings. For a member that the published rings lack, this is the
-  /// first record that they will have, since those rings can't route to it by any earlier one.
+  /// The member's record in the published rings, or null; see swim::config::record_in_rings. For a
+  /// member that is not in them yet, returns its record in the next batch that has one.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
-  /// Publishes the gathered batch if it is due.
+  /// Publishes the pending batch if its time has come.
   void advance();
 
   /// Call this before a join. It starts to gather batches, so that all the members that the join
@@ -114,20 +115,17 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void close();
 
  private:
-  const published_ring* kept(std::string_view service) const noexcept {
-    return service.empty() ? &ring_ : named_.find(service);
-  }
   void start_gathering(base::duration last_build);
   base::time_point due() const;
   bool hand_to_builder();
   static void build_pending(std::shared_ptr<publisher> self);
   void publish(batch& next);
   std::vector<ring_event> publish_rings(batch& next);
-  void conclude(const batch& done);
+  void finish_publication(const batch& done);
 
   base::duration gather_ = extension::ring_gather();
   published_ring ring_;
-  mutable named_rings named_;
+  mutable service_rings service_rings_;
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
@@ -135,10 +133,10 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::condition_variable build_ended_;
   present_members::list records_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
-  mutable std::optional<member_list> members_
-      LIFERING_GUARDED_BY(mutex_);  ///< `records_` in public form, made on demand.
-  /// The gathered batch. The mutex guards it only while `handed_over_` is set, since at other
-  /// times the builder does not read it.
+  /// `records_` decoded as a member_list. It is created by the first call of members().
+  mutable std::optional<member_list> members_ LIFERING_GUARDED_BY(mutex_);
+  /// The merged batches that wait for publication. The mutex guards this field only while
+  /// `is_build_posted_` is set, since the builder's thread doesn't read it at other times.
   std::optional<batch> pending_;
   /// The members of the batch that the builder's thread is publishing, and otherwise null.
   present_members::list building_ LIFERING_GUARDED_BY(mutex_);
@@ -146,12 +144,13 @@ class publisher : public std::enable_shared_from_this<publisher> {
   counts counts_ LIFERING_GUARDED_BY(mutex_);
 
   // Used on the strand only.
-  bool handed_over_ = false;              ///< From hand_to_builder() until that build is concluded.
-  std::uint64_t submitted_services_ = 0;  ///< The services digest of the last submitted batch.
-  std::uint64_t concluded_services_ = 0;  ///< Likewise for the last batch that was published.
+  /// True from hand_to_builder() until finish_publication() is called for that build.
+  bool is_build_posted_ = false;
+  std::uint64_t submitted_services_digest_ = 0;  ///< From the last batch that was submitted.
+  std::uint64_t published_services_digest_ = 0;  ///< From the last batch that was published.
   base::time_point build_began_{};
   base::time_point last_ring_change_{};
-  base::time_point earliest_due_{};  ///< due() lies between this time and the next.
+  base::time_point earliest_due_{};  ///< due() is between `earliest_due_` and `latest_due_`.
   base::time_point latest_due_{};
 };
 

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::string_view last_line = "end";
 
-/// No more than this is read. The longest file that we write is shorter.
+/// At most this many bytes of the file are read. The longest file that we write is shorter.
 constexpr std::size_t bytes_max = 8192;
 
 }  // namespace
@@ -29,10 +29,10 @@ std::vector<endpoint> peers_file::read() const {
   const auto error = base::read_file(path_, text, bytes_max);
   std::istringstream lines(text);
   std::string line;
-  const bool is_ours = std::getline(lines, line) && line == first_line_;
+  const bool is_for_this_cluster = std::getline(lines, line) && line == first_line_;
   std::vector<endpoint> found;
   // A last line without a newline was cut off, possibly within the port number, so it is ignored.
-  while (is_ours && std::getline(lines, line).good() && line != last_line) {
+  while (is_for_this_cluster && std::getline(lines, line).good() && line != last_line) {
     const auto address = endpoint::parse(line);
     const bool is_usable = address && address->port != 0 && !address->is_unspecified();
     if (is_usable && found.size() < peers_max) found.push_back(*address);
@@ -40,7 +40,7 @@ std::vector<endpoint> peers_file::read() const {
   std::string what = std::to_string(found.size()) + " addresses of peers, tried beside the seeds";
   if (error) {
     what = "no peers yet: " + error.message();
-  } else if (!is_ours) {
+  } else if (!is_for_this_cluster) {
     what = "no peers of this cluster, and is written anew";
   } else if (line != last_line) {
     what += "; its end is missing";
@@ -75,8 +75,7 @@ void peers_file::save(std::vector<endpoint> peers) {
 std::vector<endpoint> peers_file::choose(const record_list& present, std::string_view self,
                                          std::span<const swim::view_row> gone) {
   std::vector<endpoint> chosen;
-  const auto own = std::find_if(present.begin(), present.end(),
-                                [self](const auto& each) { return each->name() >= self; });
+  const auto own = std::ranges::lower_bound(present, self, {}, &swim::record::name);
   const auto first = static_cast<std::size_t>(own - present.begin());
   for (std::size_t i = 0; i < present.size() && chosen.size() < peers_max; ++i) {
     const auto& each = present[(first + i) % present.size()];

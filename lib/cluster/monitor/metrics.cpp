@@ -1,6 +1,5 @@
 // Collects the metrics of all layers, and formats them for Prometheus.
 #include <algorithm>
-#include <array>
 #include <charconv>
 #include <lifering/cluster/metrics.hpp>
 #include <utility>
@@ -16,30 +15,15 @@ namespace cluster_detail {
 namespace {
 
 /// Collects metrics in output order. Prometheus needs metrics of one name to be adjacent.
-class metric_table {
- public:
+struct metric_table {
   void count(std::string_view name, std::string_view help, std::uint64_t value) {
     add(name, {}, help, true, value);
   }
   void gauge(std::string_view name, std::string_view help, std::uint64_t value) {
     add(name, {}, help, false, value);
   }
-  void gauge(std::string_view name, std::string_view reason, std::string_view help,
-             std::uint64_t value) {
-    add(name, reason, help, false, value);
-  }
-  void count(const base::counter& from) {
-    add(from.name, from.reason, from.help, true, from.value);
-  }
-  /// A gauge that is always 1, and whose labels carry the information.
-  void info(std::string_view name, std::string_view help, decltype(metric::labels) labels) {
-    rows_.push_back({std::string(name), std::string(help), std::move(labels), false, 1});
-  }
-
-  std::vector<metric> result() { return std::move(rows_); }
-
- private:
-  /// The layers count times in whole microseconds, and a metric has them in seconds.
+  /// Adds a metric, with the label `reason` unless that is empty. The library counts times in
+  /// microseconds, and they are converted to seconds here.
   void add(std::string_view name, std::string_view reason, std::string_view help, bool counter,
            std::uint64_t value) {
     constexpr std::string_view time_suffix = "_microseconds";
@@ -49,115 +33,121 @@ class metric_table {
       row.name.replace(name.size() - time_suffix.size(), time_suffix.size(), "_seconds");
       row.value /= 1e6;
     }
-    rows_.push_back(std::move(row));
+    rows.push_back(std::move(row));
   }
 
-  std::vector<metric> rows_;
+  std::vector<metric> rows;
 };
 
-void add_gauges(const measurements& n, metric_table& to) {
-  to.gauge("members_alive", "Members that answer, ourselves included.", n.alive);
-  to.gauge("members_suspect", "Members that are suspected.", n.suspect);
-  to.gauge("members_failed", "Tombstones of failed members.", n.failed);
-  to.gauge("members_unreplaced",
-           "Failed members that had keys, and that no new member has replaced.", n.unreplaced);
-  to.gauge("members_left", "Tombstones of members that left.", n.left);
-  to.gauge("view_digest", "Digest of the present members; equal views have equal digests.",
-           n.view_digest);
-  to.gauge("local_health", "Lifeguard's local health score; 0 is healthy.", n.local_health);
-  for (const auto each :
-       {connectivity::alone, connectivity::joined, connectivity::refused, connectivity::isolated})
-    to.gauge("connectivity", to_string(each), "1 for our current connectivity.",
-             n.connectivity == each);
-  to.gauge("streams_open", "Streams open now.", n.transport_gauges.streams_open);
-  to.gauge("stream_bytes_queued", "Bytes of streams that the system has not taken yet.",
-           n.transport_gauges.stream_bytes_queued);
-  to.gauge("datagram_bytes_queued", "Bytes of datagrams that the system has not taken yet.",
-           n.transport_gauges.datagram_bytes_queued);
-  to.gauge("lookups_waiting", "Names of seeds that are being looked up.",
-           n.transport_gauges.lookups_waiting);
-  to.gauge("events_queued", "Events that wait for the application.", n.events.queued);
-  to.gauge("message_bytes_queued", "Bytes of messages that wait for the application.",
-           n.events.message_bytes);
-  to.gauge("unhealthy", "1 while the application is unhealthy.", n.unhealthy);
+void add_gauges(const measurements& now, metric_table& out) {
+  out.gauge("members_alive", "Members that answer, ourselves included.", now.alive);
+  out.gauge("members_suspect", "Members that are suspected.", now.suspect);
+  out.gauge("members_failed", "Tombstones of failed members.", now.failed);
+  out.gauge("members_unreplaced",
+            "Failed members that had keys, and that no new member has replaced.", now.unreplaced);
+  out.gauge("members_left", "Tombstones of members that left.", now.left);
+  out.gauge("view_digest", "Digest of the present members; equal views have equal digests.",
+            now.view_digest);
+  out.gauge("local_health", "Lifeguard's local health score; 0 is healthy.", now.local_health);
+  for (const auto state :
+       {connectivity::alone, connectivity::joined, connectivity::refused, connectivity::isolated}) {
+    out.add("connectivity", to_string(state), "1 for our current connectivity.", false,
+            now.connectivity == state);
+  }
+  out.gauge("streams_open", "Streams open now.", now.transport_gauges.streams_open);
+  out.gauge("stream_bytes_queued", "Bytes of streams that the system has not taken yet.",
+            now.transport_gauges.stream_bytes_queued);
+  out.gauge("datagram_bytes_queued", "Bytes of datagrams that the system has not taken yet.",
+            now.transport_gauges.datagram_bytes_queued);
+  out.gauge("lookups_waiting", "Names of seeds that are being looked up.",
+            now.transport_gauges.lookups_waiting);
+  out.gauge("events_queued", "Events that wait for the application.", now.events.queued);
+  out.gauge("message_bytes_queued", "Bytes of messages that wait for the application.",
+            now.events.message_bytes);
+  out.gauge("unhealthy", "1 while the application is unhealthy.", now.unhealthy);
 }
 
-void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_table& to) {
-  to.gauge("ring_nodes", "Nodes in the ring.", ring.size());
-  to.gauge("ring_points", "Points or segments of the ring.", ring.points());
-  to.gauge("ring_bytes", "Memory of the ring that is published now.", ring.bytes());
-  to.gauge("ring_version", "Rings published so far.", ring.version());
-  to.gauge("ring_fingerprint", "Equal on two members exactly when they place all keys alike.",
-           ring.fingerprint());
-  to.gauge("peers_agreeing", "Peers that have our ring.", agreement.agreeing);
-  to.gauge("peers_differing", "Peers that have another ring.", agreement.differing);
-  to.gauge("peers_unheard", "Peers not heard since our ring changed.", agreement.unheard);
+void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_table& out) {
+  out.gauge("ring_nodes", "Nodes in the ring.", ring.size());
+  out.gauge("ring_points", "Points or segments of the ring.", ring.points());
+  out.gauge("ring_bytes", "Memory of the ring that is published now.", ring.bytes());
+  out.gauge("ring_version", "Rings published so far.", ring.version());
+  out.gauge("ring_fingerprint", "Equal on two members exactly when they place all keys alike.",
+            ring.fingerprint());
+  out.gauge("peers_agreeing", "Peers that have our ring.", agreement.agreeing);
+  out.gauge("peers_differing", "Peers that have another ring.", agreement.differing);
+  out.gauge("peers_unheard", "Peers not heard since our ring changed.", agreement.unheard);
 }
 
-void add_protocol_gauges(const swim::gauges& n, metric_table& to) {
-  const auto queued = [&](std::string_view about, std::uint64_t value) {
-    to.gauge("queued_updates", about, "Updates in the gossip queue, by kind.", value);
+void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
+  const auto queued = [&](std::string_view kind, std::uint64_t value) {
+    out.add("queued_updates", kind, "Updates in the gossip queue, by kind.", false, value);
   };
-  queued("leave", n.queued_leaves);
-  queued("failure", n.queued_failures);
-  queued("suspicion", n.queued_suspicions);
-  queued("refutation", n.queued_refutations);
-  queued("join", n.queued_joins);
-  queued("metadata", n.queued_metadata);
-  to.gauge("queued_broadcasts", "Broadcasts in the gossip queue.", n.queued_broadcasts);
-  to.gauge("suspicions", "Running suspicion timers.", n.suspicions);
-  to.gauge("exchanges_awaited",
-           "Seeds and peers that have accepted our connection but not yet sent their view.",
-           n.exchanges_awaited);
-  to.gauge("round_trip_microseconds", "Smoothed round trip of pings, over all peers.",
-           n.round_trip);
-  to.gauge("round_trip_deviation_microseconds", "Smoothed deviation of round trips.",
-           n.round_trip_deviation);
-  to.gauge("probe_timeout_microseconds", "Current timeout of a direct ping.", n.probe_timeout);
+  queued("leave", now.queued_leaves);
+  queued("failure", now.queued_failures);
+  queued("suspicion", now.queued_suspicions);
+  queued("refutation", now.queued_refutations);
+  queued("join", now.queued_joins);
+  queued("metadata", now.queued_metadata);
+  out.gauge("queued_broadcasts", "Broadcasts in the gossip queue.", now.queued_broadcasts);
+  out.gauge("suspicions", "Running suspicion timers.", now.suspicions);
+  out.gauge("exchanges_awaited",
+            "Seeds and peers that have accepted our connection but not yet sent their view.",
+            now.exchanges_awaited);
+  out.gauge("round_trip_microseconds", "Smoothed round trip of pings, over all peers.",
+            now.round_trip);
+  out.gauge("round_trip_deviation_microseconds", "Smoothed deviation of round trips.",
+            now.round_trip_deviation);
+  out.gauge("probe_timeout_microseconds", "Current timeout of a direct ping.", now.probe_timeout);
 }
 
 /// Adds the counters of the network layer and of the protocol.
-void add_counters(const measurements& n, metric_table& to) {
+void add_counters(const measurements& now, metric_table& out) {
   // The rows of the metric `dropped` come from both layers and must be adjacent, so they come last.
   for (const bool with_reason : {false, true}) {
     const auto add = [&](const base::counter& each) {
-      if ((*each.reason != '\0') == with_reason) to.count(each);
+      if ((*each.reason != '\0') == with_reason)
+        out.add(each.name, each.reason, each.help, true, each.value);
     };
-    std::ranges::for_each(base::counters_in(n.transport), add);
-    std::ranges::for_each(base::counters_in(n.protocol), add);
+    std::ranges::for_each(base::counters_in(now.transport), add);
+    std::ranges::for_each(base::counters_in(now.protocol), add);
   }
 }
 
-void add_facade(const measurements& n, metric_table& to) {
-  to.count("events_delivered", "Events given to the application.", n.events.delivered);
-  to.count("events_merged", "Events merged because listeners were slow.", n.events.merged);
-  to.count("messages_delivered", "Messages given to the application.", n.events.messages_delivered);
-  to.count("messages_dropped", "Messages dropped: full queue or no listener.",
-           n.events.messages_dropped);
-  to.count("messages_refused", "Reliable messages refused: full queue or no listener.",
-           n.events.messages_refused);
-  to.count("callbacks_thrown", "Exceptions thrown by callbacks.", n.events.thrown);
-  to.count("log_lines_dropped", "Log lines dropped because the log was too slow.",
-           n.log_lines_dropped);
-  to.count("evictions", "Times that peers had declared us failed.", n.times_declared_failed);
-  to.count("publications", "Views published.", n.publications.publications);
-  to.count("long_builds", "Rings built on the builder thread.", n.publications.long_builds);
-  to.count("batches_gathered", "Changes whose publication had to wait.", n.publications.gathered);
+void add_application_counters(const measurements& now, metric_table& out) {
+  out.count("events_delivered", "Events given to the application.", now.events.delivered);
+  out.count("events_merged", "Events merged because listeners were slow.", now.events.merged);
+  out.count("messages_delivered", "Messages given to the application.",
+            now.events.messages_delivered);
+  out.count("messages_dropped", "Messages dropped: full queue or no listener.",
+            now.events.messages_dropped);
+  out.count("messages_refused", "Reliable messages refused: full queue or no listener.",
+            now.events.messages_refused);
+  out.count("callbacks_thrown", "Exceptions thrown by callbacks.", now.events.thrown);
+  out.count("log_lines_dropped", "Log lines dropped because the log was too slow.",
+            now.log_lines_dropped);
+  out.count("evictions", "Times that peers had declared us failed.", now.times_declared_failed);
+  out.count("publications", "Views published.", now.publications.publications);
+  out.count("long_builds", "Rings built on the builder thread.", now.publications.long_builds);
+  out.count("batches_gathered", "Changes whose publication had to wait.",
+            now.publications.gathered);
 }
 
 }  // namespace
 
 std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
                                const ring_agreement& agreement) {
-  metric_table rows;
-  add_gauges(from, rows);
-  add_ring(ring, agreement, rows);
-  add_protocol_gauges(from.protocol_gauges, rows);
-  add_counters(from, rows);
-  add_facade(from, rows);
-  rows.info("build_info", "The versions of lifering and of its gossip protocol on this member.",
-            {{"version", library_version()}, {"protocol", std::to_string(wire::protocol_version)}});
-  return rows.result();
+  metric_table table;
+  add_gauges(from, table);
+  add_ring(ring, agreement, table);
+  add_protocol_gauges(from.protocol_gauges, table);
+  add_counters(from, table);
+  add_application_counters(from, table);
+  const char* help = "The versions of lifering and of its gossip protocol on this member.";
+  table.gauge("build_info", help, 1);
+  table.rows.back().labels = {{"version", library_version()},
+                              {"protocol", std::to_string(wire::protocol_version)}};
+  return std::move(table.rows);
 }
 
 }  // namespace cluster_detail
@@ -168,19 +158,10 @@ namespace {
 std::string escaped(std::string_view text, bool in_quotes) {
   std::string result;
   for (const char c : text) {
-    if (c == '\\' || (c == '"' && in_quotes)) result += '\\';
-    if (c == '\n') {
-      result += "\\n";
-    } else {
-      result += c;
-    }
+    if (c == '\\' || c == '\n' || (c == '"' && in_quotes)) result += '\\';
+    result += c == '\n' ? 'n' : c;
   }
   return result;
-}
-
-std::string heading(const std::string& name, std::string_view help, bool counter) {
-  return "# HELP " + name + ' ' + escaped(help, false) + "\n# TYPE " + name +
-         (counter ? " counter\n" : " gauge\n");
 }
 
 /// Prometheus refuses a whole page for one label that is not UTF-8. A label may be a client's key,
@@ -195,12 +176,11 @@ std::string labels_and_value(const metric& row, std::string_view common_labels =
   std::string labels(common_labels);
   for (const auto& [name, value] : row.labels)
     labels += (labels.empty() ? "" : ",") + name + "=\"" + escaped(ascii_only(value), true) + '"';
-  // Without an exponent, so that a count of a million still reads as an integer.
-  std::array<char, 400> number{};
-  char* const end = std::to_chars(number.data(), number.data() + number.size(), row.value,
-                                  std::chars_format::fixed)
-                        .ptr;
-  return (labels.empty() ? " " : '{' + labels + "} ") + std::string(number.data(), end);
+  // The value is written without an exponent, so that a count of a million reads as an integer.
+  char number[400];
+  char* const end =
+      std::to_chars(number, std::end(number), row.value, std::chars_format::fixed).ptr;
+  return (labels.empty() ? " " : '{' + labels + "} ") + std::string(number, end);
 }
 
 }  // namespace
@@ -216,7 +196,10 @@ std::string to_prometheus(std::span<const metric> metrics, std::string_view labe
   std::string_view previous;
   for (const metric& row : metrics) {
     const std::string name = "lifering_" + row.name + (row.counter ? "_total" : "");
-    if (std::exchange(previous, row.name) != row.name) text += heading(name, row.help, row.counter);
+    if (std::exchange(previous, row.name) != row.name) {
+      text += "# HELP " + name + ' ' + escaped(row.help, false) + '\n';
+      text += "# TYPE " + name + (row.counter ? " counter\n" : " gauge\n");
+    }
     text += name + labels_and_value(row, labels) + '\n';
   }
   return text;

@@ -5,29 +5,22 @@
 
 namespace lifering {
 namespace cluster_detail {
-namespace {
 
-request<bool> size_request(engine& on, std::size_t n, milliseconds timeout) {
-  is_running(on);
+static request<bool> wait_for_size_request(engine& impl, std::size_t n, milliseconds timeout) {
+  is_running(impl);
   const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
-  return {on, [=, &on](const auto& done) {
-            on.await_members(has_enough, steady_now() + bounded(timeout, {}), done);
+  return {impl, [=, &impl](const auto& done) {
+            impl.await_members(has_enough, steady_now() + clamp_timeout(timeout, {}), done);
           }};
 }
 
-request<result<>> forget_request(engine& on, std::string_view name) {
-  return make_request(
-      on, [name = std::string(name)](engine& e, swim::command_id id) { e.forget(id, name); });
-}
-
-}  // namespace
 }  // namespace cluster_detail
 
 using cluster_detail::engine;
 using std::chrono::milliseconds;
 
 bool monitor::running() const {
-  return !engine::of(*cluster_).unavailable();
+  return !engine::of(*cluster_).not_running_error();
 }
 
 const options& monitor::settings() const noexcept {
@@ -59,8 +52,8 @@ std::vector<metric> monitor::stats() const {
 }
 
 void monitor::set_health(bool good) const {
-  auto& on = engine::of(*cluster_);
-  if (is_running(on)) on.post([good](engine& e) { e.report_health(good); });
+  auto& impl = engine::of(*cluster_);
+  if (is_running(impl)) impl.post([good](engine& e) { e.report_health(good); });
 }
 
 void monitor::set_log_level(log_level level) const noexcept {
@@ -68,12 +61,12 @@ void monitor::set_log_level(log_level level) const noexcept {
 }
 
 bool monitor::wait_for(std::size_t n, milliseconds timeout) const {
-  return cluster_detail::size_request(engine::of(*cluster_), n, timeout).wait();
+  return cluster_detail::wait_for_size_request(engine::of(*cluster_), n, timeout).wait();
 }
 
 pending_call monitor::wait_for(std::size_t n, milliseconds timeout, callback<bool> done) const {
-  const auto asked = cluster_detail::size_request(engine::of(*cluster_), n, timeout);
-  return base::answer_later(asked.on.callbacks(), done, asked.begin, false);
+  const auto request = cluster_detail::wait_for_size_request(engine::of(*cluster_), n, timeout);
+  return base::answer_later(request.impl.callbacks(), done, request.begin, false);
 }
 
 std::vector<member> monitor::tombstones() const {
@@ -81,25 +74,26 @@ std::vector<member> monitor::tombstones() const {
 }
 
 ring_agreement monitor::agreement() const {
-  const engine& on = engine::of(*cluster_);
-  return on.observed().agreement(cluster_->ring(), *on.publisher().records(),
-                                 cluster_detail::steady_now());
+  const engine& impl = engine::of(*cluster_);
+  const auto members = impl.publisher().records();
+  return impl.observed().agreement(cluster_->ring(), *members, cluster_detail::steady_now());
 }
 
 result<> monitor::suspect(std::string_view name) const {
-  auto& on = engine::of(*cluster_);
-  auto check = check_peer(on, name);
+  auto& impl = engine::of(*cluster_);
+  auto check = check_peer(impl, name);
   if (!check.error)
-    on.post([name = std::string(name)](engine& e) { e.pass_on(swim::probe_command{name}); });
+    impl.post(
+        [name = std::string(name)](engine& e) { e.forward_command(swim::probe_command{name}); });
   return std::move(check).as<void>();
 }
 
 result<> monitor::forget(std::string_view name) const {
-  return cluster_detail::forget_request(engine::of(*cluster_), name).wait();
+  return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).wait();
 }
 
 pending_call monitor::forget(std::string_view name, callback<result<>> done) const {
-  return cluster_detail::forget_request(engine::of(*cluster_), name).then(done);
+  return make_request(engine::of(*cluster_), &engine::forget, std::string(name)).then(done);
 }
 
 }  // namespace lifering

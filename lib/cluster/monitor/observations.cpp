@@ -14,8 +14,8 @@ std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
   return result;
 }
 
-/// Whether a member that has gone had keys. A member drains just before it leaves, so the last
-/// phase of one that has left says nothing.
+/// Whether a failed or left member used to own keys. The last phase of a member that has left is
+/// ignored, because every member drains just before it leaves.
 bool had_keys(const swim::view_row& gone) {
   return !gone.subject->weight.owns_nothing() &&
          (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
@@ -24,12 +24,12 @@ bool had_keys(const swim::view_row& gone) {
 }  // namespace
 
 void observations::advance(net::driver& driver, bool is_unhealthy, base::time_point now) {
-  using namespace std::chrono_literals;
   refresh_tombstones(driver.protocol());
   refresh_measurements(driver, is_unhealthy);
   refresh_peers(driver.protocol(), now);
-  // Once a second, on a multiple of 100 ms, so that members on one machine wake it together.
-  due_ = base::round_up(now + 950ms, 100ms);
+  // The next refresh is in about a second. It is aligned to 100 ms, so that several members on one
+  // machine wake the processor at the same time.
+  due_ = base::round_up(now + std::chrono::milliseconds(950), std::chrono::milliseconds(100));
 }
 
 std::chrono::milliseconds observations::protocol_lag(base::time_point now) const noexcept {
@@ -39,7 +39,7 @@ std::chrono::milliseconds observations::protocol_lag(base::time_point now) const
 void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) {
   const auto& protocol = driver.protocol();
   base::unique_lock lock(mutex_);
-  // Any newcomer may replace a missing member.
+  // Any change of the members may mean that a new member has replaced a failed one.
   const bool may_be_replaced =
       !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
   if (tombstones_.size() != protocol.tombstones() || may_be_replaced) {
@@ -68,17 +68,16 @@ void observations::refresh_tombstones(const swim::protocol& protocol) {
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
   auto hold_down_ends = protocol.damping_ends();
   const base::unique_lock lock(mutex_);
-  hold_down_ends_ = std::move(hold_down_ends);
+  flap_damping_ends_ = std::move(hold_down_ends);
   tombstones_ = std::move(rows);
   unreplaced_ = std::move(unreplaced);
 }
 
 void observations::refresh_peers(const swim::protocol& protocol, base::time_point now) {
   auto peers = protocol.peers();
-  const bool all_agree =
-      !peers.empty() && std::all_of(peers.begin(), peers.end(), [](const auto& peer) {
-        return peer.agreement == swim::peer_agreement::agrees;
-      });
+  const auto agreeing =
+      std::ranges::count(peers, swim::peer_agreement::agrees, &swim::peer_observation::agreement);
+  const bool all_agree = !peers.empty() && agreeing == std::ssize(peers);
   const base::unique_lock lock(mutex_);
   if (!all_agree || peers_compared_with_ != announced_rings_) agreed_since_ = base::never;
   if (all_agree) agreed_since_ = std::min(agreed_since_, now);
@@ -110,7 +109,7 @@ std::vector<member> observations::missing() const {
   return sorted_members(rows);
 }
 
-bool observations::misses_failed_members() const {
+bool observations::has_recently_failed_peers() const {
   const base::unique_lock lock(mutex_);
   return std::ranges::any_of(unreplaced_, [this](const swim::view_row& each) {
     return each.state == member_state::failed && is_missing(each);
@@ -130,7 +129,7 @@ std::map<std::string, std::chrono::milliseconds> observations::hold_downs(
     base::time_point now) const {
   std::map<std::string, std::chrono::milliseconds> remaining;
   const base::unique_lock lock(mutex_);
-  for (const auto& [name, end] : hold_down_ends_)
+  for (const auto& [name, end] : flap_damping_ends_)
     if (now < end) remaining[name] = std::chrono::ceil<std::chrono::milliseconds>(end - now);
   return remaining;
 }
@@ -151,8 +150,8 @@ ring_agreement observations::agreement(const ring_table& ring, const record_list
     if (peer == result.peers.end() || peer->name != name) continue;
     if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
     if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    // This gives the fingerprint of the peer's cluster ring, if it knows the same services as we
-    // do.
+    // A peer sends the sum of its ring checksum and its services digest. Subtracting our own digest
+    // gives that checksum, provided that the peer knows the same services.
     if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
     if (report.agreement == swim::peer_agreement::unknown ||
         peers_compared_with_.version != ring.version())

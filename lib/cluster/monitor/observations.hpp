@@ -18,16 +18,16 @@
 
 namespace lifering::cluster_detail {
 
-/// The protocol's thread renews all copies once a second, and some of them when it knows of a
-/// change. The time is passed in.
+/// The protocol's thread refreshes all copies once a second, and single ones earlier when it knows
+/// of a change. This class reads no clock; the caller passes the time.
 class observations {
  public:
-  explicit observations(const options& given)
-      : name_(given.name), missing_time_(given.protocol.missing_time) {}
+  explicit observations(const options& config)
+      : name_(config.name), missing_time_(config.protocol.missing_time) {}
 
   // Functions for the protocol's thread.
 
-  /// Renews all copies. Call it again at next_deadline().
+  /// Refreshes all copies. Call it again at next_deadline().
   void advance(net::driver& driver, bool is_unhealthy, base::time_point now);
   base::time_point next_deadline() const noexcept { return due_; }
   void start(base::time_point now) { due_ = now; }
@@ -38,13 +38,13 @@ class observations {
   void refresh_peers(const swim::protocol& protocol, base::time_point now);
   void count_declared_failed() { ++times_declared_failed_; }
 
-  /// Says which rings the protocol has the fingerprint of. That fingerprint is the cluster ring's
-  /// plus `services_digest`, so that agreed() covers the service rings too.
+  /// Records the rings whose checksum the protocol now sends to peers. It sends the cluster ring's
+  /// checksum plus `services_digest`, so that agreed() covers the service rings too.
   void set_announced_rings(std::uint64_t version, std::uint64_t services_digest) {
     announced_rings_ = {version, services_digest};
   }
 
-  // Functions for any thread. Those of `monitor` with the same names document them.
+  // Functions for any thread. Most are documented at their namesakes in `monitor` and `extension`.
 
   std::uint64_t times_declared_failed() const noexcept { return times_declared_failed_; }
   std::chrono::milliseconds protocol_lag(base::time_point now) const noexcept;
@@ -52,22 +52,24 @@ class observations {
   std::vector<member> tombstones() const;
   std::vector<member> unreplaced() const;
   std::vector<member> missing() const;
-  bool misses_failed_members() const;
+  bool has_recently_failed_peers() const;
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   std::vector<rejection> rejections() const;
   ring_agreement agreement(const ring_table& ring, const record_list& members,
                            base::time_point now) const;
 
-  /// The measurements of the protocol, the network and these members. The others are left at 0.
+  /// The measurements of the protocol and the network, and the counts of these members. The fields
+  /// for events, publications and the log are left at 0.
   measurements measure(const record_list& members) const;
 
  private:
   struct ring_state {
-    std::uint64_t version = 0;  ///< Of the cluster ring.
+    std::uint64_t version = 0;  ///< The version of the cluster ring.
     std::uint64_t services_digest = 0;
     friend bool operator==(const ring_state&, const ring_state&) = default;
   };
 
+  /// Whether this member used to own keys, and has been gone for less than `missing_time`.
   bool is_missing(const swim::view_row& unreplaced) const;
 
   const std::string name_;
@@ -79,9 +81,9 @@ class observations {
   mutable base::mutex mutex_;
   measurements measurements_ LIFERING_GUARDED_BY(mutex_);
   std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
-  /// The tombstones in whose place no new member has joined.
+  /// The failed and left members that no new member has replaced.
   std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
-  std::map<std::string, base::time_point> hold_down_ends_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, base::time_point> flap_damping_ends_ LIFERING_GUARDED_BY(mutex_);
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
   ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);

@@ -36,7 +36,7 @@ void status_log::member_updated(const swim::record& before, const swim::record& 
     log_(log_level::info, name_and_address(after.name(), after.address) + ": " + what + '.');
   };
   if (before.epoch != after.epoch)
-    log("restarted, and replaces the instance at " + before.address.to_string());
+    log("restarted, and replaces the process at " + before.address.to_string());
   if (before.phase != after.phase) log(std::string(to_string(after.phase)));
 }
 
@@ -89,9 +89,9 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   // Every member is alone when it starts, so being alone is logged only after it has lasted for a
   // minute.
   if (std::exchange(connectivity_, current) != current)
-    connectivity_due_ = current == connectivity::alone ? now + repeat : now;
+    connectivity_due_ = current == connectivity::alone ? now + repeat_interval : now;
   if (current == connectivity::joined || now < connectivity_due_) return;
-  connectivity_due_ = now + repeat;
+  connectivity_due_ = now + repeat_interval;
   std::string line = "This member is still alone";
   if (current == connectivity::isolated) line = "This member is isolated: no peer answers";
   if (current == connectivity::refused) {
@@ -111,7 +111,8 @@ void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const 
   // every peer.
   constexpr std::size_t lines_max = 8;
   constexpr std::chrono::seconds recent{5};
-  std::erase_if(paths_logged_, [now](const auto& entry) { return now - entry.second >= repeat; });
+  std::erase_if(paths_logged_,
+                [now](const auto& entry) { return now - entry.second >= repeat_interval; });
   for (const auto& [peer, protocol, seen, is_certain] : paths) {
     if (!is_certain || now - seen > recent || paths_logged_.size() == lines_max) continue;
     if (!paths_logged_.try_emplace({std::string(peer->name()), protocol}, now).second) continue;

@@ -14,12 +14,12 @@
 
 namespace lifering::cluster_detail {
 
-/// Formats those lines and limits how often they repeat. The runbook quotes some of them, and a
-/// comment in the source marks each of those. The time is passed in. Not thread-safe.
+/// Formats the log lines about membership, and limits how often they repeat. A "Runbook:" comment
+/// marks each line that the runbook quotes. The caller passes the time. Not thread-safe.
 class status_log {
  public:
   /// How often a lasting fault is logged again.
-  static constexpr base::duration repeat = std::chrono::minutes(1);
+  static constexpr base::duration repeat_interval = std::chrono::minutes(1);
 
   explicit status_log(const base::logger& log) : log_(log), limited_(log) {}
 
@@ -45,10 +45,10 @@ class status_log {
 
   const base::logger log_;
   base::limited_log<limited_line> limited_;
-  lifering::connectivity connectivity_ =
-      connectivity::joined;  ///< At the previous call of connectivity().
+  /// The argument of the previous call of connectivity().
+  lifering::connectivity connectivity_ = connectivity::joined;
   base::time_point connectivity_due_{};
-  /// A join() after the one that start() has made would say the same again.
+  /// Prevents a second "Joined." when the application calls join() after start() has joined.
   bool has_logged_join_ = false;
   /// When the blocked paths of the last minute were logged, by peer name and protocol.
   std::map<std::pair<std::string, swim::transport_protocol>, base::time_point> paths_logged_;

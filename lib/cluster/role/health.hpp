@@ -1,4 +1,4 @@
-// Smooths the application's health reports, so that a short hiccup does not move keys.
+// Smooths the application's health reports, so that a brief failure does not move keys.
 #pragma once
 
 #include <lifering/cluster/options.hpp>
@@ -10,7 +10,7 @@ namespace lifering::cluster_detail {
 
 /// The member becomes unhealthy when the reports have been bad for `bad_for` without interruption,
 /// and healthy again when they have been good for `good_for`. A report stays in force until the
-/// next one. The time is passed in. Not thread-safe.
+/// next one. The caller passes the time. Not thread-safe.
 class health_rule {
  public:
   explicit health_rule(const health_options& options)

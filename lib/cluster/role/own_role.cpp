@@ -5,23 +5,17 @@
 
 namespace lifering::cluster_detail {
 
-own_role::own_role(const options& given)
-    : name_(given.name),
-      may_serve_alone_(given.serve_alone && given.bootstrap_expect == 0),
-      health_(given.health),
-      warm_up_(given.warm_up),
-      requested_{given.phase, given.weight} {}
+own_role::own_role(const options& config)
+    : name_(config.name),
+      may_serve_alone_(config.serve_alone && config.bootstrap_expect == 0),
+      health_(config.health),
+      warm_up_(config.warm_up),
+      requested_{config.phase, config.weight} {}
 
 void own_role::start(bool has_seeds, base::time_point now) {
   seed_wait_end_ = now + seed_wait_max;
   awaits_seeds_ = has_seeds;
-  advance(now);  // Our first record has the first step of a slow start already.
-}
-
-// Only the first join counts. A member that has been serving must not become unready because an
-// operator, or a loop of the application, tries another seed.
-void own_role::begin_join() {
-  awaits_seeds_ = seed_wait_end_.has_value();
+  advance(now);  // With a slow start, even the first record must have the reduced weight.
 }
 
 void own_role::end_join() {
@@ -46,10 +40,11 @@ base::time_point own_role::next_deadline() const noexcept {
 role own_role::wanted() const {
   role result = requested_;
   if (result.phase == member_phase::serving) {
-    result.weight = warm_up_.part_of(result.weight);
+    result.weight = warm_up_.scaled(result.weight);
     if (is_leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
   }
-  // Peers take any other phase, also `draining`, for proof that the cluster has been founded.
+  // The member must stay `joining`, because peers take any other phase, even `draining`, as proof
+  // that the cluster has been bootstrapped.
   if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
 }
@@ -62,10 +57,10 @@ swim::record_ptr own_role::applied_to(swim::record_ptr record) const {
   return swim::make_record(fields);
 }
 
-bool own_role::consider_founding(bool protocol_awaits_seed) {
+bool own_role::evaluate_bootstrap(bool protocol_awaits_seed) {
   const bool allowed = has_asked_seeds_ && may_own_keys() && !protocol_awaits_seed;
-  if (std::exchange(would_found_, allowed) == allowed) return false;
-  may_found_ = false;
+  if (std::exchange(may_bootstrap_once_published_, allowed) == allowed) return false;
+  may_bootstrap_ = false;
   return allowed;
 }
 

@@ -13,7 +13,7 @@
 
 namespace lifering::cluster_detail {
 
-/// The changeable part of our record that decides which keys we own.
+/// A member's phase and weight, which together decide how many keys it owns.
 struct role {
   member_phase phase;
   lifering::weight weight;
@@ -22,42 +22,45 @@ struct role {
   friend bool operator==(const role&, const role&) = default;
 };
 
-/// Our role is the one that the application has asked for, with these exceptions. We drain while we
-/// are leaving or unhealthy. Our weight is lower while we warm up. And we stay `joining` until we
-/// have joined or founded a cluster, if we must not serve alone.
+/// Computes this member's role. It is the role that the application has requested, with three
+/// exceptions. The member drains while it is leaving or unhealthy. Its weight is lower during a
+/// slow start. And if it must not serve alone, it stays `joining` until it has joined or
+/// bootstrapped a cluster.
 ///
-/// The inputs take effect at the next advance(). The time is passed in. Only the last five
-/// functions are thread-safe.
+/// The inputs take effect at the next advance(). The caller passes the time. Only the last five
+/// public functions are thread-safe.
 class own_role {
  public:
   /// How long after its start a member waits for its seeds before it counts as ready without them.
   static constexpr base::duration seed_wait_max = std::chrono::seconds(10);
 
-  explicit own_role(const options& given);
+  explicit own_role(const options& config);
 
   void request(member_phase phase) { requested_.phase = phase; }
   void request(lifering::weight weight) { requested_.weight = weight; }
   void report_health(bool good, base::time_point now) { health_.report(good, now); }
 
-  /// `has_seeds` says that a join is known to follow.
+  /// Call this when the member starts. `has_seeds` says that a join will follow.
   void start(bool has_seeds, base::time_point now);
-  /// The join that start() makes, if any, has begun.
-  void seeds_were_asked() { has_asked_seeds_ = true; }
-  void begin_join();
-  /// A join has ended, and what it has found is published.
+  /// Call this once the join of `options::seeds` has begun, or at the start if there are no seeds.
+  void note_seeds_asked() { has_asked_seeds_ = true; }
+  /// Call this when a join begins. Only the first join delays readiness: a member that has been
+  /// serving must not become unready because an operator or the application tries another seed.
+  void begin_join() { awaits_seeds_ = seed_wait_end_.has_value(); }
+  /// Call this when a join has ended and the members that it has found are published.
   void end_join();
-  /// The error with which a seed has lately turned us away while we are alone, or none. As for
-  /// begin_join(), it counts only if the refusals have gone on since our first join.
+  /// Records the error with which a seed has recently refused this member while it is alone, or no
+  /// error. A refusal is ignored unless the refusals have continued since the first join.
   void note_refusal(std::error_code error) {
     if (awaits_seeds_ || refusal_ != 0) refusal_ = error.value();
   }
-  /// This instance has joined or founded a cluster.
+  /// Call this when the member has joined or bootstrapped a cluster.
   void set_joined() { has_joined_ = true; }
   void begin_leave() { is_leaving_ = true; }
 
   struct changes {
-    bool role = false;    ///< Of current().
-    bool health = false;  ///< Of is_unhealthy().
+    bool role = false;    ///< current() has changed.
+    bool health = false;  ///< is_unhealthy() has changed.
   };
   changes advance(base::time_point now);
 
@@ -68,21 +71,22 @@ class own_role {
   bool is_unhealthy() const noexcept { return health_.unhealthy(); }
   bool may_own_keys() const noexcept { return has_joined_ || may_serve_alone_; }
 
-  /// If the record is our own, returns it with current(), which the protocol may not have been told
-  /// yet.
+  /// Returns this member's record with the role of current(), which the protocol may not have yet.
+  /// Returns any other member's record unchanged.
   swim::record_ptr applied_to(swim::record_ptr record) const;
 
-  /// A service may found its group only after it can see the members that the seeds have named. So
-  /// a no applies at once, while for a new yes this returns true, and the caller must then call
-  /// confirm_founding() when those members are published.
-  bool consider_founding(bool protocol_awaits_seed);
-  void confirm_founding() { may_found_ = would_found_; }
-  void stop() { may_found_ = would_found_ = false; }
+  /// Re-evaluates may_found(). A change to false applies at once. A change to true has to wait
+  /// until the members that the seeds have named are published, so that a component sees them
+  /// before it bootstraps. In that case this function returns true, and the caller must call
+  /// confirm_bootstrap() after the publication.
+  bool evaluate_bootstrap(bool protocol_awaits_seed);
+  void confirm_bootstrap() { may_bootstrap_ = may_bootstrap_once_published_; }
+  void stop() { may_bootstrap_ = may_bootstrap_once_published_ = false; }
 
-  bool may_found() const noexcept { return may_found_; }  ///< See extension::may_found().
+  bool may_found() const noexcept { return may_bootstrap_; }  ///< See extension::may_found().
   bool is_leaving() const noexcept { return is_leaving_; }
   bool is_warming_up() const noexcept { return is_warming_up_; }
-  /// Whether no seed has answered or refused since we have started, and one still may.
+  /// Whether the first join is still waiting for a seed's answer, which delays readiness.
   bool awaits_seeds() const noexcept { return awaits_seeds_; }
   std::error_code refusal() const noexcept { return {refusal_, error_category()}; }
 
@@ -96,17 +100,17 @@ class own_role {
   role requested_;
   bool has_joined_ = false;
   bool has_asked_seeds_ = false;
-  bool would_found_ = false;
-  /// The end of the time in which our first join holds up readiness, until that time has passed.
+  bool may_bootstrap_once_published_ = false;
+  /// The time until which the first join may delay readiness. Empty once that wait is over.
   std::optional<base::time_point> seed_wait_end_;
 
   std::atomic<bool> is_leaving_{false};
-  std::atomic<bool> may_found_{false};
+  std::atomic<bool> may_bootstrap_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};
   std::atomic<int> refusal_{0};  ///< An `errc`, or 0.
 
-  role current_ = wanted();  ///< The last field, since wanted() reads the others.
+  role current_ = wanted();  ///< Must be declared last, since wanted() reads the other fields.
 };
 
 }  // namespace lifering::cluster_detail

@@ -14,54 +14,55 @@ namespace lifering::cluster_detail {
 /// A protocol that is further behind its schedule than this counts as stuck.
 inline constexpr std::chrono::seconds protocol_lag_max{3};
 
-/// What the rule depends on, as it is published.
-struct situation {
+/// The published state of a member, from which its readiness is computed.
+struct readiness_inputs {
   bool is_stuck = false;
   bool is_running = false;
-  std::optional<member_phase> phase{};  ///< Ours, unless we are out of the cluster.
+  std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.
   std::size_t members = 0;
   lifering::connectivity connectivity = connectivity::alone;
   bool awaits_seeds = false;
   std::error_code refusal{};  ///< See own_role::note_refusal().
-  bool misses_failed_members = false;
-  member_names unavailable_services{};
+  bool has_recently_failed_peers = false;
+  member_names unavailable_components{};
   bool holds_lease = false;  ///< See service_report::holds_lease.
 };
 
-/// Completes "this member is ..." with the reason why its view of the cluster can't be trusted, or
-/// returns an empty string. A member that must not serve alone doesn't trust its view while it is
-/// isolated, and `distrusts_isolation` asks for that anyway.
-inline std::string reason_out_of_touch(const situation& now, const options& given,
+/// Returns why this member's ring can't be trusted, as words that follow "this member is ...", or
+/// an empty string. Isolation is such a reason if the member must not serve alone, or if
+/// `distrusts_isolation` is set.
+inline std::string reason_out_of_touch(const readiness_inputs& inputs, const options& config,
                                        bool distrusts_isolation) {
-  const bool may_serve_alone = given.serve_alone || now.holds_lease;
-  if (now.is_stuck) return "stuck: its protocol makes no progress";
-  if (!now.is_running) return "not running";
-  if (!now.phase) return "out of the cluster";
-  if (now.connectivity == connectivity::refused) return "refused";
-  if (now.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
+  const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
+  if (inputs.is_stuck) return "stuck: its protocol makes no progress";
+  if (!inputs.is_running) return "not running";
+  if (!inputs.phase) return "out of the cluster";
+  if (inputs.connectivity == connectivity::refused) return "refused";
+  if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
-  if (now.connectivity != connectivity::alone) return {};
-  if (now.refusal) return "turned away by its seeds: " + now.refusal.message();
+  if (inputs.connectivity != connectivity::alone) return {};
+  if (inputs.refusal) return "turned away by its seeds: " + inputs.refusal.message();
   // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys. It waits for them for as long as they count as missing.
-  return !may_serve_alone && now.misses_failed_members ? "alone" : "";
+  // serving its keys. So it stays unready until `protocol.missing_time` has passed.
+  return !may_serve_alone && inputs.has_recently_failed_peers ? "alone" : "";
 }
 
-inline readiness readiness_in(const situation& now, const options& given) {
+inline readiness compute_readiness(const readiness_inputs& inputs, const options& config) {
   const auto not_ready = [](const std::string& reason) {
     return readiness{false, "this member is " + reason};
   };
-  if (const auto reason = reason_out_of_touch(now, given, false); !reason.empty())
+  if (const auto reason = reason_out_of_touch(inputs, config, false); !reason.empty())
     return not_ready(reason);
-  if (now.awaits_seeds && now.connectivity == connectivity::alone)
+  if (inputs.awaits_seeds && inputs.connectivity == connectivity::alone)
     return not_ready("joining: no seed has answered yet");
-  if (!now.unavailable_services.empty()) {
+  if (!inputs.unavailable_components.empty()) {
     return not_ready("not able to serve requests: it waits for " +
-                     base::name_list(now.unavailable_services));
+                     base::name_list(inputs.unavailable_components));
   }
-  if (now.phase == member_phase::joining && now.members < given.bootstrap_expect)
+  if (inputs.phase == member_phase::joining && inputs.members < config.bootstrap_expect)
     return not_ready("joining: fewer members are present than bootstrap_expect");
-  if (now.phase != member_phase::serving) return not_ready(std::string(to_string(*now.phase)));
+  if (inputs.phase != member_phase::serving)
+    return not_ready(std::string(to_string(*inputs.phase)));
   return {.ready = true};
 }
 

@@ -29,8 +29,8 @@ class warm_up_rule {
     return step_ == steps ? base::never : began_ + step_ * step_time_;
   }
 
-  /// The part of the weight that applies now. A weight above 0 stays above 0.
-  weight part_of(weight full) const noexcept {
+  /// The weight that applies at the current step. A weight above 0 stays above 0.
+  weight scaled(weight full) const noexcept {
     const auto part = static_cast<std::uint32_t>(full.thousandths() * step_ / steps);
     return full.owns_nothing() ? full
                                : *weight::from_thousandths(std::max(part, weight::thousandths_min));

@@ -10,47 +10,47 @@
 
 namespace lifering::cluster_detail {
 
-std::optional<std::uint64_t> generation_of_pin(const member& at, std::string_view ring,
+std::optional<std::uint64_t> generation_of_pin(const member& subject, std::string_view ring,
                                                std::string_view key) {
-  const auto pins = at.claims_on(ring).pins;
+  const auto pins = subject.claims_on(ring).pins;
   const auto found = pins.find(key);
   return found == pins.end() ? std::nullopt : std::optional(found->second);
 }
 
-std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
-                              std::string_view key) {
-  std::vector<held_pin> pins;
+std::vector<member_pin> pins_of(const record_list& members, std::string_view ring,
+                                std::string_view key) {
+  std::vector<member_pin> pins;
   for (const auto& record : members) {
-    // This spares us the decoding of nearly all records.
+    // A substring search rules out nearly all records, so that they need not be decoded.
     if (record->text(swim::text_field::claims).find(key) == std::string_view::npos) continue;
     const member each = swim::to_member(*record);
     if (const auto generation = generation_of_pin(each, ring, key))
       pins.push_back({each.name, *generation, each.takes_keys(ring)});
   }
-  std::ranges::stable_sort(pins, std::greater{}, &held_pin::generation);
+  std::ranges::stable_sort(pins, std::greater{}, &member_pin::generation);
   return pins;
 }
 
-std::vector<std::string> with_replaced_pin(const record_list& members, std::string_view ring,
-                                           std::string_view key) {
+std::vector<std::string> members_with_replaced_pin(const record_list& members,
+                                                   std::string_view ring, std::string_view key) {
   std::vector<std::string> names;
   bool is_replaced = false;
-  for (const held_pin& each : pins_of(members, ring, key)) {
+  for (const member_pin& each : pins_of(members, ring, key)) {
     if (is_replaced) names.push_back(each.member);
     if (each.is_in_effect && each.generation != 0) is_replaced = true;
   }
   return names;
 }
 
-std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key,
+std::string pin_request(pin_action action, std::string_view ring, std::string_view key,
                         std::uint64_t generation) {
-  return std::string{static_cast<char>(verb), static_cast<char>(ring.size())} + std::string(ring) +
-         std::to_string(generation) + ' ' + std::string(key);
+  return std::string{static_cast<char>(action), static_cast<char>(ring.size())} +
+         std::string(ring) + std::to_string(generation) + ' ' + std::string(key);
 }
 
 std::optional<claim_change> read_pin_request(std::string_view request) {
   if (request.size() < 2) return std::nullopt;
-  const auto verb = static_cast<pin_verb>(request[0]);
+  const auto action = static_cast<pin_action>(request[0]);
   const std::size_t ring_end = std::size_t{2} + static_cast<unsigned char>(request[1]);
   const std::size_t space = request.find(' ', ring_end);
   std::uint64_t generation = 0;
@@ -59,43 +59,37 @@ std::optional<claim_change> read_pin_request(std::string_view request) {
     return std::nullopt;
   const std::string ring(request.substr(2, ring_end - 2));
   const std::string key(request.substr(space + 1));
-  switch (verb) {
-    case pin_verb::pin:
-      return claim_change{ring, [=](ring_claims& claims) {
-                            claims.pins[key] = std::max(claims.pins[key], generation);
-                          }};
-    case pin_verb::unpin:
-      return claim_change{ring, [key](ring_claims& claims) { claims.pins.erase(key); }};
-    case pin_verb::dedicate:
-    case pin_verb::undedicate:
-      return claim_change{
-          {}, [verb](ring_claims& claims) { claims.dedicated = verb == pin_verb::dedicate; }};
-  }
-  return std::nullopt;
+  const auto pin = [=](ring_claims& own) { own.pins[key] = std::max(own.pins[key], generation); };
+  const auto unpin = [=](ring_claims& own) { own.pins.erase(key); };
+  if (action == pin_action::pin) return claim_change{ring, pin};
+  if (action == pin_action::unpin) return claim_change{ring, unpin};
+  if (action != pin_action::dedicate && action != pin_action::undedicate) return std::nullopt;
+  return claim_change{{},
+                      [=](ring_claims& own) { own.dedicated = action == pin_action::dedicate; }};
 }
 
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
                               std::string_view ring, std::string_view key) {
   std::uint64_t highest = base::wall_clock_ms();
-  for (const held_pin& each : pins_of(members, ring, key))
+  for (const member_pin& each : pins_of(members, ring, key))
     highest = std::max(highest, each.generation);
   for (const member& each : gone)
     highest = std::max(highest, generation_of_pin(each, ring, key).value_or(0));
   return std::min(highest + 1, pin_generation_max);
 }
 
-// --- Our own pins ---
+// --- This member's own pins ---
 
-swim::record_ptr pin_keeper::restore(swim::record_ptr first) {
+swim::record_ptr own_pins::restore(swim::record_ptr first) {
   if (engine_.options().pins_file.empty()) return first;
   file_ = std::make_unique<pins_file>(engine_.options(), engine_.log());
   return file_->restore(std::move(first));
 }
 
-/// The answer is sent after our rings have changed, so it carries their new fingerprint. The asker
-/// can then call agreed() without a race. It also waits for the pins file, so that no crash undoes
-/// a change that we have confirmed.
-void pin_keeper::on_request(const incoming_query& query) {
+/// The answer is sent after our rings have changed, so it carries their new checksum. The
+/// requesting member can then call agreed() without a race. The answer also waits until the pins
+/// file is written, so that no crash undoes a change that we have confirmed.
+void own_pins::on_request(const incoming_query& query) {
   const auto change = read_pin_request(query.payload);
   if (!change) return;
   engine_.log()(query.from == engine_.options().name ? log_level::info : log_level::warning,
@@ -109,12 +103,12 @@ void pin_keeper::on_request(const incoming_query& query) {
   });
 }
 
-void pin_keeper::drop_replaced() {
+void own_pins::drop_replaced() {
   const auto state = engine_.state();
   for (const auto& [ring, claims] : swim::to_member(*state.self).claims) {
     for (const auto& pin : claims.pins) {
       const std::string& key = pin.first;
-      const auto replaced = with_replaced_pin(*state.members, ring, key);
+      const auto replaced = members_with_replaced_pin(*state.members, ring, key);
       if (std::ranges::count(replaced, engine_.options().name) == 0) continue;
       engine_.log()(log_level::info, "Dropping our pin of " + base::quoted(key) +
                                          ", since another member has a later one.");
@@ -124,7 +118,7 @@ void pin_keeper::drop_replaced() {
   }
 }
 
-void pin_keeper::save(std::function<void()> done) {
+void own_pins::save(std::function<void()> done) {
   file_ ? file_->save(engine_.gossiped_record(), std::move(done)) : done();
 }
 

@@ -29,46 +29,48 @@ struct claim_change {
 /// the member's incarnation after the change, in decimal digits, or else the error message.
 inline constexpr std::string_view pin_topic = "lifering.pin";
 
-/// The first byte of such a query. The length of the ring's name follows in one byte, then that
-/// name, a pin's generation in decimal digits, a space, and the key.
-enum class pin_verb : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
+/// The first byte of a `pin_topic` query. The length of the ring's name follows in one byte, then
+/// that name, a pin's generation in decimal digits, a space, and the key.
+enum class pin_action : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
 
-std::string pin_request(pin_verb verb, std::string_view ring, std::string_view key,
+std::string pin_request(pin_action action, std::string_view ring, std::string_view key,
                         std::uint64_t generation = 0);
 
 /// Returns nothing if the request is malformed.
 std::optional<claim_change> read_pin_request(std::string_view request);
 
 /// The generation of that member's pin of the key, if it has one. The greater generation wins.
-std::optional<std::uint64_t> generation_of_pin(const member& at, std::string_view ring,
+std::optional<std::uint64_t> generation_of_pin(const member& subject, std::string_view ring,
                                                std::string_view key);
 
-/// A generation above that of every pin of the key that we see, or remember from a member that has
-/// gone. It is also at least the time in milliseconds, which orders it after the pins that we can't
-/// know of, such as one in the file of a member that is down. A wrong clock loses only that.
+/// The generation for a new pin of the key. It exceeds that of every pin that the present and the
+/// `gone` members have. It is also at least the wall-clock time in milliseconds, so that it exceeds
+/// unknown pins too, such as one in the file of a member that is down. A wrong clock affects only
+/// the order against such unknown pins.
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
                               std::string_view ring, std::string_view key);
 
-struct held_pin {
+/// One member's pin of a key.
+struct member_pin {
   std::string member;
   std::uint64_t generation;
-  bool is_in_effect;  ///< Its member takes keys on this ring.
+  bool is_in_effect;  ///< True if the member takes keys on this ring.
 };
 
 /// The pins of one key in the order in which a ring ranks them, the latest first.
-std::vector<held_pin> pins_of(const record_list& members, std::string_view ring,
-                              std::string_view key);
+std::vector<member_pin> pins_of(const record_list& members, std::string_view ring,
+                                std::string_view key);
 
 /// The members that have to drop their pin of this key, because a later pin of it is in effect.
 /// Pins from the options never replace each other: the member that wins may be about to leave.
-std::vector<std::string> with_replaced_pin(const record_list& members, std::string_view ring,
-                                           std::string_view key);
+std::vector<std::string> members_with_replaced_pin(const record_list& members,
+                                                   std::string_view ring, std::string_view key);
 
-/// Keeps this member's own pins. Apart from restore(), its functions are tasks of the engine's
+/// Changes and saves this member's own pins. Call all functions but restore() on the engine's
 /// strand.
-class pin_keeper {
+class own_pins {
  public:
-  explicit pin_keeper(engine& owner) noexcept : engine_(owner) {}
+  explicit own_pins(engine& owner) noexcept : engine_(owner) {}
 
   /// Returns our first record, with the pins of `options::pins_file` added.
   swim::record_ptr restore(swim::record_ptr first);
@@ -76,7 +78,8 @@ class pin_keeper {
   /// Carries out a query with the topic `pin_topic`, and answers it.
   void on_request(const incoming_query& query);
 
-  /// Drops those of our pins that a later one has replaced. Call it when the members have changed.
+  /// Drops each of this member's pins that another member's later pin of the same key has replaced.
+  /// Call it when the members have changed.
   void drop_replaced();
 
  private:

@@ -17,14 +17,15 @@ namespace lifering::cluster_detail {
 class pins_file {
  public:
   /// The options must outlive this object.
-  pins_file(const options& given, base::logger log) : options_(given), log_(std::move(log)) {}
+  pins_file(const options& config, base::logger log) : options_(config), log_(std::move(log)) {}
 
   /// Returns our record with what an earlier run has saved. If the file can't be used, or can't be
   /// written, one warning says so.
   swim::record_ptr restore(swim::record_ptr self);
 
-  /// Writes the file, and then calls `done` on the writing thread, also after a failure. What the
-  /// options say is left out, so that it ends when it is removed from the options.
+  /// Writes the file, and then calls `done` on the writing thread, also after a failure. Pins and a
+  /// dedication that come from the options are not saved, so that they end when they are removed
+  /// from the options.
   void save(const swim::record& self, std::function<void()> done);
 
  private:

@@ -1,5 +1,5 @@
 // The functions of lifering::routing. Only a member itself writes its record, so the functions for
-// pins send a query to that member, whose pin_keeper answers it. pins.hpp has the rules.
+// pins send a query to that member, whose own_pins answers it. pins.hpp has the rules.
 #include <algorithm>
 #include <lifering/cluster/routing.hpp>
 
@@ -18,10 +18,10 @@ result<> require_slots(const ring_table& ring) {
                                        "; only slots supports pins, claims and dedicated members"};
 }
 
-std::vector<pin_status> pins_on(const engine& on, const std::string& service) {
+std::vector<pin_status> pins_on(const engine& impl, const std::string& service) {
   std::vector<pin_status> all;
-  const member_list members = on.publisher().members();
-  const ring_snapshot ring = on.publisher().snapshot(service);
+  const member_list members = impl.publisher().members();
+  const ring_snapshot ring = impl.publisher().snapshot(service);
   if (!require_slots(ring)) return all;
   for (const member& each : members) {
     for (const auto& [key, generation] : each.claims_on(service).pins) {
@@ -33,65 +33,69 @@ std::vector<pin_status> pins_on(const engine& on, const std::string& service) {
   return all;
 }
 
-/// The next step of a change. Most steps run on the protocol's thread, so none of them may wait.
-using next_step = std::function<void(result<>)>;
+/// Receives the result of one step of a pin_change. Most steps run on the protocol's thread, so it
+/// must not block.
+using step_handler = std::function<void(result<>)>;
 
 /// One change of a key's pin on one ring, or of a dedication. Each step has a copy of this object.
 class pin_change {
  public:
-  pin_change(const cluster& of, std::string ring, std::string_view key, milliseconds timeout)
-      : on_(engine::of(of)),
+  pin_change(const cluster& self, std::string ring, std::string_view key, milliseconds timeout)
+      : engine_(engine::of(self)),
         ring_(std::move(ring)),
         key_(key),
-        deadline_(steady_now() + bounded(timeout)) {}
+        deadline_(steady_now() + clamp_timeout(timeout)) {}
 
   request<result<>> pin(std::string_view member) const {
-    return beginning_with([*this, name = std::string(member)](const next_step& then) {
+    return beginning_with([*this, name = std::string(member)](const step_handler& then) {
       if (auto checked = check_pin(name); !checked) return then(std::move(checked));
       const auto generation =
-          next_generation(*on_.state().members, on_.observed().tombstones(), ring_, key_);
-      ask_member(name, pin_request(pin_verb::pin, ring_, key_, generation),
+          next_generation(*engine_.state().members, engine_.observed().tombstones(), ring_, key_);
+      ask_member(name, pin_request(pin_action::pin, ring_, key_, generation),
                  [=, *this](result<> asked) { asked ? await_only_pin(name, then) : then(asked); });
     });
   }
 
   request<result<>> unpin() const {
-    return beginning_with([*this](const next_step& then) { unpin_at(holders(), then); });
+    return beginning_with([*this](const step_handler& then) { unpin_at(current_pins(), then); });
   }
 
   request<result<>> dedicate(std::string_view member, bool dedicated) const {
-    return beginning_with([*this, name = std::string(member), dedicated](const next_step& then) {
-      if (auto suitable = require_slots(on_.publisher().ring()); !suitable) return then(suitable);
-      const auto verb = dedicated ? pin_verb::dedicate : pin_verb::undedicate;
-      ask_member(name, pin_request(verb, {}, {}), then);
+    return beginning_with([*this, name = std::string(member), dedicated](const step_handler& then) {
+      if (auto suitable = require_slots(engine_.publisher().ring()); !suitable)
+        return then(suitable);
+      const auto action = dedicated ? pin_action::dedicate : pin_action::undedicate;
+      ask_member(name, pin_request(action, {}, {}), then);
     });
   }
 
  private:
   /// The request for a change that begins with `first_step`, unless the engine has stopped.
-  request<result<>> beginning_with(std::function<void(next_step)> first_step) const {
-    if (!is_running(on_)) return ended_request(on_, {errc::stopped});
-    return {on_, [first_step = std::move(first_step)](const auto& done) {
+  request<result<>> beginning_with(std::function<void(step_handler)> first_step) const {
+    if (!is_running(engine_)) return ended_request(engine_, {errc::stopped});
+    return {engine_, [first_step = std::move(first_step)](const auto& done) {
               first_step([done](result<> ended) { done->complete(std::move(ended)); });
             }};
   }
 
-  std::vector<held_pin> holders() const { return pins_of(*on_.publisher().records(), ring_, key_); }
+  std::vector<member_pin> current_pins() const {
+    return pins_of(*engine_.publisher().records(), ring_, key_);
+  }
 
   result<> check_pin(const std::string& name) const {
     if (key_.empty()) return {errc::empty_key, "an empty key can't be pinned"};
     const ring_node pinned{.name = name, .claims = {.pins = {{key_, 0}}}};
     if (const auto found = ring_detail::check_claims(placement_options::slots(), pinned))
       return {found->code, found->text};
-    const member_list members = on_.publisher().members();
+    const member_list members = engine_.publisher().members();
     if (const auto* target = members.find(name);
         !ring_.empty() && (target == nullptr || !target->services.contains(ring_))) {
       return {errc::unknown_member, "no member called " + base::quoted(name) +
                                         " offers the service " + base::quoted(ring_)};
     }
-    const ring_snapshot ring = on_.publisher().snapshot(ring_);
+    const ring_snapshot ring = engine_.publisher().snapshot(ring_);
     if (auto suitable = require_slots(ring); !suitable) return suitable;
-    for (const pin_status& other : pins_on(on_, ring_)) {
+    for (const pin_status& other : pins_on(engine_, ring_)) {
       if (other.segment != ring.segment(key_) || other.key == key_ || other.member == name)
         continue;
       return {errc::pin_conflict, base::quoted(key_) + " is in one segment with " +
@@ -102,8 +106,9 @@ class pin_change {
   }
 
   /// Asks a member to change its claims, and calls `then` when our own ring shows the change.
-  void ask_member(const std::string& name, const std::string& change, const next_step& then) const {
-    const auto asked = find_member(*on_.publisher().records(), name);
+  void ask_member(const std::string& name, const std::string& change,
+                  const step_handler& then) const {
+    const auto asked = find_member(*engine_.publisher().records(), name);
     if (!asked)
       return then({errc::unknown_member, "no present member is called " + base::quoted(name)});
     const auto take_reply = [=, *this](const result<query_result>& replies) {
@@ -112,62 +117,65 @@ class pin_change {
         return then({errc::timed_out, base::quoted(name) + " did not answer in time"});
       await_change(asked, replies.value.answers.begin()->second, then);
     };
-    if (change.size() + pin_topic.size() > on_.state().query_payload_max)
+    if (change.size() + pin_topic.size() > engine_.state().query_payload_max)
       return then({errc::invalid_claim, "the key is too long for a datagram of limits.datagram"});
     const auto time_left = std::chrono::ceil<milliseconds>(deadline_ - steady_now());
-    query_request(on_, {std::string(pin_topic), change, {name}}, time_left)
+    query_request(engine_, {std::string(pin_topic), change, {name}}, time_left)
         .begin(base::continue_with<result<query_result>>(take_reply));
   }
 
   /// Calls `then` when our own ring shows the change that a member has confirmed with `answer`.
   void await_change(const swim::record_ptr& asked, const std::string& answer,
-                    const next_step& then) const {
+                    const step_handler& then) const {
     const std::string name = base::quoted(asked->name());
-    // The caller has checked everything else that the member checks.
+    // Any answer but a number is an error message. It must be about the size of the member's
+    // record, since check_pin() has ruled out all other errors.
     std::uint64_t incarnation = 0;
     if (!base::parse_number(answer, incarnation))
       return then({errc::too_many_claims, name + " refuses: " + answer});
-    // We wait for that incarnation and not for the change, which may have been undone since. A
-    // suspicion can bring us an incarnation without its record, but the refutation then follows.
+    // We wait for the member's new incarnation, and not for the change itself, which may have been
+    // undone since. The member must also be alive, because a suspicion can carry the new
+    // incarnation without the new record. The refutation then brings that record.
     const auto shows_change = [asked, incarnation](const record_list& members) {
       const auto found = find_member(members, asked->name());
-      if (!found || found->epoch != asked->epoch) return true;  // That instance has gone.
+      if (!found || found->epoch != asked->epoch) return true;  // It has gone or restarted.
       return found->incarnation >= incarnation && found->state == member_state::alive;
     };
-    const auto conclude = [name, then](bool is_shown) {
+    const auto on_wait_ended = [name, then](bool is_shown) {
       if (is_shown) return then({});
       then({errc::timed_out, name + " has made the change, but our ring lacks it yet"});
     };
-    on_.await_members(shows_change, deadline_, base::continue_with<bool>(conclude));
+    engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
-  /// Calls `then` when only the latest pin of the key is left, and says whether it is that of
-  /// `name`. Earlier holders drop their pins by themselves. Waiting for that leaves a settled ring
-  /// for agreed(), but the key has moved even if one of them is too slow.
-  void await_only_pin(const std::string& name, const next_step& then) const {
-    const auto is_settled = [*this](const record_list& present) {
-      return with_replaced_pin(present, ring_, key_).empty();
+  /// Waits until the members with earlier pins of the key have dropped them, and then calls `then`,
+  /// with an error unless the latest pin is that of `name`. The wait leaves a stable ring for
+  /// agreed(). A timeout is no error, because the key has moved even if an earlier pin remains.
+  void await_only_pin(const std::string& name, const step_handler& then) const {
+    const auto is_stable = [*this](const record_list& present) {
+      return members_with_replaced_pin(present, ring_, key_).empty();
     };
-    const auto conclude = [=, *this](bool) {
-      const auto held = holders();
-      if (!held.empty() && held.front().member == name) return then({});
+    const auto on_wait_ended = [=, *this](bool) {
+      const auto pins = current_pins();
+      if (!pins.empty() && pins.front().member == name) return then({});
       then({errc::pin_conflict,
             "the pin of " + base::quoted(key_) + " was changed at the same time; it is now " +
-                (held.empty() ? "not pinned" : "pinned to " + base::quoted(held.front().member))});
+                (pins.empty() ? "not pinned" : "pinned to " + base::quoted(pins.front().member))});
     };
-    on_.await_members(is_settled, deadline_, base::continue_with<bool>(conclude));
+    engine_.await_members(is_stable, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
-  /// Asks these holders, one after the other, to drop their pins of the key.
-  void unpin_at(std::span<const held_pin> held, const next_step& then) const {
-    if (!held.empty()) {
-      const std::vector<held_pin> others(held.begin() + 1, held.end());
-      const auto go_on = [=, *this](result<> asked) {
+  /// Asks these members, one after the other, to drop their pins of the key.
+  void unpin_at(std::span<const member_pin> pins, const step_handler& then) const {
+    if (!pins.empty()) {
+      const std::vector<member_pin> others(pins.begin() + 1, pins.end());
+      const auto on_answer = [=, *this](result<> asked) {
         asked || asked.error == errc::unknown_member ? unpin_at(others, then) : then(asked);
       };
-      return ask_member(held.front().member, pin_request(pin_verb::unpin, ring_, key_), go_on);
+      return ask_member(pins.front().member, pin_request(pin_action::unpin, ring_, key_),
+                        on_answer);
     }
-    for (const member& gone : on_.observed().tombstones()) {
+    for (const member& gone : engine_.observed().tombstones()) {
       if (gone.state != member_state::failed || !generation_of_pin(gone, ring_, key_)) continue;
       return then(
           {errc::unreachable,
@@ -177,7 +185,7 @@ class pin_change {
     then({});
   }
 
-  engine& on_;
+  engine& engine_;
   std::string ring_;
   std::string key_;
   base::time_point deadline_;
@@ -200,16 +208,15 @@ std::optional<member> routing::owner(std::string_view key) const {
 }
 
 std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
-  return engine::of(*cluster_).publisher().owners(key, n, service_);
+  return engine::of(*cluster_).publisher().ring_of(service_)->owners(key, n);
 }
 
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
-  cluster_->ring(service_);  // A service ring has events only while it is kept.
-  auto& listeners = engine::of(*cluster_).dispatcher();
+  cluster_->ring(service_);  // A service ring has events only once it has been viewed.
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);
   };
-  return make_listener(listeners, listeners.on_ring(std::move(filtered)));
+  return cluster_detail::add_listener<ring_event>(engine::of(*cluster_), std::move(filtered));
 }
 
 std::vector<pin_status> routing::pins() const {

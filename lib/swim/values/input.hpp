@@ -140,10 +140,10 @@ struct cancel_command {
 /// Publish a change of our own record. Fields that aren't set stay.
 struct update_command {
   command_id id;
-  std::optional<lifering::weight> weight;
-  std::optional<member_phase> phase;
-  std::optional<std::string> metadata;
-  std::optional<std::string> service;
+  std::optional<lifering::weight> weight{};
+  std::optional<member_phase> phase{};
+  std::optional<std::string> metadata{};
+  std::optional<std::string> service{};
   std::optional<endpoint> address{};  ///< A new address of the same instance.
   std::optional<service_map> services{};
   std::optional<claim_map> claims{};  ///< Replaces the claims on all rings.

@@ -1,4 +1,4 @@
-// The queue of events: order, numbers, and what a slow application is spared.
+// The queue of events: order, numbers, and how events are merged for a slow application.
 #include "cluster/events/event_queue.hpp"
 
 #include <map>
@@ -51,7 +51,7 @@ ring_event ring(std::uint64_t version, double moved) {
   return result;
 }
 
-/// A queue whose limit is reached, so that what follows is folded where it can be.
+/// A queue whose limit is reached, so that further events are merged where possible.
 event_queue full_queue() {
   event_queue queue(4, 0);
   for (const auto* name : {"w", "x", "y", "z"})
@@ -83,7 +83,7 @@ TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
   CHECK(queue.merged() == 0);
 }
 
-TEST_CASE("a full queue folds the events of one member into what differs", "[event_queue]") {
+TEST_CASE("a full queue merges the events of one member into their net change", "[event_queue]") {
   auto queue = full_queue();
 
   SECTION("joined and suspected are one joined, in its last state") {
@@ -96,7 +96,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     CHECK(all.back().number == 4);
     CHECK(queue.merged() == 1);
   }
-  SECTION("what came and went unseen is not told") {
+  SECTION("a member that joined and failed while queued is not reported") {
     queue.push(failed("x"));
     const auto all = drain_members(queue);
     CHECK(all.size() == 3);
@@ -121,7 +121,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     CHECK(all.back().subject.epoch == 2);
     CHECK(all.back().restarted);
   }
-  SECTION("rings are folded and their moved shares added up") {
+  SECTION("rings are merged and their moved shares added up") {
     queue.push(ring(1, 0.5));
     queue.push(ring(2, 0.3));
     queue.push(ring(3, 0.4));
@@ -136,7 +136,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
     CHECK(rings[0].version == 3);
     CHECK(rings[0].moved == 1.0);
   }
-  SECTION("what concerns ourselves is told beside what happens to our record") {
+  SECTION("notices about this member are not merged with changes of its record") {
     queue.push({event_kind::isolated, {}, {}, make("me", member_state::alive)});
     queue.push({event_kind::updated,
                 {},
@@ -150,7 +150,7 @@ TEST_CASE("a full queue folds the events of one member into what differs", "[eve
   }
 }
 
-TEST_CASE("a folded event has the kind of the whole change", "[event_queue]") {
+TEST_CASE("a merged event has the kind of the whole change", "[event_queue]") {
   const auto kind_of = [](member_state before, member_state after, std::uint64_t epoch = 1) {
     auto queue = full_queue();
     queue.push({event_kind::updated, {}, make("a", before), make("a", before)});
@@ -166,7 +166,7 @@ TEST_CASE("a folded event has the kind of the whole change", "[event_queue]") {
 }
 
 TEST_CASE("an application that is far behind ends with the right view", "[event_queue]") {
-  // A random history of 20 members against a reader that rarely reads. What it is told must
+  // A random history of 20 members against a reader that rarely reads. The events that it gets must
   // alternate properly, and leave it with the true state.
   const auto seed = GENERATE(range(1, 21));
   lifering::base::rng random(static_cast<std::uint64_t>(seed));

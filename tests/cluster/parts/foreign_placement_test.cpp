@@ -22,36 +22,36 @@ options valid() {
 }  // namespace
 
 TEST_CASE("a member that the other system couldn't have doesn't start", "[options]") {
-  auto given = valid();
+  auto config = valid();
   compat::nginx nginx;
-  given.placement = nginx.placement();
-  CHECK_FALSE(given.validate());
-  given.weight = *lifering::weight::parse("0.5");
-  REQUIRE(given.validate());
-  CHECK(given.validate()->code == errc::invalid_weight);
+  config.placement = nginx.placement();
+  CHECK_FALSE(config.validate());
+  config.weight = *lifering::weight::parse("0.5");
+  REQUIRE(config.validate());
+  CHECK(config.validate()->code == errc::invalid_weight);
   nginx.unit = 10;
-  given.placement = nginx.placement();
-  CHECK_FALSE(given.validate());
+  config.placement = nginx.placement();
+  CHECK_FALSE(config.validate());
 
-  given.placement = compat::parse("haproxy:key=addr-port");
-  given.weight = {};
-  CHECK_FALSE(given.validate());
-  given.name = "cache-1";
-  REQUIRE(given.validate());
-  CHECK(given.validate()->code == errc::invalid_placement);
-  CHECK(given.validate()->text.find("\"cache-1\" is no address") != std::string::npos);
+  config.placement = compat::parse("haproxy:key=addr-port");
+  config.weight = {};
+  CHECK_FALSE(config.validate());
+  config.name = "cache-1";
+  REQUIRE(config.validate());
+  CHECK(config.validate()->code == errc::invalid_placement);
+  CHECK(config.validate()->text.find("\"cache-1\" is no address") != std::string::npos);
 }
 
 TEST_CASE("impossible parameters of another system's placement are found before the start",
           "[options]") {
-  auto given = valid();
-  given.placement = compat::kafka{}.placement();
-  REQUIRE(given.validate());
-  CHECK(given.validate()->text == "kafka: partitions is 0; use 1 to 1000000");
-  given.placement = compat::parse("kafka:partitions=12");
-  CHECK_FALSE(given.validate());
-  given.placement.vnodes = 40;
-  CHECK(given.validate());
+  auto config = valid();
+  config.placement = compat::kafka{}.placement();
+  REQUIRE(config.validate());
+  CHECK(config.validate()->text == "kafka: partitions is 0; use 1 to 1000000");
+  config.placement = compat::parse("kafka:partitions=12");
+  CHECK_FALSE(config.validate());
+  config.placement.vnodes = 40;
+  CHECK(config.validate());
 }
 
 }  // namespace foreign_placement_test

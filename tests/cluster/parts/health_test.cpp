@@ -11,7 +11,7 @@ namespace {
 
 constexpr time_point start{1h};
 
-health_rule made() {
+health_rule make_health_rule() {
   lifering::health_options options;
   options.bad_for = 3s;
   options.good_for = 10s;
@@ -21,7 +21,7 @@ health_rule made() {
 }  // namespace
 
 TEST_CASE("an application without reports is healthy", "[health]") {
-  auto rule = made();
+  auto rule = make_health_rule();
   CHECK_FALSE(rule.unhealthy());
   CHECK(rule.next_deadline() == lifering::base::never);
   CHECK_FALSE(rule.advance(start + 24h));
@@ -30,7 +30,7 @@ TEST_CASE("an application without reports is healthy", "[health]") {
 }
 
 TEST_CASE("bad reports take effect after their delay, however many there are", "[health]") {
-  auto rule = made();
+  auto rule = make_health_rule();
   rule.report(false, start);
   rule.report(false, start + 1s);
   rule.report(false, start + 2s);
@@ -43,7 +43,7 @@ TEST_CASE("bad reports take effect after their delay, however many there are", "
 }
 
 TEST_CASE("a contrary report restarts the delay, in both directions", "[health]") {
-  auto rule = made();
+  auto rule = make_health_rule();
   rule.report(false, start);
   rule.report(true, start + 2s);
   CHECK(rule.next_deadline() == lifering::base::never);

@@ -24,16 +24,16 @@ struct gated_sink {
     std::atomic<bool> is_open = false;
     lifering_test::log_memory log;
   };
-  std::shared_ptr<shared> at = std::make_shared<shared>();
+  std::shared_ptr<shared> state = std::make_shared<shared>();
 
   void operator()(lifering::log_level level, std::string_view line) const {
-    ++at->calls;
-    at->is_open.wait(false);
-    at->log.sink()(level, line);
+    ++state->calls;
+    state->is_open.wait(false);
+    state->log.sink()(level, line);
   }
   void open() const {
-    at->is_open = true;
-    at->is_open.notify_all();
+    state->is_open = true;
+    state->is_open.notify_all();
   }
 };
 
@@ -45,7 +45,7 @@ TEST_CASE("a blocked sink gets the oldest lines in order, and then the number of
   const auto log = queue.input();
   constexpr std::size_t count = 10'000;
   log(lifering::log_level::info, "first");
-  REQUIRE(lifering_test::eventually([&] { return sink.at->calls == 1; }));
+  REQUIRE(lifering_test::eventually([&] { return sink.state->calls == 1; }));
   for (std::size_t i = 1; i < count; ++i)
     log(lifering::log_level::info, std::string(100, ' ') + std::to_string(i));
   const auto kept = count - queue.dropped();
@@ -54,8 +54,8 @@ TEST_CASE("a blocked sink gets the oldest lines in order, and then the number of
 
   sink.open();
   const auto notice = std::to_string(queue.dropped()) + " log lines were dropped";
-  REQUIRE(lifering_test::eventually([&] { return sink.at->log.says(notice); }));
-  const auto lines = sink.at->log.lines();
+  REQUIRE(lifering_test::eventually([&] { return sink.state->log.says(notice); }));
+  const auto lines = sink.state->log.lines();
   REQUIRE(lines.size() == kept + 1);
   for (std::size_t i = 1; i < kept; ++i)
     REQUIRE(std::stoul(lines[i]) == i);
@@ -70,8 +70,8 @@ TEST_CASE("a log queue that is closed has delivered its lines and released its s
   queue.close();
   log(lifering::log_level::info, "after");
   queue.flush();
-  CHECK(sink.at->log.lines() == std::vector<std::string>{"before"});
-  CHECK(sink.at.use_count() == 1);
+  CHECK(sink.state->log.lines() == std::vector<std::string>{"before"});
+  CHECK(sink.state.use_count() == 1);
 }
 
 TEST_CASE("a log queue gives up on a blocked sink, and never calls it again", "[long]") {
@@ -80,12 +80,12 @@ TEST_CASE("a log queue gives up on a blocked sink, and never calls it again", "[
     log_queue queue(sink, "a");
     queue.input()(lifering::log_level::info, "blocks");
     queue.input()(lifering::log_level::info, "is discarded");
-    REQUIRE(lifering_test::eventually([&] { return sink.at->calls == 1; }));
+    REQUIRE(lifering_test::eventually([&] { return sink.state->calls == 1; }));
   }
-  CHECK(sink.at.use_count() == 2);  // The call that is still running keeps its sink alive.
+  CHECK(sink.state.use_count() == 2);  // The call that is still running keeps its sink alive.
   sink.open();
-  CHECK(lifering_test::eventually([&] { return sink.at.use_count() == 1; }));
-  CHECK(sink.at->log.lines() == std::vector<std::string>{"blocks"});
+  CHECK(lifering_test::eventually([&] { return sink.state.use_count() == 1; }));
+  CHECK(sink.state->log.lines() == std::vector<std::string>{"blocks"});
 }
 
 TEST_CASE("a log queue starts its thread again after a quiet time", "[long]") {

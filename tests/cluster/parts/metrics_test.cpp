@@ -16,7 +16,7 @@ using lifering::to_prometheus;
 using lifering::cluster_detail::measurements;
 using lifering::cluster_detail::to_metrics;
 
-TEST_CASE("each measurement of the facade has its own metric", "[metrics]") {
+TEST_CASE("each measurement of the cluster object has its own metric", "[metrics]") {
   measurements all;
   all.events = {1, 2, 3, 4, 5, 6, 7, 8};
   all.publications = {9, 10, 11};
@@ -160,7 +160,7 @@ TEST_CASE("a scraper understands every line, name, type and unit", "[metrics]") 
   CHECK(all.at("lifering_queued_updates").values.at(labels + ",reason=\"failure\"") == "4");
 }
 
-TEST_CASE("what could end a line or a label early is escaped", "[metrics]") {
+TEST_CASE("line feeds, quotes and backslashes are escaped", "[metrics]") {
   const std::vector<metric> rows{
       {"odd", "One\nline \\ \"two\".", {{"reason", "a\"b\\c\nd"}}, false, 1}};
   CHECK(to_prometheus(rows) ==

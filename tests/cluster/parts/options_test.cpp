@@ -30,9 +30,9 @@ struct fault {
 void check(const std::vector<fault>& faults) {
   for (const auto& each : faults) {
     INFO(each.what);
-    auto given = valid();
-    each.make(given);
-    const auto found = given.validate();
+    auto config = valid();
+    each.make(config);
+    const auto found = config.validate();
     REQUIRE(found.has_value());
     INFO(found->text);
     CHECK(found->code == each.code);
@@ -46,7 +46,7 @@ void check(const std::vector<fault>& faults) {
 
 TEST_CASE("the presets are valid once name and cluster are given", "[options]") {
   for (auto preset : {options::lan(), options::wan(), options::local()}) {
-    CHECK(preset.validate().has_value());  // as both are required
+    CHECK(preset.validate().has_value());  // Name and cluster are required.
     preset.name = "a";
     preset.cluster = "test";
     const auto found = preset.validate();
@@ -55,11 +55,12 @@ TEST_CASE("the presets are valid once name and cluster are given", "[options]") 
   }
 }
 
-TEST_CASE("wide networks are judged more slowly than one machine", "[options]") {
+TEST_CASE("the WAN preset probes more slowly than the LAN preset, and the local one faster",
+          "[options]") {
   const auto lan = options::lan().protocol;
   const auto wan = options::wan().protocol;
   const auto local = options::local().protocol;
-  CHECK(wan.probe_timeout > 1s);  // above a round trip of a second
+  CHECK(wan.probe_timeout > 1s);  // It allows for a round trip of a second.
   CHECK(wan.probe_interval > lan.probe_interval);
   CHECK(local.probe_interval < lan.probe_interval);
 }
@@ -69,7 +70,8 @@ TEST_CASE("on one machine nobody is failed in less than a second of silence", "[
   CHECK(local.suspicion_multiplier * local.probe_interval >= 1s);
 }
 
-TEST_CASE("what a member is called is checked", "[options]") {
+TEST_CASE("a member's name, cluster, zone, service address, metadata and phase are checked",
+          "[options]") {
   check({
       {"no name", [](options& o) { o.name = ""; }, errc::empty_name, "1 to 255 bytes"},
       {"long name", [](options& o) { o.name = std::string(256, 'n'); }, errc::name_too_long,
@@ -89,10 +91,10 @@ TEST_CASE("what a member is called is checked", "[options]") {
 }
 
 TEST_CASE("names may hold any bytes and reach their limit", "[options]") {
-  auto given = valid();
-  given.name = std::string("\0\xff\n", 3) + std::string(252, 'n');
-  given.cluster = std::string(64, '\xfe');
-  CHECK_FALSE(given.validate().has_value());
+  auto config = valid();
+  config.name = std::string("\0\xff\n", 3) + std::string(252, 'n');
+  config.cluster = std::string(64, '\xfe');
+  CHECK_FALSE(config.validate().has_value());
 }
 
 TEST_CASE("addresses are checked", "[options]") {
@@ -132,31 +134,31 @@ TEST_CASE("addresses are checked", "[options]") {
   });
   for (const auto* fine : {"127.0.0.1", "0.0.0.0:0", "[::]:7946", "[::1]:7946", "10.0.0.1:1"}) {
     INFO(fine);
-    auto given = valid();
-    given.bind = fine;
-    given.name_server = "10.0.0.53";
-    CHECK_FALSE(given.validate().has_value());
+    auto config = valid();
+    config.bind = fine;
+    config.name_server = "10.0.0.53";
+    CHECK_FALSE(config.validate().has_value());
   }
 }
 
 TEST_CASE("the default bind takes an IPv6 address to advertise, with or without brackets",
           "[options]") {
-  options given{.name = "a", .cluster = "shop"};
-  given.advertise = GENERATE("2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:7000", "10.0.0.1");
-  CHECK_FALSE(given.validate().has_value());
+  options config{.name = "a", .cluster = "shop"};
+  config.advertise = GENERATE("2001:db8::1", "[2001:db8::1]", "[2001:db8::1]:7000", "10.0.0.1");
+  CHECK_FALSE(config.validate().has_value());
 }
 
 TEST_CASE("each number has the range that its header states", "[options]") {
-  auto given = valid();
+  auto config = valid();
   // The message about a value that is far too great, without that value.
-  const auto range_of = [&given]<class Number>(Number& option) {
+  const auto range_of = [&config]<class Number>(Number& option) {
     const Number usual = std::exchange(option, Number(2'000'000'000));
-    std::string text = given.validate().value().text;
+    std::string text = config.validate().value().text;
     option = usual;
     const auto value = text.find(" is 2000000000");
     return text.replace(value, text.find("must be") + 7 - value, ":");
   };
-  auto& timing = given.protocol;
+  auto& timing = config.protocol;
   CHECK(range_of(timing.probe_interval) == "protocol.probe_interval: 10 ms to 60000 ms");
   CHECK(range_of(timing.probe_timeout) == "protocol.probe_timeout: 1 ms to 60000 ms");
   CHECK(range_of(timing.indirect_probes) == "protocol.indirect_probes: 0 to 16");
@@ -172,16 +174,16 @@ TEST_CASE("each number has the range that its header states", "[options]") {
   CHECK(range_of(timing.tombstone_time) == "protocol.tombstone_time: 5000 ms to 604800000 ms");
   CHECK(range_of(timing.missing_time) == "protocol.missing_time: 0 ms to 604800000 ms");
   CHECK(range_of(timing.hold_down) == "protocol.hold_down: 0 (off) or 1000 ms to 3600000 ms");
-  CHECK(range_of(given.limits.datagram) == "limits.datagram: 512 to 65507");
-  CHECK(range_of(given.limits.members) == "limits.members: 2 to 1000000");
-  CHECK(range_of(given.limits.tombstones) == "limits.tombstones: 16 to 1000000");
-  CHECK(range_of(given.limits.streams) == "limits.streams: 4 to 10000");
-  CHECK(range_of(given.limits.streams_per_source) == "limits.streams_per_source: 1 to 10000");
-  CHECK(range_of(given.limits.message_queue) == "limits.message_queue: 65536 to 1073741824");
-  CHECK(range_of(given.bootstrap_expect) == "bootstrap_expect: 0 to 16384");
-  CHECK(range_of(given.warm_up) == "warm_up: 0 (off) or 100 ms to 86400000 ms");
-  CHECK(range_of(given.health.bad_for) == "health.bad_for: 0 ms to 86400000 ms");
-  CHECK(range_of(given.health.good_for) == "health.good_for: 0 ms to 86400000 ms");
+  CHECK(range_of(config.limits.datagram) == "limits.datagram: 512 to 65507");
+  CHECK(range_of(config.limits.members) == "limits.members: 2 to 1000000");
+  CHECK(range_of(config.limits.tombstones) == "limits.tombstones: 16 to 1000000");
+  CHECK(range_of(config.limits.streams) == "limits.streams: 4 to 10000");
+  CHECK(range_of(config.limits.streams_per_source) == "limits.streams_per_source: 1 to 10000");
+  CHECK(range_of(config.limits.message_queue) == "limits.message_queue: 65536 to 1073741824");
+  CHECK(range_of(config.bootstrap_expect) == "bootstrap_expect: 0 to 16384");
+  CHECK(range_of(config.warm_up) == "warm_up: 0 (off) or 100 ms to 86400000 ms");
+  CHECK(range_of(config.health.bad_for) == "health.bad_for: 0 ms to 86400000 ms");
+  CHECK(range_of(config.health.good_for) == "health.good_for: 0 ms to 86400000 ms");
 }
 
 TEST_CASE("a number just outside of its range is refused, as is one in conflict", "[options]") {
@@ -189,32 +191,34 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
   check({
       {"small datagrams", [](options& o) { o.limits.datagram = 511; }, invalid, "is 511"},
       {"great datagrams", [](options& o) { o.limits.datagram = 65508; }, invalid, "is 65508"},
-      {"short hold-down", [](options& o) { o.protocol.hold_down = 999ms; }, invalid, "is 999 ms"},
-      {"late helpers", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid, "be below"},
+      {"short flap damping", [](options& o) { o.protocol.hold_down = 999ms; }, invalid,
+       "is 999 ms"},
+      {"no time for indirect probes", [](options& o) { o.protocol.probe_timeout = 500ms; }, invalid,
+       "be below"},
       {"few segments", [](options& o) { o.placement.segments = 0; }, errc::invalid_placement, "0"},
   });
 }
 
 TEST_CASE("a member whose record doesn't fit into a datagram is refused", "[options]") {
-  auto given = valid();
-  given.limits.datagram = 600;
-  given.name = std::string(150, 'n');
-  given.metadata = std::string(300, 'm');
-  CHECK(given.validate().has_value());
-  given.limits.datagram = 1000;
-  CHECK_FALSE(given.validate().has_value());
+  auto config = valid();
+  config.limits.datagram = 600;
+  config.name = std::string(150, 'n');
+  config.metadata = std::string(300, 'm');
+  CHECK(config.validate().has_value());
+  config.limits.datagram = 1000;
+  CHECK_FALSE(config.validate().has_value());
 }
 
 TEST_CASE("a control token is long and printable, and no message shows it", "[options]") {
   const auto field = GENERATE(&options::control_token, &options::control_read_token);
-  auto given = valid();
+  auto config = valid();
   for (const auto& token : {std::string(15, 'x'), std::string(256, 'x'), std::string(20, 'x') + ' ',
                             std::string(20, 'x') + '\x7f'}) {
-    given.*field = token;
-    CHECK(given.validate().value().text.find("xxx") == std::string::npos);
+    config.*field = token;
+    CHECK(config.validate().value().text.find("xxx") == std::string::npos);
   }
-  given.*field = std::string(16, 'x');
-  CHECK_FALSE(given.validate());
-  given.control_token = given.control_read_token = std::string(16, 'x');
-  CHECK(given.validate());
+  config.*field = std::string(16, 'x');
+  CHECK_FALSE(config.validate());
+  config.control_token = config.control_read_token = std::string(16, 'x');
+  CHECK(config.validate());
 }

@@ -1,4 +1,4 @@
-// Addresses of peers that outlast a restart, whatever became of the file.
+// The file that keeps the addresses of peers over a restart, also when it is damaged.
 #include "cluster/files/peers_file.hpp"
 
 #include <filesystem>
@@ -15,7 +15,7 @@ using lifering_test::eventually;
 
 namespace {
 
-struct kept_peers {
+struct peers_file_fixture {
   peers_file open(std::string_view cluster = "shop") const {
     return {path, cluster, {log.sink(), lifering::log_level::info}};
   }
@@ -39,64 +39,65 @@ std::vector<endpoint> some_peers(int count) {
 }  // namespace
 
 TEST_CASE("the next run reads the peers that the last one has kept", "[peers_file]") {
-  const kept_peers at;
-  at.open().save(some_peers(3));  // The destructor waits for the write.
-  CHECK(at.read() == some_peers(3));
-  CHECK(at.log.says("3 addresses of peers"));
-  CHECK(at.read("stock").empty());
-  CHECK(at.log.says("no peers of this cluster"));
+  const peers_file_fixture test;
+  test.open().save(some_peers(3));  // The destructor waits for the write.
+  CHECK(test.read() == some_peers(3));
+  CHECK(test.log.says("3 addresses of peers"));
+  CHECK(test.read("stock").empty());
+  CHECK(test.log.says("no peers of this cluster"));
 }
 
-TEST_CASE("peers are written in every second call at most, and never none", "[peers_file]") {
-  const kept_peers at;
+TEST_CASE("peers are written in every second call at most, and an empty list never is",
+          "[peers_file]") {
+  const peers_file_fixture test;
   {
-    auto file = at.open();
+    auto file = test.open();
     file.save(some_peers(1));
-    REQUIRE(eventually([&] { return at.text().ends_with("end\n"); }));
+    REQUIRE(eventually([&] { return test.text().ends_with("end\n"); }));
     file.save(some_peers(2));
     file.save({});
   }
-  CHECK(at.read() == some_peers(1));
+  CHECK(test.read() == some_peers(1));
   {
-    auto file = at.open();
+    auto file = test.open();
     file.save({});
     file.save(some_peers(2));
   }
-  CHECK(at.read() == some_peers(2));
+  CHECK(test.read() == some_peers(2));
 }
 
 TEST_CASE("a file of peers that is missing or torn does no harm", "[peers_file]") {
-  const kept_peers at;
-  CHECK(at.read().empty());
-  CHECK(at.log.says("no peers yet: No such file"));
-  at.open().save(some_peers(3));
-  std::filesystem::resize_file(at.path, at.text().size() - 6);
-  CHECK(at.read() == some_peers(2));  // The third address has lost a digit of its port.
-  CHECK(at.log.says("its end is missing"));
-  std::ofstream(at.path) << std::string(100000, '\xff');
-  CHECK(at.read().empty());
-  at.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
-  CHECK(at.read().empty());
-  at.open().save(some_peers(65));
-  CHECK(at.read() == some_peers(64));
+  const peers_file_fixture test;
+  CHECK(test.read().empty());
+  CHECK(test.log.says("no peers yet: No such file"));
+  test.open().save(some_peers(3));
+  std::filesystem::resize_file(test.path, test.text().size() - 6);
+  CHECK(test.read() == some_peers(2));  // The third address has lost a digit of its port.
+  CHECK(test.log.says("its end is missing"));
+  std::ofstream(test.path) << std::string(100000, '\xff');
+  CHECK(test.read().empty());
+  test.open().save({*endpoint::parse("0.0.0.0:7946"), *endpoint::parse("10.0.0.1:0")});
+  CHECK(test.read().empty());
+  test.open().save(some_peers(65));
+  CHECK(test.read() == some_peers(64));
 }
 
-TEST_CASE("a file of peers that can't be written is said once, and written when it can",
+TEST_CASE("a file of peers that can't be written is logged once, and written when it can",
           "[peers_file]") {
-  const kept_peers at;
-  std::filesystem::remove(at.folder.path);
-  auto file = at.open();
+  const peers_file_fixture test;
+  std::filesystem::remove(test.folder.path);
+  auto file = test.open();
   REQUIRE(eventually([&] {
     file.save(some_peers(1));
-    return at.log.says("Can't keep the addresses of peers");
+    return test.log.says("Can't keep the addresses of peers");
   }));
   for (int i = 0; i < 100; ++i)
     file.save(some_peers(1));
-  CHECK(at.log.lines().size() == 1);
-  std::filesystem::create_directory(at.folder.path);
+  CHECK(test.log.lines().size() == 1);
+  std::filesystem::create_directory(test.folder.path);
   CHECK(eventually([&] {
     file.save(some_peers(1));
-    return !at.text().empty();
+    return !test.text().empty();
   }));
 }
 

@@ -23,19 +23,19 @@ record_fields make(std::string name) {
   return result;
 }
 
-auto apply(present_members& names, const record_fields& subject) {
-  return names.apply(make_record(subject));
+auto apply(present_members& present, const record_fields& subject) {
+  return present.apply(make_record(subject));
 }
 
 }  // namespace
 
 TEST_CASE("a published list is sorted by bytes and never changes", "[present_members]") {
-  present_members names;
+  present_members present;
   for (const auto* name : {"b", "\xff", "a", "ab"})
-    apply(names, make(name));
-  const auto first = names.publish();
-  apply(names, make("c"));
-  const auto second = names.publish();
+    apply(present, make(name));
+  const auto first = present.publish();
+  apply(present, make("c"));
+  const auto second = present.publish();
 
   REQUIRE(first->size() == 4);
   CHECK((*first)[0]->name() == "a");
@@ -62,18 +62,19 @@ TEST_CASE("an application finds a member of its list by name", "[present_members
 }
 
 TEST_CASE("a list without changes is published without a copy", "[present_members]") {
-  present_members names;
-  apply(names, make("a"));
-  CHECK(names.publish() == names.publish());
+  present_members present;
+  apply(present, make("a"));
+  CHECK(present.publish() == present.publish());
 }
 
-TEST_CASE("the ring changes with the serving instances, their weights and zones, and nothing else",
-          "[present_members]") {
-  present_members names;
+TEST_CASE(
+    "the ring changes with the serving members, their epochs, weights and zones, and nothing else",
+    "[present_members]") {
+  present_members present;
   auto subject = make("a");
   const auto changes_ring = [&] {
-    apply(names, subject);
-    return names.take_ring_changes() > 0;
+    apply(present, subject);
+    return present.take_ring_changes() > 0;
   };
   CHECK(changes_ring());
   CHECK_FALSE(changes_ring());
@@ -99,7 +100,7 @@ TEST_CASE("the ring changes with the serving instances, their weights and zones,
 }
 
 TEST_CASE("only members that serve are nodes", "[present_members]") {
-  present_members names;
+  present_members present;
   auto joining = make("joining");
   joining.phase = member_phase::joining;
   auto draining = make("draining");
@@ -109,10 +110,10 @@ TEST_CASE("only members that serve are nodes", "[present_members]") {
   auto suspect = make("suspect");
   suspect.state = member_state::suspect;
   for (const auto& each : {joining, draining, observer, suspect})
-    apply(names, each);
+    apply(present, each);
 
   auto placement = lifering::placement_options::slots();
-  const auto nodes = ring_nodes(*names.publish(), {}, placement);
+  const auto nodes = ring_nodes(*present.publish(), {}, placement);
   REQUIRE(nodes.size() == 2);
   CHECK(nodes[0].name == "observer");
   CHECK(nodes[0].weight.owns_nothing());

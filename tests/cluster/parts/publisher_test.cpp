@@ -35,17 +35,17 @@ lifering::swim::record_ptr record_of(const std::string& name, member_state state
 }
 
 /// A publisher whose strand and whose callbacks run on this thread, step by step.
-struct publishing {
-  explicit publishing(placement_options placement) {
-    events->on_event([this](const event& value) {
+struct publisher_fixture {
+  explicit publisher_fixture(placement_options placement) {
+    events->add_listener<lifering::event>([this](const event& value) {
       if (const auto* change = std::get_if<member_event>(&value)) {
-        // The promise: the ring that includes the change is already published.
+        // The guarantee: the ring that includes the change is already published.
         const bool in_ring = published->ring().find(change->subject.name) != nullptr;
         CHECK(in_ring == change->subject.present());
         CHECK((published->members().find(change->subject.name) != nullptr) == in_ring);
-        story.push_back(std::string(to_string(change->kind)) + ' ' + change->subject.name);
+        delivered.push_back(std::string(to_string(change->kind)) + ' ' + change->subject.name);
       } else {
-        story.push_back("ring of " + std::to_string(std::get<ring_event>(value).members));
+        delivered.push_back("ring of " + std::to_string(std::get<ring_event>(value).members));
       }
     });
     lifering::options options;
@@ -78,12 +78,12 @@ struct publishing {
     return next;
   }
 
-  /// Another member's build, which lasts until the promise is kept.
+  /// Another member's build, which lasts until the returned promise is set.
   std::promise<void> begin_other_build() {
-    std::promise<void> made;
+    std::promise<void> finish;
     asio::post(detail::ring_builder::of(context.get_executor()).executor(),
-               [end = made.get_future().share()] { end.wait(); });
-    return made;
+               [end = finish.get_future().share()] { end.wait(); });
+    return finish;
   }
 
   /// Advances the clock, and wakes the publisher if it asked for that.
@@ -123,11 +123,11 @@ struct publishing {
       context.get_executor(), lifering::limit_options{}, [](const std::string&) {});
   std::shared_ptr<detail::publisher> published;
   detail::present_members present;
-  std::vector<std::string> story;
+  std::vector<std::string> delivered;
   std::uint64_t last_fingerprint = 0;
   int warnings = 0;
 
-  // The clock, and what waits for it.
+  // The virtual clock, and the time at which the publisher has asked to be woken.
   lifering::base::time_point now{1h};
   lifering::base::time_point due_at = lifering::base::never;
   std::mutex clock_mutex;  ///< The builder's thread reads the clock too.
@@ -137,147 +137,149 @@ struct publishing {
 
 TEST_CASE("member events of a batch come first, its ring next, completions after the view is set",
           "[publisher]") {
-  publishing on(placement_options::classic());
-  auto next = on.joining({"a", "b"});
+  publisher_fixture test(placement_options::classic());
+  auto next = test.joining({"a", "b"});
   bool seen = false;
   next.when_published.push_back(
-      [&] { seen = on.published->members().size() == 2 && on.published->ring().size() == 2; });
-  on.published->submit(std::move(next));
+      [&] { seen = test.published->members().size() == 2 && test.published->ring().size() == 2; });
+  test.published->submit(std::move(next));
   CHECK(seen);
-  on.run();
-  CHECK(on.story == std::vector<std::string>{"joined a", "joined b", "ring of 2"});
-  CHECK(on.last_fingerprint == on.published->ring().fingerprint());
+  test.run();
+  CHECK(test.delivered == std::vector<std::string>{"joined a", "joined b", "ring of 2"});
+  CHECK(test.last_fingerprint == test.published->ring().fingerprint());
 }
 
 TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publication after it",
           "[publisher]") {
   auto placement = placement_options::slots();
-  placement.segments = 20;  // two changes are beyond a short build
-  publishing on(placement);
+  placement.segments = 20;  // Two changes then make a long build.
+  publisher_fixture test(placement);
   int completed = 0;
   const auto batch_of = [&](const std::vector<std::string>& names) {
-    auto next = on.joining(names);
+    auto next = test.joining(names);
     next.when_published.push_back([&] { ++completed; });
     return next;
   };
-  on.published->submit(batch_of({"a", "b"}));
-  while (on.published->count().long_builds == 0)
+  test.published->submit(batch_of({"a", "b"}));
+  while (test.published->count().long_builds == 0)
     std::this_thread::yield();
-  on.published->submit(batch_of({"c", "d"}));
-  on.published->submit(batch_of({"e"}));
+  test.published->submit(batch_of({"c", "d"}));
+  test.published->submit(batch_of({"e"}));
   CHECK(completed == 0);
-  on.run_until([&] { return completed == 3; });
-  on.run();
-  CHECK(on.story == std::vector<std::string>{"joined a", "joined b", "ring of 2", "joined c",
-                                             "joined d", "joined e", "ring of 5"});
-  CHECK(on.published->count().long_builds == 2);
-  CHECK(on.published->count().gathered == 2);
-  on.close();
+  test.run_until([&] { return completed == 3; });
+  test.run();
+  CHECK(test.delivered == std::vector<std::string>{"joined a", "joined b", "ring of 2", "joined c",
+                                                   "joined d", "joined e", "ring of 5"});
+  CHECK(test.published->count().long_builds == 2);
+  CHECK(test.published->count().gathered == 2);
+  test.close();
 }
 
 TEST_CASE("the rings have a member's old record until the batch with its new one is published",
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
-  const auto metadata_in_rings = [&on] {
-    const auto found = on.published->record_in_rings("a");
+  publisher_fixture test(placement);
+  const auto metadata_in_rings = [&test] {
+    const auto found = test.published->record_in_rings("a");
     return found ? std::string(found->metadata()) : "none";
   };
   CHECK(metadata_in_rings() == "none");
-  on.published->submit(on.joining({"a", "b"}));
+  test.published->submit(test.joining({"a", "b"}));
   CHECK(metadata_in_rings().empty());  // It waits for the builder, or is being built.
-  while (on.published->count().long_builds == 0)
+  while (test.published->count().long_builds == 0)
     std::this_thread::yield();
-  on.present.apply(record_of("a", member_state::alive, "new"));
-  auto next = on.joining({"c"});
+  test.present.apply(record_of("a", member_state::alive, "new"));
+  auto next = test.joining({"c"});
   bool is_published = false;
   next.when_published.push_back([&] { is_published = true; });
-  on.published->submit(std::move(next));
+  test.published->submit(std::move(next));
   CHECK(metadata_in_rings().empty());
-  on.run_until([&] { return is_published; });
+  test.run_until([&] { return is_published; });
   CHECK(metadata_in_rings() == "new");
-  on.close();
+  test.close();
 }
 
-TEST_CASE("members on one loop build in turns, and what comes before a turn goes into its ring",
-          "[publisher]") {
+TEST_CASE(
+    "members share one builder thread, and changes that arrive before a build starts are in it",
+    "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
-  auto other_build = on.begin_other_build();
-  on.published->submit(on.joining({"a", "b"}));
-  on.published->submit(on.joining({"c"}));
-  auto next = on.joining({"d"});
-  next.when_published.push_back([&] { on.story.push_back("completed"); });
-  on.published->submit(std::move(next));
-  CHECK(on.published->ring().size() == 0);
+  publisher_fixture test(placement);
+  auto other_build = test.begin_other_build();
+  test.published->submit(test.joining({"a", "b"}));
+  test.published->submit(test.joining({"c"}));
+  auto next = test.joining({"d"});
+  next.when_published.push_back([&] { test.delivered.push_back("completed"); });
+  test.published->submit(std::move(next));
+  CHECK(test.published->ring().size() == 0);
   other_build.set_value();
-  on.run_until([&] { return on.story.size() == 6; });
-  std::sort(on.story.begin(), on.story.end());  // Events and completions have strands of their own.
-  CHECK(on.story == std::vector<std::string>{"completed", "joined a", "joined b", "joined c",
-                                             "joined d", "ring of 4"});
-  CHECK(on.published->count().long_builds == 1);
-  CHECK(on.published->count().gathered == 2);
-  on.close();
+  test.run_until([&] { return test.delivered.size() == 6; });
+  std::sort(test.delivered.begin(),
+            test.delivered.end());  // Events and completions have strands of their own.
+  CHECK(test.delivered == std::vector<std::string>{"completed", "joined a", "joined b", "joined c",
+                                                   "joined d", "ring of 4"});
+  CHECK(test.published->count().long_builds == 1);
+  CHECK(test.published->count().gathered == 2);
+  test.close();
 }
 
 #if defined(__GLIBC__)
-TEST_CASE("where the system has no thread to give, a ring is built on the loop", "[publisher]") {
+TEST_CASE("if no thread can be started, a ring is built on the protocol's thread", "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
+  publisher_fixture test(placement);
   pthread_attr_t usual;
   pthread_attr_t huge;
   REQUIRE(pthread_getattr_default_np(&usual) == 0);
   REQUIRE(pthread_getattr_default_np(&huge) == 0);
   REQUIRE(pthread_attr_setstacksize(&huge, std::size_t{1} << 46) == 0);
   REQUIRE(pthread_setattr_default_np(&huge) == 0);
-  on.published->submit(on.joining({"a", "b"}));
+  test.published->submit(test.joining({"a", "b"}));
   REQUIRE(pthread_setattr_default_np(&usual) == 0);
-  CHECK(on.published->ring().size() == 2);
-  CHECK(on.published->count().long_builds == 0);
-  CHECK(on.warnings == 1);
-  // As soon as there is one, it serves.
-  on.at(on.now + 1h);
-  on.published->submit(on.joining({"c", "d"}));
-  on.run_until([&] { return on.published->ring().size() == 4; });
-  CHECK(on.published->count().long_builds == 1);
-  on.close();
+  CHECK(test.published->ring().size() == 2);
+  CHECK(test.published->count().long_builds == 0);
+  CHECK(test.warnings == 1);
+  // As soon as a thread can be started, it is used.
+  test.at(test.now + 1h);
+  test.published->submit(test.joining({"c", "d"}));
+  test.run_until([&] { return test.published->ring().size() == 4; });
+  CHECK(test.published->count().long_builds == 1);
+  test.close();
 }
 #endif
 
 TEST_CASE("the first change of a quiet ring is published at once, later ones gather for 0.3 s",
           "[publisher]") {
-  publishing on(placement_options::classic());
-  const auto begin = on.now;
-  on.published->submit(on.joining({"a"}));
-  CHECK(on.published->ring().size() == 1);
-  on.now = begin + 1ms;
-  on.published->submit(on.joining({"b"}));
-  on.now = begin + 200ms;
-  on.published->submit(on.joining({"c", "d"}));
-  on.at(begin + 299ms);
-  CHECK(on.published->ring().size() == 1);
-  CHECK(on.published->members().size() == 1);
-  on.at(begin + 300ms);
-  CHECK(on.published->ring().size() == 4);
-  CHECK(on.published->members().size() == 4);
-  CHECK(on.published->ring().version() == 2);
+  publisher_fixture test(placement_options::classic());
+  const auto begin = test.now;
+  test.published->submit(test.joining({"a"}));
+  CHECK(test.published->ring().size() == 1);
+  test.now = begin + 1ms;
+  test.published->submit(test.joining({"b"}));
+  test.now = begin + 200ms;
+  test.published->submit(test.joining({"c", "d"}));
+  test.at(begin + 299ms);
+  CHECK(test.published->ring().size() == 1);
+  CHECK(test.published->members().size() == 1);
+  test.at(begin + 300ms);
+  CHECK(test.published->ring().size() == 4);
+  CHECK(test.published->members().size() == 4);
+  CHECK(test.published->ring().version() == 2);
   // The next one follows that ring, not the first.
-  on.now = begin + 599ms;
-  on.published->submit(on.joining({"e"}));
-  CHECK(on.published->ring().size() == 4);
-  on.at(begin + 600ms);
-  CHECK(on.published->ring().size() == 5);
+  test.now = begin + 599ms;
+  test.published->submit(test.joining({"e"}));
+  CHECK(test.published->ring().size() == 4);
+  test.at(begin + 600ms);
+  CHECK(test.published->ring().size() == 5);
   // And after a quiet time it is at once again.
-  on.now = begin + 900ms;
-  on.published->submit(on.joining({"f"}));
-  CHECK(on.published->ring().size() == 6);
-  on.run();
-  CHECK(on.story == std::vector<std::string>{"joined a", "ring of 1", "joined b", "joined c",
-                                             "joined d", "ring of 4", "joined e", "ring of 5",
-                                             "joined f", "ring of 6"});
+  test.now = begin + 900ms;
+  test.published->submit(test.joining({"f"}));
+  CHECK(test.published->ring().size() == 6);
+  test.run();
+  CHECK(test.delivered == std::vector<std::string>{"joined a", "ring of 1", "joined b", "joined c",
+                                                   "joined d", "ring of 4", "joined e", "ring of 5",
+                                                   "joined f", "ring of 6"});
 }
 
 TEST_CASE("after a long build a ring waits while changes go on, for ten builds and ten gatherings",
@@ -288,123 +290,124 @@ TEST_CASE("after a long build a ring waits while changes go on, for ten builds a
   const bool pauses = GENERATE(true, false);
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
-  on.published->submit(on.joining({"a", "b"}));
-  on.at(on.now + build);
-  on.run_until([&] { return on.last_fingerprint != 0; });
-  const auto built = on.now;
+  publisher_fixture test(placement);
+  test.published->submit(test.joining({"a", "b"}));
+  test.at(test.now + build);
+  test.run_until([&] { return test.last_fingerprint != 0; });
+  const auto built = test.now;
   auto last = built;  // Changes go on until then.
   for (int i = 0; i < (pauses ? 5 : 100); ++i) {
     if (built + 50ms * i >= built + patience) break;
     last = built + 50ms * i;
-    on.at(last);
-    on.published->submit(on.joining({"c" + std::to_string(i)}));
-    on.published->expect_join();  // A join that begins then changes nothing.
+    test.at(last);
+    test.published->submit(test.joining({"c" + std::to_string(i)}));
+    test.published->expect_join();  // A join that begins then changes nothing.
   }
   const auto expected = std::clamp(last + 100ms, built + 300ms, built + patience);
-  // The call that was asked for may find that it is too early, and ask again.
+  // The publisher may be woken too early, and then asks to be woken again.
   for (auto moment = last; moment < expected; moment += 1ms)
-    on.at(moment);
-  CHECK(on.published->ring().size() == 2);
-  on.at(expected);
-  on.run_until([&] { return on.published->ring().size() > 2; });
-  on.close();
+    test.at(moment);
+  CHECK(test.published->ring().size() == 2);
+  test.at(expected);
+  test.run_until([&] { return test.published->ring().size() > 2; });
+  test.close();
 }
 
-TEST_CASE("what changes no ring waits for no other ring, but not before one that is held back",
+TEST_CASE("a change that moves no key is published at once, unless a delayed ring precedes it",
           "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a"}));
+  publisher_fixture test(placement_options::classic());
+  test.published->submit(test.joining({"a"}));
   const auto suspicion_of_a = [&] {
     const auto subject = record_of("a", member_state::suspect);
     detail::batch next;
-    const auto before = on.present.apply(subject);
+    const auto before = test.present.apply(subject);
     next.changes.push_back({event_kind::suspected, {}, before, subject});
-    next.members = on.present.publish();
-    next.ring_changes = on.present.take_ring_changes();
+    next.members = test.present.publish();
+    next.ring_changes = test.present.take_ring_changes();
     return next;
   };
-  on.published->submit(suspicion_of_a());
-  CHECK(on.published->members()[0].state == member_state::suspect);
-  on.published->submit(on.joining({"b"}));
-  on.published->submit(suspicion_of_a());
-  CHECK(on.published->members().size() == 1);
-  on.at(on.now + 300ms);
-  on.run();
-  CHECK(on.story == std::vector<std::string>{"joined a", "ring of 1", "suspected a", "joined b",
-                                             "suspected a", "ring of 2"});
+  test.published->submit(suspicion_of_a());
+  CHECK(test.published->members()[0].state == member_state::suspect);
+  test.published->submit(test.joining({"b"}));
+  test.published->submit(suspicion_of_a());
+  CHECK(test.published->members().size() == 1);
+  test.at(test.now + 300ms);
+  test.run();
+  CHECK(test.delivered == std::vector<std::string>{"joined a", "ring of 1", "suspected a",
+                                                   "joined b", "suspected a", "ring of 2"});
 }
 
-TEST_CASE("what an operation of our own completes with is published at once, with what waits",
+TEST_CASE("a batch that completes an operation is published at once, with the delayed changes",
           "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a"}));
-  on.published->submit(on.joining({"b"}));
-  CHECK(on.published->ring().size() == 1);
-  auto next = on.joining({"c"});
+  publisher_fixture test(placement_options::classic());
+  test.published->submit(test.joining({"a"}));
+  test.published->submit(test.joining({"b"}));
+  CHECK(test.published->ring().size() == 1);
+  auto next = test.joining({"c"});
   bool seen = false;
   next.when_published.push_back(
-      [&] { seen = on.published->ring().size() == 3 && on.published->members().size() == 3; });
-  on.published->submit(std::move(next));
+      [&] { seen = test.published->ring().size() == 3 && test.published->members().size() == 3; });
+  test.published->submit(std::move(next));
   CHECK(seen);
-  auto own = on.joining({"d"});
+  auto own = test.joining({"d"});
   own.urgent = true;
-  on.published->submit(std::move(own));
-  CHECK(on.published->ring().size() == 4);
-  // The call that was asked for finds nothing to do.
-  on.at(on.now + 300ms);
-  CHECK(on.published->ring().version() == 3);
+  test.published->submit(std::move(own));
+  CHECK(test.published->ring().size() == 4);
+  // The wake-up that the publisher has asked for finds nothing to do.
+  test.at(test.now + 300ms);
+  CHECK(test.published->ring().version() == 3);
 }
 
-TEST_CASE("what a join brings is gathered until it completes, or for 0.3 s", "[publisher]") {
+TEST_CASE("the members that a join finds are gathered until it completes, or for 0.3 s",
+          "[publisher]") {
   const bool completes = GENERATE(true, false);
-  publishing on(placement_options::classic());
-  const auto begin = on.now;
-  on.published->expect_join();
-  on.published->submit(on.joining({"a"}));
-  on.now = begin + 100ms;
-  on.published->submit(on.joining({"b"}));
-  on.published->expect_join();  // another join: what waits doesn't wait for it
-  CHECK(on.published->ring().size() == 0);
+  publisher_fixture test(placement_options::classic());
+  const auto begin = test.now;
+  test.published->expect_join();
+  test.published->submit(test.joining({"a"}));
+  test.now = begin + 100ms;
+  test.published->submit(test.joining({"b"}));
+  test.published->expect_join();  // A second join doesn't delay the waiting changes.
+  CHECK(test.published->ring().size() == 0);
   if (completes) {
-    auto next = on.joining({"c"});
+    auto next = test.joining({"c"});
     next.when_published.push_back([] {});
-    on.published->submit(std::move(next));
-    CHECK(on.published->ring().size() == 3);
+    test.published->submit(std::move(next));
+    CHECK(test.published->ring().size() == 3);
   } else {
-    on.at(begin + 299ms);
-    CHECK(on.published->ring().size() == 0);
-    on.at(begin + 300ms);
-    CHECK(on.published->ring().size() == 2);
+    test.at(begin + 299ms);
+    CHECK(test.published->ring().size() == 0);
+    test.at(begin + 300ms);
+    CHECK(test.published->ring().size() == 2);
   }
-  CHECK(on.published->ring().version() == 1);
+  CHECK(test.published->ring().version() == 1);
 }
 
-TEST_CASE("closing publishes what is held back", "[publisher]") {
-  publishing on(placement_options::classic());
-  on.published->submit(on.joining({"a"}));
-  on.published->submit(on.joining({"b"}));
-  on.close();
-  CHECK(on.published->ring().size() == 2);
-  CHECK(on.published->members().size() == 2);
-  on.run();
-  CHECK(on.story.back() == "ring of 2");
+TEST_CASE("closing publishes the delayed changes", "[publisher]") {
+  publisher_fixture test(placement_options::classic());
+  test.published->submit(test.joining({"a"}));
+  test.published->submit(test.joining({"b"}));
+  test.close();
+  CHECK(test.published->ring().size() == 2);
+  CHECK(test.published->members().size() == 2);
+  test.run();
+  CHECK(test.delivered.back() == "ring of 2");
 }
 
 TEST_CASE("a closed publisher's builder has done its work and leaves the executor alone",
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
+  publisher_fixture test(placement);
   int completed = 0;
-  auto next = on.joining({"a", "b"});
+  auto next = test.joining({"a", "b"});
   next.when_published.push_back([&] { ++completed; });
-  on.published->submit(std::move(next));
-  while (on.published->count().long_builds == 0)
+  test.published->submit(std::move(next));
+  while (test.published->count().long_builds == 0)
     std::this_thread::yield();
-  on.published->close();
-  CHECK(on.published->ring().size() == 2);
-  on.run();
+  test.published->close();
+  CHECK(test.published->ring().size() == 2);
+  test.run();
   CHECK(completed == 1);
 }
 
@@ -412,23 +415,23 @@ TEST_CASE("a publisher whose build waits for its turn closes at once, and builds
           "[publisher]") {
   auto placement = placement_options::slots();
   placement.segments = 20;
-  publishing on(placement);
-  auto other_build = on.begin_other_build();
+  publisher_fixture test(placement);
+  auto other_build = test.begin_other_build();
   int completed = 0;
   const auto completing = [&](const std::vector<std::string>& names) {
-    auto next = on.joining(names);
+    auto next = test.joining(names);
     next.when_published.push_back([&] { ++completed; });
     return next;
   };
-  on.published->submit(completing({"a", "b"}));
-  on.published->submit(completing({"c"}));
-  on.published->close();  // Returns, although the other build is under way.
+  test.published->submit(completing({"a", "b"}));
+  test.published->submit(completing({"c"}));
+  test.published->close();  // Returns, although the other build is under way.
   CHECK(completed == 2);
-  CHECK(on.published->ring().size() == 3);
-  on.run();  // Delivers the events, whose listener reads the publisher.
-  on.published.reset();
+  CHECK(test.published->ring().size() == 3);
+  test.run();  // Delivers the events, whose listener reads the publisher.
+  test.published.reset();
   other_build.set_value();
-  on.run();
+  test.run();
   CHECK(completed == 2);
 }
 

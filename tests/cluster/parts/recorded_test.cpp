@@ -1,4 +1,4 @@
-// The files that a member leaves for its successor, and its requests for pins. Other versions read
+// The files that a member keeps for its next start, and its requests for pins. Other versions read
 // them, so these recordings are never changed.
 
 #include <filesystem>
@@ -61,11 +61,11 @@ TEST_CASE("recorded requests for pins keep their meaning", "[recorded]") {
     return change.ring;
   };
   CHECK(pin_topic == "lifering.pin");
-  CHECK(obey("p\2db258 a key", pin_request(pin_verb::pin, "db", "a key", 258)) == "db");
-  CHECK(obey("d\0"s + "0 ", pin_request(pin_verb::dedicate, "", "")).empty());
+  CHECK(obey("p\2db258 a key", pin_request(pin_action::pin, "db", "a key", 258)) == "db");
+  CHECK(obey("d\0"s + "0 ", pin_request(pin_action::dedicate, "", "")).empty());
   CHECK((claims == lifering::ring_claims{.pins = {{"a key", 258}}, .dedicated = true}));
-  CHECK(obey("u\2db0 a key", pin_request(pin_verb::unpin, "db", "a key")) == "db");
-  CHECK(obey("n\0"s + "0 ", pin_request(pin_verb::undedicate, "", "")).empty());
+  CHECK(obey("u\2db0 a key", pin_request(pin_action::unpin, "db", "a key")) == "db");
+  CHECK(obey("n\0"s + "0 ", pin_request(pin_action::undedicate, "", "")).empty());
   CHECK((claims == lifering::ring_claims{}));
   CHECK(!read_pin_request("x\2db0 a request of a later version"));
 }

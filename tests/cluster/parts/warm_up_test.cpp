@@ -10,12 +10,12 @@ TEST_CASE("a slow start takes ten equal steps, and begins anew after a drain", "
   const lifering::base::time_point start(1h);
   const auto weight_at = [&](lifering::base::duration elapsed) {
     rule.advance(true, start + elapsed);
-    return rule.part_of(2).thousandths();
+    return rule.scaled(2).thousandths();
   };
   CHECK(weight_at(0s) == 200);
   CHECK(rule.next_deadline() == start + 10s);
-  CHECK(rule.part_of(0).owns_nothing());
-  CHECK(rule.part_of(*lifering::weight::from_thousandths(10)).thousandths() == 10);
+  CHECK(rule.scaled(0).owns_nothing());
+  CHECK(rule.scaled(*lifering::weight::from_thousandths(10)).thousandths() == 10);
   CHECK(weight_at(9999ms) == 200);
   CHECK(weight_at(10s) == 400);
   CHECK(weight_at(89999ms) == 1800);

@@ -1,4 +1,4 @@
-#include "cluster/events/named_rings.hpp"
+#include "cluster/events/service_rings.hpp"
 
 #include <algorithm>
 #include <utility>
@@ -7,13 +7,13 @@
 
 namespace lifering::cluster_detail {
 
-ring_view named_rings::view(std::string_view service) {
+ring_view service_rings::view(std::string_view service) {
   const published_ring* const found = find(service);
   return (found != nullptr ? *found : add(service)).view();
 }
 
-std::shared_ptr<const published_ring> named_rings::build(std::string_view service,
-                                                         const present_members::list& members) {
+std::shared_ptr<const published_ring> service_rings::build(std::string_view service,
+                                                           const present_members::list& members) {
   const base::unique_lock lock(cache_mutex_);
   const auto found = std::ranges::find_if(
       cache_, [service](const cached_ring& each) { return each.ring->service() == service; });
@@ -29,40 +29,40 @@ std::shared_ptr<const published_ring> named_rings::build(std::string_view servic
   return cached.ring;
 }
 
-const published_ring* named_rings::find(std::string_view service) const noexcept {
+const published_ring* service_rings::find(std::string_view service) const noexcept {
   for (std::size_t i = 0, count = count_.load(std::memory_order_acquire); i < count; ++i) {
     if (rings_[i]->service() == service) return rings_[i].get();
   }
   return nullptr;
 }
 
-const published_ring& named_rings::add(std::string_view service) {
+const published_ring& service_rings::add(std::string_view service) {
   base::unique_lock lock(mutex_);
-  auto made = std::make_unique<published_ring>(service, placement_);
-  // The first build is the slow one, and a publication must not wait for it. If members keep
-  // changing, only the small rest is built under the lock.
+  auto ring = std::make_unique<published_ring>(service, placement_);
+  // The first build is slow, so it runs without the lock, which publications need. If the members
+  // keep changing meanwhile, only the last, incremental rebuild runs under the lock.
   present_members::list members;
   for (int tries = 0; tries < 3 && members != members_; ++tries) {
     members = members_;
     lock.unlock();
-    made->rebuild(members);
+    ring->rebuild(members);
     lock.lock();
   }
-  if (const published_ring* const found = find(service))
-    return *found;  // Another thread was faster.
+  // Another thread may have added the same ring in the meantime.
+  if (const published_ring* const found = find(service)) return *found;
   const std::size_t count = count_.load(std::memory_order_relaxed);
   if (count == rings_max) {
     throw_if(problem{errc::too_many_rings, "the ring " + base::quoted(service) +
                                                " is one too many; a member can use " +
                                                std::to_string(rings_max) + " service rings"});
   }
-  if (members != members_) made->rebuild(members_);
-  rings_[count] = std::move(made);
+  if (members != members_) ring->rebuild(members_);
+  rings_[count] = std::move(ring);
   count_.store(count + 1, std::memory_order_release);
   return *rings_[count];
 }
 
-void named_rings::rebuild(const present_members::list& members, std::vector<ring_event>& events) {
+void service_rings::rebuild(const present_members::list& members, std::vector<ring_event>& events) {
   const base::unique_lock lock(mutex_);
   members_ = members;
   for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i) {
@@ -70,7 +70,7 @@ void named_rings::rebuild(const present_members::list& members, std::vector<ring
   }
 }
 
-void named_rings::set_members(const present_members::list& members) {
+void service_rings::set_members(const present_members::list& members) {
   const base::unique_lock lock(mutex_);
   members_ = members;
   for (std::size_t i = 0; i < count_.load(std::memory_order_relaxed); ++i)

@@ -19,31 +19,32 @@ namespace lifering::cluster_detail {
 /// with every change, and has events. Any other ring is built only when somebody reads it. So
 /// services whose ring nobody uses cost neither memory nor time, however many of them the peers
 /// announce.
-class named_rings {
+class service_rings {
  public:
   static constexpr std::size_t rings_max = 64;
 
   /// `placement` is used for every ring whose members don't ask for a number of segments.
-  explicit named_rings(placement_options placement) : placement_(std::move(placement)) {}
+  explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
 
-  /// Any thread. Takes no lock unless the ring has to be built. Throws if it would be one too many.
+  /// Returns a view of the service's ring, which is kept from now on. Takes no lock unless the ring
+  /// has to be built. Throws if `rings_max` rings are kept already. Thread-safe.
   ring_view view(std::string_view service);
 
-  /// The kept ring of that service, or null. Any thread, without a lock.
+  /// The kept ring of that service, or null. Thread-safe, and takes no lock.
   const published_ring* find(std::string_view service) const noexcept;
 
   /// Returns the ring of these members without keeping it. The latest `rings_max` results are
-  /// cached, so that a call is quick unless the members have changed. Any thread.
+  /// cached, so that a call is quick unless the members have changed. Thread-safe.
   std::shared_ptr<const published_ring> build(std::string_view service,
                                               const present_members::list& members);
 
-  /// Whether any ring is kept. Any thread.
+  /// Whether any ring is kept. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Publishes the rings of these members, and appends an event for each ring that has changed.
   void rebuild(const present_members::list& members, std::vector<ring_event>& events);
 
-  /// Publishes members whose changes affect no ring.
+  /// Replaces the member list of each ring without a rebuild, for changes that move no key.
   void set_members(const present_members::list& members);
 
  private:
@@ -60,12 +61,12 @@ class named_rings {
   std::atomic<std::size_t> count_{0};
   std::array<std::unique_ptr<published_ring>, rings_max> rings_;
 
-  base::mutex mutex_;  ///< Also held to add a ring, and to change one.
+  base::mutex mutex_;  ///< Also serialises adding and changing the entries of `rings_`.
   present_members::list members_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
 
   base::mutex cache_mutex_;
-  /// The most recently used comes first.
+  /// The results of build(), with the most recently used ring first.
   std::list<cached_ring> cache_ LIFERING_GUARDED_BY(cache_mutex_);
 };
 

@@ -1,0 +1,108 @@
+#include "cluster/components.hpp"
+
+#include <algorithm>
+#include <tuple>
+#include <utility>
+
+#include "base/text.hpp"
+
+namespace lifering::cluster_detail {
+
+void components::attach(part& added, std::string name) {
+  const base::unique_lock lock(mutex_);
+  entries_.push_back(std::make_shared<entry>(entry{&added, std::move(name)}));
+}
+
+void components::detach(const part& removed) {
+  base::unique_lock lock(mutex_);
+  const auto found = std::ranges::find(entries_, &removed, &entry::attached);
+  if (found == entries_.end()) return;
+  const std::shared_ptr<entry> old = *found;
+  entries_.erase(found);
+  old->attached = nullptr;
+  const auto is_this_thread = [](auto id) { return id == std::this_thread::get_id(); };
+  call_ended_.wait(lock, [&] { return std::ranges::all_of(old->callers, is_this_thread); });
+}
+
+bool components::report(const part& component, std::optional<service_report> report) {
+  const auto relevant_fields = [](const std::optional<service_report>& value) {
+    return value
+               ? std::optional(std::tuple(value->available, value->settled_in, value->holds_lease))
+               : std::nullopt;
+  };
+  const base::unique_lock lock(mutex_);
+  const auto found = std::ranges::find(entries_, &component, &entry::attached);
+  if (found == entries_.end()) return false;
+  const bool has_changed = relevant_fields((*found)->report) != relevant_fields(report);
+  (*found)->report = std::move(report);
+  return has_changed;
+}
+
+std::map<std::string, service_report> components::reports() const {
+  std::map<std::string, service_report> all;
+  const base::unique_lock lock(mutex_);
+  for (const auto& each : entries_)
+    if (each->report) all.emplace(each->name, *each->report);
+  return all;
+}
+
+void components::add_reports_to(readiness_inputs& inputs) const {
+  const base::unique_lock lock(mutex_);
+  for (const auto& each : entries_) {
+    if (!each->report) continue;
+    if (!each->report->available) inputs.unavailable_components.push_back(each->name);
+    if (each->report->holds_lease) inputs.holds_lease = true;
+  }
+}
+
+void components::for_each(const std::function<void(part&)>& function) const {
+  base::unique_lock lock(mutex_);
+  for (const auto& each : std::vector(entries_)) {
+    part* const called = each->attached;
+    if (called == nullptr) continue;
+    each->callers.push_back(std::this_thread::get_id());
+    lock.unlock();
+    std::exception_ptr thrown;
+    try {
+      function(*called);
+    } catch (...) {
+      thrown = std::current_exception();
+    }
+    lock.lock();
+    each->callers.erase(std::ranges::find(each->callers, std::this_thread::get_id()));
+    call_ended_.notify_all();
+    if (thrown) std::rethrow_exception(thrown);
+  }
+}
+
+void components::await_hand_over(base::time_point deadline, outcome result,
+                                 std::function<void(outcome)> then) {
+  waits_.push_back({deadline, std::move(result), std::move(then)});
+}
+
+void components::advance(const std::function<bool(const service_report&)>& is_done,
+                         base::time_point now) {
+  if (waits_.empty()) return;
+  member_names busy;
+  for (const auto& [name, report] : reports()) {
+    if (report.available && !is_done(report)) busy.push_back(name);
+  }
+  for (wait& each : std::exchange(waits_, {})) {
+    if (busy.empty()) {
+      each.then(std::move(each.result));
+    } else if (now < each.deadline) {
+      waits_.push_back(std::move(each));
+    } else {
+      each.result.error = errc::timed_out;
+      each.result.reason = base::name_list(busy) + " had not handed everything over";
+      each.then(std::move(each.result));
+    }
+  }
+}
+
+base::time_point components::next_deadline() const noexcept {
+  return waits_.empty() ? base::never
+                        : std::ranges::min_element(waits_, {}, &wait::deadline)->deadline;
+}
+
+}  // namespace lifering::cluster_detail
