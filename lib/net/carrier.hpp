@@ -36,8 +36,8 @@ class datagram_handler {
   virtual void datagram_refused(const endpoint& peer,
                                 std::optional<std::span<const std::uint8_t>> quote) = 0;
 
-  /// A datagram could not be sent, for a reason for which is_local_error() is true. This is called
-  /// from within send() or flush(), so it must not call them.
+  /// A datagram could not be sent because of a problem of our own host, such as no route or no
+  /// buffers. This is called from within send() or flush(), so it must not call them.
   virtual void datagram_failed(const endpoint& to, std::error_code error) = 0;
 
   /// Called after each batch of the callbacks above. The handler should flush() its replies now.
@@ -46,15 +46,6 @@ class datagram_handler {
  protected:
   ~datagram_handler() = default;
 };
-
-/// Whether a send error means that our own host has a problem, such as no route or no buffers.
-/// Other errors concern only that datagram or its destination.
-inline bool is_local_error(const std::error_code& error) {
-  return error == std::errc::no_buffer_space || error == std::errc::not_enough_memory ||
-         error == std::errc::network_unreachable || error == std::errc::network_down ||
-         error == std::errc::host_unreachable || error == std::errc::operation_not_permitted ||
-         error == std::errc::permission_denied;
-}
 
 /// The part of a carrier that sends and receives datagrams.
 class datagram_port {
@@ -91,6 +82,17 @@ class carrier {
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
     std::size_t datagram_max;  ///< Larger datagrams are dropped and counted.
+
+    /// Counts a datagram that could not be sent. The handler is told only of errors that show a
+    /// problem of our own host; the others concern just that datagram or its destination.
+    void report_send_error(const endpoint& to, std::error_code error) const {
+      using enum std::errc;
+      ++count.send_errors;
+      if (error == no_buffer_space || error == not_enough_memory || error == network_unreachable ||
+          error == network_down || error == host_unreachable || error == operation_not_permitted ||
+          error == permission_denied)
+        datagrams->datagram_failed(to, error);
+    }
   };
 
   virtual ~carrier() = default;

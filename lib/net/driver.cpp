@@ -70,8 +70,6 @@ driver::driver(asio::any_io_executor executor, driver_options options, batch_han
   config.allows = [this](const endpoint& address) { return options_.allow.allows(address); };
 }
 
-driver::~driver() = default;
-
 std::optional<problem> driver::open() {
   LIFERING_CHECK(state_ == state::closed);
   if (!options_.custom_transport && options_.bind.is_v4() && options_.bind.is_unspecified() &&
@@ -81,9 +79,8 @@ std::optional<problem> driver::open() {
                        ", since this one has only IPv6 addresses; bind to [::] instead (--bind)"};
   }
   const auto& config = options_.protocol;
-  const auto accepted = [this](std::unique_ptr<connection> accepted_connection,
-                               const endpoint& from) {
-    if (check_allowed(from)) streams_->accept(std::move(accepted_connection), from);
+  const auto accepted = [this](std::unique_ptr<connection> incoming, const endpoint& from) {
+    if (check_allowed(from)) streams_->accept(std::move(incoming), from);
   };
   const auto accept_failed = [this](std::error_code error) {
     limited_log_(log_topic::accept, log_level::warning, now(), [&] {
@@ -368,11 +365,10 @@ void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_vi
 void driver::probe_after_unchecked_icmp(const endpoint& peer) {
   if (now() < next_icmp_probe_) return;
   next_icmp_probe_ = now() + options_.protocol.timing.probe_interval;
-  protocol_->for_each_member(
-      [&](const swim::record_ptr& record, std::uint64_t, member_state state) {
-        if (state == member_state::alive && record->address == peer)
-          deferred_.emplace_back(swim::probe_command{std::string(record->name())});
-      });
+  protocol_->for_each_member([&](const auto& record, std::uint64_t, member_state state) {
+    if (state == member_state::alive && record->address == peer)
+      deferred_.emplace_back(swim::probe_command{std::string(record->name())});
+  });
 }
 
 void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
@@ -452,11 +448,10 @@ void driver::stream_ended(swim::stream_id id, std::error_code error) {
 
 bool driver::has_member_at(const endpoint& source) {
   bool found = false;
-  protocol_->for_each_member(
-      [&](const swim::record_ptr& record, std::uint64_t, member_state state) {
-        const bool is_present = state == member_state::alive || state == member_state::suspect;
-        found = found || (is_present && host_of(record->address) == source);
-      });
+  protocol_->for_each_member([&](const auto& record, std::uint64_t, member_state state) {
+    const bool is_present = state == member_state::alive || state == member_state::suspect;
+    found = found || (is_present && host_of(record->address) == source);
+  });
   return found;
 }
 
@@ -467,54 +462,50 @@ std::size_t driver::frame_max(stream& peer_stream) {
   return is_trusted ? wire::packet_max : wire::handshake_frame_max;
 }
 
-void driver::frame_received(stream& peer_stream, wire::bytes_view frame) {
+void driver::frame_received(stream& from, wire::bytes_view frame) {
   const base::scratch<swim::packet> packet;
   const auto error = codec_.decode_frame(frame, *packet);
-  if (error != wire::decode_error::none) return frame_refused(peer_stream, error, frame);
+  if (error != wire::decode_error::none) return frame_refused(from, error, frame);
   using step = wire::stream_handshake::step;
-  switch (peer_stream.handshake().receive(codec_, *packet)) {
+  switch (from.handshake().receive(codec_, *packet)) {
     case step::deliver:
-      return apply(swim::stream_received{peer_stream.id(), *packet});
+      return apply(swim::stream_received{from.id(), *packet});
     case step::ignore:
       return;
     case step::answer:
       ++count_.challenges_sent;
-      return send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
-                        peer_stream.handshake().challenge());
+      return send_handshake(from, from.handshake().challenge());
     case step::established:
       // The peer accepts large frames only after it has our echo, so send the echo first, in an
       // empty frame.
-      send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
-                 peer_stream.handshake().echo());
-      return peer_stream.send_held(
-          [&](const auto& held) { send_frame(peer_stream, held, peer_stream.handshake().echo()); });
+      send_handshake(from, from.handshake().echo());
+      return from.send_held(
+          [&](const auto& held) { send_frame(from, held, from.handshake().echo()); });
     case step::retry:  // If a stream ends early without an error, the protocol tries again.
-      apply(swim::stream_ended{peer_stream.id(), {}});
+      apply(swim::stream_ended{from.id(), {}});
       break;
     case step::refuse:
-      apply(swim::stream_ended{peer_stream.id(), errc::wrong_key,
+      apply(swim::stream_ended{from.id(), errc::wrong_key,
                                "it lacks our key, or requires encryption that we don't apply; " +
                                    codec_.describe_keys()});
       break;
   }
   ++count_.dropped_unverified;
   ++count_.streams_failed;
-  peer_stream.drop();
+  from.drop();
 }
 
-void driver::frame_refused(stream& peer_stream, wire::decode_error error, wire::bytes_view bytes) {
+void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
-  const auto code =
-      report_dropped(error, bytes, peer_stream.peer(), !swim::is_accepted(peer_stream.id()));
-  if (code == errc::wrong_key && swim::is_accepted(peer_stream.id())) {
-    send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
-               wire::stream_handshake::key_mismatch());
-    peer_stream.close();
+  const auto code = report_dropped(error, bytes, from.peer(), !swim::is_accepted(from.id()));
+  if (code == errc::wrong_key && swim::is_accepted(from.id())) {
+    send_handshake(from, wire::stream_handshake::key_mismatch());
+    from.close();
   }
   // The protocol may react by sending a refusal and closing the stream. drop() then does nothing,
   // so that the refusal is still sent.
-  apply(swim::stream_ended{peer_stream.id(), code, codec_.explain(error, bytes)});
-  peer_stream.drop();
+  apply(swim::stream_ended{from.id(), code, codec_.explain(error, bytes)});
+  from.drop();
 }
 
 void driver::carry_out(const swim::open_stream& effect) {
@@ -523,9 +514,7 @@ void driver::carry_out(const swim::open_stream& effect) {
     return;
   }
   stream& peer_stream = streams_->open(effect.stream, effect.to, effect.deadline);
-  if (codec_.encrypts())
-    send_frame(peer_stream, wire::empty_packet(*protocol_->self()),
-               peer_stream.handshake().begin());
+  if (codec_.encrypts()) send_handshake(peer_stream, peer_stream.handshake().begin());
 }
 
 void driver::carry_out(const swim::send_frame& effect) {
@@ -540,11 +529,16 @@ void driver::carry_out(const swim::close_stream& effect) {
   if (const auto peer_stream = streams_->find(effect.stream)) peer_stream->close();
 }
 
-void driver::send_frame(stream& peer_stream, const swim::packet& frame,
+/// Sends a frame that carries nothing but handshake numbers.
+void driver::send_handshake(stream& to, const wire::handshake_numbers& numbers) {
+  send_frame(to, wire::empty_packet(*protocol_->self()), numbers);
+}
+
+void driver::send_frame(stream& to, const swim::packet& frame,
                         const wire::handshake_numbers& numbers) {
   const base::scratch<base::byte_buffer> out;
   codec_.encode_frame(frame, out->bytes, numbers);
-  peer_stream.send(out->bytes);
+  to.send(out->bytes);
 }
 
 }  // namespace lifering::net

@@ -78,7 +78,6 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   using batch_handler = std::function<void(std::span<const swim::effect>)>;
 
   driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch);
-  ~driver();
 
   const strand& get_strand() const noexcept { return strand_; }
 
@@ -158,16 +157,15 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
   std::size_t frame_max(stream& peer_stream) override;
-  void frame_received(stream& peer_stream, wire::bytes_view frame) override;
-  void frame_refused(stream& peer_stream, wire::decode_error error,
-                     wire::bytes_view bytes) override;
+  void frame_received(stream& from, wire::bytes_view frame) override;
+  void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;
   bool has_member_at(const endpoint& source) override;
   void carry_out(const swim::open_stream& effect);
   void carry_out(const swim::send_frame& effect);
   void carry_out(const swim::close_stream& effect);
-  void send_frame(stream& peer_stream, const swim::packet& frame,
-                  const wire::handshake_numbers& numbers);
+  void send_handshake(stream& to, const wire::handshake_numbers& numbers);
+  void send_frame(stream& to, const swim::packet& frame, const wire::handshake_numbers& numbers);
 
   strand strand_;
   pending_operations pending_;

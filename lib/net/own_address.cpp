@@ -2,8 +2,6 @@
 
 #include <ifaddrs.h>
 #include <net/if.h>
-#include <netinet/in.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -102,7 +100,7 @@ bool own_address::adopt_route_to(const endpoint& target, std::string_view origin
 bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_state in_state) {
   bool found = false;
   int tries = 0;
-  protocol.for_each_member([&](const swim::record_ptr& record, std::uint64_t, member_state state) {
+  protocol.for_each_member([&](const auto& record, std::uint64_t, member_state state) {
     if (state == member_state::suspect) state = member_state::alive;
     // A member on loopback or at our own address says nothing about how other hosts reach us.
     const bool is_on_other_host =

@@ -25,10 +25,9 @@ class stream_handler {
   virtual void stream_accepted(swim::stream_id id, const endpoint& from) = 0;
   /// The size limit for the next frame of this stream.
   virtual std::size_t frame_max(stream& peer_stream) = 0;
-  virtual void frame_received(stream& peer_stream, wire::bytes_view frame) = 0;
+  virtual void frame_received(stream& from, wire::bytes_view frame) = 0;
   /// The peer has sent bytes that are not a valid frame. The handler must close or drop the stream.
-  virtual void frame_refused(stream& peer_stream, wire::decode_error error,
-                             wire::bytes_view bytes) = 0;
+  virtual void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) = 0;
   /// The stream has ended. The error is errc::unreachable if the connection was refused, and
   /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;

@@ -251,8 +251,7 @@ class transport_carrier final : public carrier, private datagram_port {
     if (!is_open_) return;
     needs_flush_ = true;
     if (const auto error = transport_->send(to, bytes)) {
-      ++settings_.count.send_errors;
-      if (is_local_error(error)) settings_.datagrams->datagram_failed(to, error);
+      settings_.report_send_error(to, error);
     } else {
       ++settings_.count.datagrams_sent;
       settings_.count.bytes_sent += bytes.size();

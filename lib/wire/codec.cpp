@@ -128,7 +128,7 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   envelope outer;
   if (const auto error = read_envelope(from, outer); error != decode_error::none) return error;
   if (outer.cluster_id != cluster_id_) return decode_error::wrong_cluster;
-  last_receipt_ = {};
+  receipt_ = {};
   const auto keys = keys_ ? keys_->snapshot() : nullptr;
   const base::scratch<base::byte_buffer> decrypted;
   if (!outer.encrypted && keys && keys->mode() == encryption_mode::require)
@@ -146,16 +146,15 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
     return decode_error::malformed_body;
   }
   if (const auto error = read_body(message, to); error != decode_error::none) return error;
-  last_receipt_.handshake = {message.sender().challenge(), message.sender().echo()};
+  receipt_.handshake = {message.sender().challenge(), message.sender().echo()};
   if (!outer.encrypted) return decode_error::none;
 
-  last_receipt_.encrypted = true;
-  last_receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
-  last_receipt_.number = message.sender().counter();
+  receipt_.encrypted = true;
+  receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
+  receipt_.number = message.sender().counter();
   // A large frame can have thousands of vouchers; we don't keep that much memory.
-  constexpr std::size_t reused_capacity_max = 32;
-  if (last_vouchers_.capacity() > reused_capacity_max)
-    last_vouchers_ = std::vector<std::uint64_t>();
+  constexpr std::size_t capacity_max = 32;
+  if (last_vouchers_.capacity() > capacity_max) last_vouchers_ = std::vector<std::uint64_t>();
   const int count = std::min(message.vouchers_size(), static_cast<int>(items_max));
   last_vouchers_.assign(message.vouchers().begin(), message.vouchers().begin() + count);
   return decode_error::none;
@@ -163,27 +162,26 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
 
 decode_error codec::decode(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_receipt_.encrypted) return error;
-  const bool is_new = has_right_parity(last_receipt_.handshake, false) &&
-                      replay_guard_.accept(to.from.name, to.from.epoch, last_receipt_.number);
+  if (error != decode_error::none || !receipt_.encrypted) return error;
+  const bool is_new = has_right_parity(receipt_.handshake, false) &&
+                      replay_guard_.accept(to.from.name, to.from.epoch, receipt_.number);
   return is_new ? decode_error::none : decode_error::repeated;
 }
 
 decode_error codec::decode_frame(bytes_view from, swim::packet& to) {
   const auto error = read(from, to);
-  if (error != decode_error::none || !last_receipt_.encrypted) return error;
-  return has_right_parity(last_receipt_.handshake, true) ? decode_error::none
-                                                         : decode_error::repeated;
+  if (error != decode_error::none || !receipt_.encrypted) return error;
+  return has_right_parity(receipt_.handshake, true) ? decode_error::none : decode_error::repeated;
 }
 
 void codec::mark_verified(const swim::sender& sender) {
-  LIFERING_CHECK(last_receipt_.encrypted);
-  replay_guard_.mark_verified(sender.name, sender.epoch, last_receipt_.number);
-  last_receipt_.verified = true;
+  LIFERING_CHECK(receipt_.encrypted);
+  replay_guard_.mark_verified(sender.name, sender.epoch, receipt_.number);
+  receipt_.verified = true;
 }
 
 void codec::accept_vouchers(const swim::packet& decoded) {
-  LIFERING_CHECK(last_receipt_.encrypted && last_receipt_.verified);
+  LIFERING_CHECK(receipt_.encrypted && receipt_.verified);
   wire::accept_vouchers(decoded, last_vouchers_, replay_guard_);
 }
 

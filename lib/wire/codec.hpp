@@ -93,7 +93,7 @@ class codec {
   decode_error decode_frame(bytes_view from, swim::packet& to);
 
   /// Describes the packet that was decoded last.
-  const receipt& last_receipt() const noexcept { return last_receipt_; }
+  const receipt& last_receipt() const noexcept { return receipt_; }
 
   /// Records that the sender of the packet that was decoded last has passed the handshake. From now
   /// on, packets that it sent before that one are refused as replays.
@@ -124,7 +124,7 @@ class codec {
   std::shared_ptr<const keyring> keys_;
   replay_guard replay_guard_{senders_max};
   std::uint64_t packets_encrypted_ = 0;
-  receipt last_receipt_;
+  receipt receipt_;
   std::vector<std::uint64_t> last_vouchers_;
 };
 

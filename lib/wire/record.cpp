@@ -23,25 +23,15 @@ struct text_accessors {
   std::string* (pb::Record::*set)();
 };
 
-constexpr text_accessors accessors_of(swim::text_field field) noexcept {
-  switch (field) {
-    case swim::text_field::name:
-      return {&pb::Record::name, &pb::Record::mutable_name};
-    case swim::text_field::zone:
-      return {&pb::Record::zone, &pb::Record::mutable_zone};
-    case swim::text_field::service:
-      return {&pb::Record::service, &pb::Record::mutable_service};
-    case swim::text_field::services:
-      return {&pb::Record::services, &pb::Record::mutable_services};
-    case swim::text_field::metadata:
-      return {&pb::Record::metadata, &pb::Record::mutable_metadata};
-    case swim::text_field::claims:
-      return {&pb::Record::claims, &pb::Record::mutable_claims};
-    case swim::text_field::version:
-      return {&pb::Record::version, &pb::Record::mutable_version};
-  }
-  return {};
-}
+/// In the order of swim::text_field.
+constexpr text_accessors accessors[]{{&pb::Record::name, &pb::Record::mutable_name},
+                                     {&pb::Record::zone, &pb::Record::mutable_zone},
+                                     {&pb::Record::service, &pb::Record::mutable_service},
+                                     {&pb::Record::services, &pb::Record::mutable_services},
+                                     {&pb::Record::metadata, &pb::Record::mutable_metadata},
+                                     {&pb::Record::claims, &pb::Record::mutable_claims},
+                                     {&pb::Record::version, &pb::Record::mutable_version}};
+static_assert(std::size(accessors) == swim::text_descriptions.size());
 
 /// We pass a record's unknown fields on, possibly inside more messages than they arrived in. Groups
 /// that are nested almost up to Protobuf's limit of 100 would then make our own packets unreadable
@@ -89,7 +79,7 @@ void write_record(const swim::record& from, pb::Record& to) {
   if (from.phase != member_phase::serving) to.set_phase(static_cast<std::uint32_t>(from.phase));
   for (const auto& description : swim::text_descriptions) {
     const auto text = from.text(description.field);
-    if (!text.empty()) (to.*accessors_of(description.field).set)()->assign(text);
+    if (!text.empty()) (to.*accessors[static_cast<int>(description.field)].set)()->assign(text);
   }
   if (from.broadcasts != 0) to.set_broadcasts(from.broadcasts);
   if (!from.unknown_fields().empty()) to.mutable_unknown_fields()->assign(from.unknown_fields());
@@ -104,7 +94,7 @@ decode_error read_record(const pb::Record& from, swim::record_ptr& to) {
   swim::record_fields value;
   auto error = read_endpoint(from.address(), value.address);
   swim::for_each_text<member>(value, [&](const swim::text_description& description, auto& field) {
-    const std::string& text = (from.*accessors_of(description.field).get)();
+    const std::string& text = (from.*accessors[static_cast<int>(description.field)].get)();
     if (text.size() > description.size_max) {
       error = decode_error::over_limit;
     } else if (!swim::from_text(text, field)) {

@@ -22,12 +22,14 @@ struct arrival {
 class listener final : public datagram_handler {
  public:
   listener(asio::io_context& context, const std::string& bind, std::size_t datagram_max = 1400)
-      : context_(context), pending_(asio::make_strand(context)) {
+      : context_(context),
+        pending_(asio::make_strand(context)),
+        settings_{asio::make_strand(context), pending_, count, this, {}, {}, datagram_max} {
     io::udp_socket bound(asio::make_strand(context));
     const auto found = net::open_port({*endpoint::parse(bind), SOCK_DGRAM, "bind"}, bound, address);
     INFO((found ? found->text : std::string()));
     REQUIRE_FALSE(found);
-    socket.emplace(std::move(bound), datagram_max, pending_, *this, count);
+    socket.emplace(std::move(bound), settings_);
     socket->start();
   }
 
@@ -67,6 +69,7 @@ class listener final : public datagram_handler {
  private:
   asio::io_context& context_;
   pending_operations pending_;
+  const carrier::settings settings_;
 };
 
 TEST_CASE("A datagram arrives with its sender's address") {

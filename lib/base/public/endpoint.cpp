@@ -54,11 +54,8 @@ std::optional<endpoint> endpoint::parse(std::string_view text, std::uint16_t def
 }
 
 endpoint endpoint::v4(std::array<std::uint8_t, 4> address, std::uint16_t port) {
-  endpoint result;
-  std::copy(v4_prefix.begin(), v4_prefix.end(), result.bytes.begin());
-  std::copy(address.begin(), address.end(), result.bytes.begin() + v4_prefix.size());
-  result.port = port;
-  return result;
+  const auto [a, b, c, d] = address;
+  return {{0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, a, b, c, d}, port};
 }
 
 bool endpoint::is_v4() const noexcept {
@@ -66,14 +63,11 @@ bool endpoint::is_v4() const noexcept {
 }
 
 bool endpoint::is_unspecified() const noexcept {
-  const auto from = bytes.begin() + (is_v4() ? 12 : 0);
-  return std::all_of(from, bytes.end(), [](std::uint8_t byte) { return byte == 0; });
+  return bytes == endpoint{}.bytes || bytes == v4({}, 0).bytes;
 }
 
 bool endpoint::is_loopback() const noexcept {
-  if (is_v4()) return bytes[12] == 127;
-  return bytes[15] == 1 &&
-         std::all_of(bytes.begin(), bytes.end() - 1, [](std::uint8_t byte) { return byte == 0; });
+  return is_v4() ? bytes[12] == 127 : std::ranges::equal(bytes, in6addr_loopback.s6_addr);
 }
 
 bool endpoint::is_multicast() const noexcept {

@@ -19,8 +19,7 @@ class socket_carrier final : public carrier {
       return net::open_port({bind, SOCK_STREAM, option, SOMAXCONN}, acceptor_, local_);
     io::udp_socket socket(settings_.executor);
     if (auto found = net::open_port({bind, SOCK_DGRAM, option}, socket, local_)) return found;
-    udp_.emplace(std::move(socket), settings_.datagram_max, settings_.pending, *settings_.datagrams,
-                 settings_.count);
+    udp_.emplace(std::move(socket), settings_);
     constexpr int backlog = 128;
     return net::open_port({local_, SOCK_STREAM, option, backlog}, acceptor_, local_);
   }

@@ -97,14 +97,10 @@ void udp_socket::outbox::clear() {
   finished = 0;
 }
 
-udp_socket::udp_socket(io::udp_socket bound, std::size_t datagram_max, pending_operations& pending,
-                       datagram_handler& handler, counters& count)
+udp_socket::udp_socket(io::udp_socket bound, const carrier::settings& settings)
     : socket_(std::move(bound)),
       is_v6_(socket_.local_endpoint().address().is_v6()),
-      datagram_max_(std::min(datagram_max, largest_datagram)),
-      pending_(pending),
-      handler_(handler),
-      count_(count),
+      settings_(settings),
       receive_buffer_(enlarge_buffer<io::udp_socket::receive_buffer_size>(socket_)),
       send_buffer_(enlarge_buffer<io::udp_socket::send_buffer_size>(socket_)) {
   // Ask for ICMP errors, for both IP versions on a dual-stack socket. If this fails, crashes are
@@ -121,18 +117,19 @@ void udp_socket::close() {
 }
 
 void udp_socket::wait(io::udp_socket::wait_type direction) {
-  socket_.async_wait(direction, [this, direction, guard = pending_.begin()](std::error_code) {
-    if (!socket_.is_open()) return;
-    const bool reads = direction == io::udp_socket::wait_read;
-    if (reads) {
-      receive_pending();
-    } else {
-      is_waiting_for_writable_ = false;
-      flush();
-    }
-    handler_.batch_ended();
-    if (reads && socket_.is_open()) wait(direction);
-  });
+  socket_.async_wait(direction,
+                     [this, direction, guard = settings_.pending.begin()](std::error_code) {
+                       if (!socket_.is_open()) return;
+                       const bool reads = direction == io::udp_socket::wait_read;
+                       if (reads) {
+                         receive_pending();
+                       } else {
+                         is_waiting_for_writable_ = false;
+                         flush();
+                       }
+                       settings_.datagrams->batch_ended();
+                       if (reads && socket_.is_open()) wait(direction);
+                     });
 }
 
 void udp_socket::receive_pending() {
@@ -141,7 +138,7 @@ void udp_socket::receive_pending() {
   message_batch<receive_batch_size> batch;
   for (int round = 0; round < receive_batches_max && socket_.is_open(); ++round) {
     for (std::size_t i = 0; i < receive_batch_size; ++i)
-      batch.prepare(i, data_of(i), datagram_max_);
+      batch.prepare(i, data_of(i), std::min(settings_.datagram_max, largest_datagram));
     const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), receive_batch_size,
                                  MSG_DONTWAIT, nullptr);
     if (count < 0) {
@@ -154,12 +151,13 @@ void udp_socket::receive_pending() {
     }
     for (std::size_t i = 0; std::cmp_less(i, count) && socket_.is_open(); ++i) {
       const mmsghdr& header = batch.headers[i];
-      ++count_.datagrams_received;
-      count_.bytes_received += header.msg_len;
+      ++settings_.count.datagrams_received;
+      settings_.count.bytes_received += header.msg_len;
       if ((header.msg_hdr.msg_flags & MSG_TRUNC) != 0) {
-        ++count_.dropped_too_large;
+        ++settings_.count.dropped_too_large;
       } else {
-        handler_.datagram_received(from_asio(batch.peers[i]), {data_of(i), header.msg_len});
+        settings_.datagrams->datagram_received(from_asio(batch.peers[i]),
+                                               {data_of(i), header.msg_len});
       }
     }
     if (std::cmp_less(count, receive_batch_size)) return;
@@ -182,11 +180,11 @@ bool udp_socket::read_error_queue() {
     const auto error = icmp_error_in(entry);
     has_icmp = has_icmp || error != 0;
     if (error == ECONNREFUSED) {
-      ++count_.refused;
-      handler_.datagram_refused(from_asio(one.peers[0]),
-                                std::span(quote).first(static_cast<std::size_t>(quoted)));
+      ++settings_.count.refused;
+      settings_.datagrams->datagram_refused(
+          from_asio(one.peers[0]), std::span(quote).first(static_cast<std::size_t>(quoted)));
     } else if (error != 0) {
-      ++count_.unreachable;
+      ++settings_.count.unreachable;
     }
   }
   return has_icmp;
@@ -203,7 +201,7 @@ bool udp_socket::is_congested() {
 
 void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
   if (queued() + bytes.size() > backlog_max) {
-    return fail(to, std::make_error_code(std::errc::no_buffer_space));
+    return settings_.report_send_error(to, std::make_error_code(std::errc::no_buffer_space));
   }
   if (!outbox_) outbox_.emplace();
   outbox& waiting = **outbox_;
@@ -226,7 +224,7 @@ void udp_socket::flush() {
       const int tries_max = read_error_queue() ? send_tries_with_icmp_max : send_tries_max;
       if (++tries < tries_max) continue;
       tries = 0;
-      fail(endpoint(waiting.datagrams[waiting.finished++].to), error);
+      settings_.report_send_error(endpoint(waiting.datagrams[waiting.finished++].to), error);
     }
   }
 }
@@ -245,15 +243,10 @@ std::error_code udp_socket::send_batch(outbox& from) {
                                static_cast<unsigned>(size), MSG_DONTWAIT | MSG_NOSIGNAL);
   if (count < 0) return {errno, std::system_category()};
   for (int i = 0; i < count; ++i) {
-    ++count_.datagrams_sent;
-    count_.bytes_sent += from.datagrams[from.finished++].size;
+    ++settings_.count.datagrams_sent;
+    settings_.count.bytes_sent += from.datagrams[from.finished++].size;
   }
   return {};
-}
-
-void udp_socket::fail(const endpoint& to, std::error_code error) {
-  ++count_.send_errors;
-  if (is_local_error(error)) handler_.datagram_failed(to, error);
 }
 
 }  // namespace lifering::net

@@ -22,9 +22,8 @@ class udp_socket final : public datagram_port {
   /// dropped.
   static constexpr std::size_t backlog_max = std::size_t{4} << 20;
 
-  /// Takes a bound socket. Datagrams larger than `datagram_max` are dropped and counted.
-  udp_socket(io::udp_socket bound, std::size_t datagram_max, pending_operations& pending,
-             datagram_handler& handler, counters& count);
+  /// Takes a bound socket. `settings` must outlive this object.
+  udp_socket(io::udp_socket bound, const carrier::settings& settings);
 
   void start() { wait(io::udp_socket::wait_read); }
   void close();
@@ -56,15 +55,11 @@ class udp_socket final : public datagram_port {
 
   void wait(io::udp_socket::wait_type direction);
   std::error_code send_batch(outbox& from);
-  void fail(const endpoint& to, std::error_code error);
   bool read_error_queue();
 
   io::udp_socket socket_;
   const bool is_v6_;
-  const std::size_t datagram_max_;
-  pending_operations& pending_;
-  datagram_handler& handler_;
-  counters& count_;
+  const carrier::settings& settings_;
   const int receive_buffer_;
   const int send_buffer_;
   std::optional<base::scratch<outbox>> outbox_;  // Set only while datagrams are waiting.

@@ -1,7 +1,8 @@
 #include "wire/encryption/challenger.hpp"
-#include <span>
 
 #include <sodium.h>
+
+#include <span>
 
 #include "base/bytes.hpp"
 #include "base/check.hpp"

@@ -16,7 +16,7 @@ std::string_view trimmed(std::string_view line) {
   return line.substr(first, line.find_last_not_of(blanks) - first + 1);
 }
 
-result<std::vector<key_ptr>> key_file_error(const std::string& path, const std::string& complaint) {
+result<std::vector<key_ptr>> file_error(const std::string& path, const std::string& complaint) {
   return {{errc::invalid_option, "the key file " + base::quoted_path(path) + " " + complaint}};
 }
 
@@ -34,18 +34,17 @@ result<std::vector<key_ptr>> parse_keys(const std::string& path, std::string_vie
     const auto where = "in line " + std::to_string(line_number);
     auto key = secret_key::from_text(line);
     if (!key) {
-      return key_file_error(
-          path,
-          "has no key " + where + ": a key has 44 characters of base64 or 64 hexadecimal digits");
+      return file_error(path, "has no key " + where +
+                                  ": a key has 44 characters of base64 or 64 hexadecimal digits");
     }
     if (std::ranges::count(keys, key->id(), &secret_key::id) > 0)
-      return key_file_error(path, "repeats the key " + key->id() + " " + where);
+      return file_error(path, "repeats the key " + key->id() + " " + where);
     if (keys.size() == keyring::keys_max) {
-      return key_file_error(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
+      return file_error(path, "has more than " + std::to_string(keyring::keys_max) + " keys");
     }
     keys.push_back(std::move(key));
   }
-  if (keys.empty()) return key_file_error(path, "holds no key");
+  if (keys.empty()) return file_error(path, "holds no key");
   return {{}, std::move(keys)};
 }
 
@@ -63,8 +62,8 @@ result<> store_keys(const key_set& from, base::replacement mode) {
   if (from.files.empty()) return {errc::invalid_option, "no key file has been given"};
   const auto& path = from.files.back();
   if (from.files.size() > 1)
-    return key_file_error(path, "is one of several, which would keep old keys; use one");
-  if (from.keys.empty()) return key_file_error(path, "would hold no key");
+    return file_error(path, "is one of several, which would keep old keys; use one");
+  if (from.keys.empty()) return file_error(path, "would hold no key");
   base::secret_text text(key_file_max);
   char* end = text.data();
   for (const auto& key : from.keys) {
@@ -73,9 +72,9 @@ result<> store_keys(const key_set& from, base::replacement mode) {
   }
   const auto error = base::rewrite_file(path, {text.data(), end}, mode);
   if (error == std::errc::too_many_symbolic_link_levels)
-    return key_file_error(
-        path, "can't be replaced: it is a symbolic link; give the path of the file itself");
-  if (error) return key_file_error(path, "can't be replaced: " + error.message());
+    return file_error(path,
+                      "can't be replaced: it is a symbolic link; give the path of the file itself");
+  if (error) return file_error(path, "can't be replaced: " + error.message());
   return {};
 }
 

@@ -19,7 +19,7 @@ namespace {
 using wire::key_ptr;
 using wire::key_set;
 
-void throw_invalid(std::string message) {
+void reject(std::string message) {
   throw_if(problem{errc::invalid_option, std::move(message)});
 }
 
@@ -31,23 +31,23 @@ result<> as_result(auto work) try {
   return {error.code(), error.what()};
 }
 
-bool contains_key(const std::vector<key_ptr>& keys, std::string_view id) {
+bool has_key(const std::vector<key_ptr>& keys, std::string_view id) {
   return std::ranges::count(keys, id, &wire::secret_key::id) > 0;
 }
 
 /// The position of the key with this id. Throws if there is none.
 auto find_key(auto& keys, std::string_view id) {
-  if (!contains_key(keys, id)) throw_invalid("no key with the id " + base::quoted(id) + " is held");
+  if (!has_key(keys, id)) reject("no key with the id " + base::quoted(id) + " is held");
   return std::ranges::find(keys, id, &wire::secret_key::id);
 }
 
 void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
   for (const auto& key : more) {
-    if (!contains_key(keys, key->id())) keys.push_back(key);
+    if (!has_key(keys, key->id())) keys.push_back(key);
   }
   if (keys.size() > keyring::keys_max)
-    throw_invalid(std::to_string(keyring::keys_max) +
-                  " keys are held, which is the most; remove one first");
+    reject(std::to_string(keyring::keys_max) +
+           " keys are held, which is the most; remove one first");
 }
 
 }  // namespace
@@ -84,11 +84,9 @@ void keyring::change(Change apply) {
 
 void keyring::add(std::string_view text) {
   const auto key = wire::secret_key::from_text(text);
-  if (!key)
-    throw_invalid("this is not a key; a key has 64 hexadecimal digits or 44 characters of base64");
+  if (!key) reject("this is not a key; a key has 64 hexadecimal digits or 44 characters of base64");
   change([&](key_set& next) {
-    if (contains_key(next.keys, key->id()))
-      throw_invalid("the key " + key->id() + " is held already");
+    if (has_key(next.keys, key->id())) reject("the key " + key->id() + " is held already");
     append_missing(next.keys, {key});
   });
 }
@@ -104,7 +102,7 @@ void keyring::remove(std::string_view id) {
   change([&](key_set& next) {
     const auto key = find_key(next.keys, id);
     if (next.encrypts() && key == next.keys.begin())
-      throw_invalid("the key " + (*key)->id() + " encrypts; use another one first");
+      reject("the key " + (*key)->id() + " encrypts; use another one first");
     if (next.removed.size() == keys_max) next.removed.erase(next.removed.begin());
     next.removed.emplace_back(id);
     next.keys.erase(key);
@@ -115,7 +113,7 @@ void keyring::set_mode(encryption_mode mode) {
   change([&](key_set& next) {
     next.chosen_mode = mode;
     if (mode != encryption_mode::off && next.keys.empty())
-      throw_invalid("encryption needs a key, and none is held");
+      reject("encryption needs a key, and none is held");
   });
 }
 
@@ -149,12 +147,11 @@ result<> keyring::reload() {
       const bool is_gone = !std::filesystem::exists(path, error) && !error;
       if (keys.empty() || !is_gone) append_missing(keys, wire::load_keys(path).or_throw());
     }
-    if (keys.empty()) throw_invalid("no key file has been given");
+    if (keys.empty()) reject("no key file has been given");
     change([&](key_set& next) {
       for (const auto& id : next.removed) {
-        if (contains_key(keys, id) && !contains_key(next.keys, id))
-          throw_invalid("the key " + id +
-                        " was removed, but is still in a key file; delete it there");
+        if (has_key(keys, id) && !has_key(next.keys, id))
+          reject("the key " + id + " was removed, but is still in a key file; delete it there");
       }
       next.keys = keys;
     });

@@ -77,9 +77,8 @@ bool replay_guard::accept(std::string_view name, std::uint64_t epoch, std::uint6
 
 replay_guard::slot replay_guard::add(std::uint64_t id) {
   const auto id_of = [this](std::uint32_t which) { return senders_[which].id; };
-  slot added;
+  auto added = static_cast<slot>(senders_.size());
   if (senders_.size() < senders_max_) {
-    added = static_cast<slot>(senders_.size());
     senders_.emplace_back();
   } else {
     added = (unverified_.oldest != none ? unverified_ : verified_).oldest;
