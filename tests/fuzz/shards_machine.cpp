@@ -83,7 +83,7 @@ void run(bytes_view input) {
       case 4:
         out.pending.insert(rest.size());
         if (step >> 6 == 1) {
-          node.submit_many(rest.size(), {{"0", ""}, {"1", ""}, {"2", ""}, {"3", "throw"}}, 500);
+          node.submit_many(rest.size(), {{"0", ""}, {"1", ""}, {"2", ""}, {"3", "throw"}});
           break;
         }
         node.submit({rest.size(), step < 128 ? operation::read : operation::write, number, 0, 500,

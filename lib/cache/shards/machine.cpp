@@ -37,9 +37,9 @@ void machine::submit(request asked) {
   router_.submit(std::move(asked));
 }
 
-void machine::submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
+void machine::submit_many(call_id id, read_list reads) {
   note_use();
-  router_.submit_many(id, std::move(reads), timeout_ms);
+  router_.submit_many(id, std::move(reads));
 }
 
 void machine::leave() {

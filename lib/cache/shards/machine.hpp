@@ -51,7 +51,7 @@ class machine {
   void note_use() { group_.founder().note_use(shared_.now); }
   void submit(request asked);
   /// At least one read. They end together, with effects::complete_many().
-  void submit_many(call_id id, read_list reads, std::uint32_t timeout_ms);
+  void submit_many(call_id id, read_list reads);
   /// Needs no advance() afterwards.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
   /// Begins to hand all shards over.

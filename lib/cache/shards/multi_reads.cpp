@@ -14,10 +14,9 @@ constexpr std::size_t shared_request_bytes_max = 64 << 10;
 
 }  // namespace
 
-void multi_reads::add(call_id id, read_list reads, std::uint32_t timeout_ms,
-                      const session_list& owners) {
+void multi_reads::add(call_id id, read_list reads, const session_list& owners) {
   const std::size_t count = reads.size();
-  const instant deadline = shared_.now + std::chrono::milliseconds{timeout_ms};
+  const instant deadline = shared_.now + shared_.settings.request_timeout;
   const auto [made, is_new] = wholes_.emplace(
       id, multi_read{std::move(reads), deadline, std::vector<response>(count), count});
   LIFERING_CHECK(is_new && count != 0);

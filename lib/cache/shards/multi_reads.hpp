@@ -23,7 +23,7 @@ class multi_reads {
 
   /// `reads` must not be empty, and `owners` has each shard's. The responses go to
   /// effects::complete_many().
-  void add(call_id id, read_list reads, std::uint32_t timeout_ms, const session_list& owners);
+  void add(call_id id, read_list reads, const session_list& owners);
   bool has_requests() const { return !requests_.empty(); }
   /// The caller must pass the end of each to on_end().
   std::vector<request> take_requests() { return std::exchange(requests_, {}); }

@@ -24,8 +24,8 @@ class router {
   void submit(request asked);
   /// The same for the `forwarder` of another session. The outcome goes to effects::send_back().
   void submit_for(session_id guest, request asked);
-  void submit_many(call_id id, read_list reads, std::uint32_t timeout_ms) {
-    multi_reads_.add(id, std::move(reads), timeout_ms, shards_.owners());
+  void submit_many(call_id id, read_list reads) {
+    multi_reads_.add(id, std::move(reads), shards_.owners());
   }
   void on_response(session_id from, response answer);
   void advance();

@@ -268,7 +268,7 @@ void cache_shell::submit(request asked, std::optional<milliseconds> timeout,
 }
 
 void cache_shell::submit_many(read_list reads, flights::multi_continuation then) {
-  node().submit_many(std::move(reads), {}, feeding(std::move(then)));
+  node().submit_many(std::move(reads), feeding(std::move(then)));
 }
 
 void cache_shell::call_loader(loader_call next) {

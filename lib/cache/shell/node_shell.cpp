@@ -233,7 +233,8 @@ void node_shell::note_use() {
 void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> timeout,
                         reply done) {
   if (!asked.key.empty()) asked.shard = shard_of(asked.key, settings());
-  asked.timeout_ms = timeout_ms(timeout);
+  const auto allowed = std::clamp(timeout.value_or(settings().request_timeout), 1ms, 3'600'000ms);
+  asked.timeout_ms = static_cast<std::uint32_t>(allowed.count());
 
   base::unique_lock lock(mutex_);
   if (auto refused = refusal(asked.kind)) {
@@ -246,8 +247,7 @@ void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> 
   schedule_turn();
 }
 
-void node_shell::submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
-                             multi_reply done) {
+void node_shell::submit_many(read_list reads, multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
   if (const auto refused = forwarder_ ? has_stopped() : refusal(operation::read)) {
@@ -256,7 +256,7 @@ void node_shell::submit_many(read_list reads, std::optional<std::chrono::millise
     return done(read_results(reads.size(), *refused));
   }
   note_use();
-  multi_inbox_.push_back({std::move(reads), timeout_ms(timeout), std::move(done)});
+  multi_inbox_.emplace_back(std::move(reads), std::move(done));
   schedule_turn();
 }
 
@@ -264,11 +264,6 @@ void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clearing>(*this, std::move(prefix), std::move(done));
   for (std::size_t i = 0; i < std::min(clearing::chains_max, settings().requests_max); ++i)
     clearing::proceed(job, {});
-}
-
-std::uint32_t node_shell::timeout_ms(std::optional<std::chrono::milliseconds> given) const {
-  return static_cast<std::uint32_t>(
-      std::clamp(given.value_or(settings().request_timeout), 1ms, 3'600'000ms).count());
 }
 
 /// The error for a new request, if we can't take one.
@@ -604,9 +599,9 @@ void node_shell::advance_machine(instant now) {
   if (used_) machine_->note_use();
   if (asked_to_leave_) machine_->leave();
   advance_requests(now);
-  for (waiting_reads& each : multi_inbox_) {
-    multi_replies_.emplace(++last_call_, std::move(each.done));
-    machine_->submit_many(last_call_, std::move(each.reads), each.timeout_ms);
+  for (auto& [reads, done] : multi_inbox_) {
+    multi_replies_.emplace(++last_call_, std::move(done));
+    machine_->submit_many(last_call_, std::move(reads));
   }
   multi_inbox_.clear();
   machine_->advance();

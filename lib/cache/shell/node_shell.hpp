@@ -50,8 +50,7 @@ class node_shell final : effects, part, network::listener {
   /// Fills in the request's id, its timeout and, if it has a key, its shard. The key and the body
   /// must not exceed `key_size_max` and `value_size_max`.
   void submit(request asked, std::optional<std::chrono::milliseconds> timeout, reply done);
-  void submit_many(read_list reads, std::optional<std::chrono::milliseconds> timeout,
-                   multi_reply done);
+  void submit_many(read_list reads, multi_reply done);
   /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards
   /// may still have theirs.
   void clear(std::string prefix, std::function<void(result<>)> done);
@@ -92,12 +91,6 @@ class node_shell final : effects, part, network::listener {
     std::uint64_t resets;  ///< The node's count when the wait began.
   };
 
-  struct waiting_reads {
-    read_list reads;
-    std::uint32_t timeout_ms;
-    multi_reply done;
-  };
-
   /// A question to gossip whether the host of a node says that its process is gone.
   struct port_check {
     instant dialed;
@@ -123,7 +116,6 @@ class node_shell final : effects, part, network::listener {
 
   void when(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
-  std::uint32_t timeout_ms(std::optional<std::chrono::milliseconds> given) const;
   void on_leave(std::chrono::milliseconds patience) override;
   void feed(auto input);
   void turn();
@@ -186,7 +178,7 @@ class node_shell final : effects, part, network::listener {
   /// Takes the embedded cache's requests once a leave has closed or ended the machine.
   std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<waiting_reads> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<std::pair<read_list, multi_reply>> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
   bool turn_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;

@@ -261,7 +261,7 @@ void connection::send_reads() {
       self->take_response(*readers[i], std::move(results[i]));
     self->resume();
   };
-  server_.node().submit_many(std::exchange(unsent_reads_, {}), {},
+  server_.node().submit_many(std::exchange(unsent_reads_, {}),
                              posted_to(socket_.get_executor(), std::move(done)));
 }
 

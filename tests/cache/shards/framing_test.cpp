@@ -306,7 +306,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
     machine node({settings, entries, out, counters}, self);
     node.members().connected(2);
     node.submit({1, operation::read, 1, 0, 100, "k"});
-    node.submit_many(2, {{"k", ""}, {"l", ""}, {"m", ""}, {"n", ""}, {"o", ""}}, 100);
+    node.submit_many(2, {{"k", ""}, {"l", ""}, {"m", ""}, {"n", ""}, {"o", ""}});
     for (const message& each : dialogue) {
       std::string bytes;
       encode(each, bytes);

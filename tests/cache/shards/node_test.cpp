@@ -104,7 +104,7 @@ TEST_CASE("a read of many keys gives each key its own result, in the order of th
     write_key(a.node, reads.back().first, "of " + reads.back().first).or_throw();
   }
   const auto read_all = [&](detail::node_shell& node) {
-    return wait_for<detail::read_results>([&](auto done) { node.submit_many(reads, {}, done); });
+    return wait_for<detail::read_results>([&](auto done) { node.submit_many(reads, done); });
   };
   const auto results = read_all(a.node);
   REQUIRE(results.size() == reads.size());

@@ -176,8 +176,7 @@ void shard_simulator::submit_many(std::size_t index, const std::vector<std::stri
     reads.emplace_back(key, "");
   }
   at.node->set_time(at.clock());
-  at.node->submit_many(id, std::move(reads),
-                       static_cast<std::uint32_t>(settings.request_timeout.count()));
+  at.node->submit_many(id, std::move(reads));
   at.has_input = true;
 }
 
@@ -196,8 +195,7 @@ void shard_simulator::submit_with(std::size_t index, detail::read_list reads,
   host& at = hosts[index];
   at.multi_handlers.emplace(next_unrecorded_id_, std::move(done));
   at.node->set_time(at.clock());
-  at.node->submit_many(next_unrecorded_id_++, std::move(reads),
-                       static_cast<std::uint32_t>(settings.request_timeout.count()));
+  at.node->submit_many(next_unrecorded_id_++, std::move(reads));
   at.has_input = true;
 }
 
