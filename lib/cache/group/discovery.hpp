@@ -26,8 +26,7 @@ class discovery {
   /// Whether every node that gossip has begun to list after `time` is a member of the view.
   bool has_only_members_since(instant time, const view& current) const {
     return std::ranges::all_of(since_, [&](const auto& each) {
-      return each.second <= time ||
-             std::ranges::count(current.members, each.first, &participant::address) != 0;
+      return each.second <= time || current.has_address(each.first);
     });
   }
   /// The addresses, and since when gossip lists each.

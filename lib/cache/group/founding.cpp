@@ -36,8 +36,7 @@ bool founding::advance() {
   const view& ours = view_.current();
   const instant now = shared_.now;
   std::erase_if(unheard_, [&](const auto& each) {
-    return ours.origin != 0 || now >= each.second ||
-           std::ranges::count(ours.members, each.first, &participant::address) != 0;
+    return ours.origin != 0 || now >= each.second || ours.has_address(each.first);
   });
   std::erase_if(grouped_, [&](session_id id) { return ours.origin != 0 || !routes_.reaches(id); });
   if (!grouped_.empty()) forbid_until(now + shared_.settings.lease);

@@ -19,8 +19,8 @@ void group::observe(const gossip_view& told, bool leaving) {
   // An isolated member takes the fault for its own, and so waits for ever. That protects entries
   // which exist nowhere else. With a loader it would only keep the last survivor from caching.
   const bool gives_all_up = told.isolated && shared_.source == entry_source::loader;
-  if (gives_all_up ? gossip_.update({}, shared_.now)
-                   : gossip_.update(told.addresses, shared_.now)) {
+  const std::set<std::string> nobody;
+  if (gossip_.update(gives_all_up ? nobody : told.addresses, shared_.now)) {
     // A peer is removed only for a ping that it doesn't answer.
     for (auto& [id, other] : peers_) {
       if (!gossip_.lists(other.address)) other.vote.pinged.reset();
@@ -34,7 +34,10 @@ void group::observe(const gossip_view& told, bool leaving) {
   next.leaving = leaving;
   next.claims = told.claims;
   next.votes = next.votes || next.weight != 0;
-  if (next == view_.own_record()) return;
+  if (next != view_.own_record()) update_own_record(std::move(next));
+}
+
+void group::update_own_record(participant next) {
   ++next.version;
   view_.admit(next);
   view_changed();
@@ -63,7 +66,7 @@ void group::meet_other_group(session_id from, const report& theirs) {
   // Who yields depends on who can get a lease, so both sides must have tried. It also
   // depends on their whole view, which they send once our report has shown them the split.
   need_lease();
-  const bool have_tried = !has_rested() && theirs.lease != lease_state::rested;
+  const bool have_tried = (has_lease() || !can_serve()) && theirs.lease != lease_state::rested;
   const bool can_decide = have_tried && !theirs.is_partial();
   const session_list strays = split_brain_.strays(from, theirs.current);
   for (const session_id id : strays)
@@ -81,9 +84,7 @@ void group::line_up_behind(const view& theirs) {
   for (const participant& each : theirs.members)
     last = std::max(last, each.seniority().first);
   append_number(next.later_fields, last + 1);
-  ++next.version;
-  view_.admit(next);
-  view_changed();
+  update_own_record(std::move(next));
 }
 
 // Whether a newcomer, which may be we or the sender, has to wait for its admission. Even then it
@@ -134,11 +135,11 @@ bool group::merge(session_id from, const report& theirs) {
   }
 
   view_.on_reported(from, theirs);
-  if (const auto found = peers_.find(from); found != peers_.end()) {
-    found->second.awaited_since.reset();
-    found->second.heard = shared_.now;
+  if (peer* sender = find_or_null(peers_, from)) {
+    sender->awaited_since.reset();
+    sender->heard = shared_.now;
     // It has needed a new route. A ping finds out whether ours still work.
-    if (theirs.wants_reply) found->second.vote.pinged.reset();
+    if (theirs.wants_reply) sender->vote.pinged.reset();
   }
   return true;
 }
@@ -194,11 +195,10 @@ bool group::advance() {
   split_brain_.advance();
   admission_.advance();
   routes_.choose_relays(gossip_);
-  if (const std::vector<tombstone> failed = failures_.failed(); !failed.empty()) {
-    for (const tombstone& each : failed)
-      view_.remove(each);
-    view_changed();
-  }
+  const std::vector<tombstone> failed = failures_.failed();
+  for (const tombstone& each : failed)
+    view_.remove(each);
+  if (!failed.empty()) view_changed();
   if (const session_list lost = failures_.lost_majority(); !lost.empty()) {
     for (const session_id id : lost)
       view_.remove({id, current().round, removal_state::fenced});
@@ -269,8 +269,7 @@ void group::flush(const assignment_source& table) {
 }
 
 void group::send_report(session_id to, const reported_assignments& table) {
-  const auto found = peers_.find(to);
-  peer* const member = found != peers_.end() ? &found->second : nullptr;
+  peer* const member = find_or_null(peers_, to);
   const bool needs_all = member == nullptr || split_brain_.is_other_side(to);
   report ours = view_.changes_since(needs_all ? 0 : member->agreement.common_round);
   if (can_serve()) ours.lease = has_lease() ? lease_state::held : lease_state::rested;
@@ -296,12 +295,12 @@ void group::announce_leave(const reported_assignments& table) {
 }
 
 void group::watch(session_id id) {
-  if (const auto found = peers_.find(id); found != peers_.end()) lease_.watch(id, found->second);
+  if (peer* other = find_or_null(peers_, id)) lease_.watch(id, *other);
 }
 
 const channel* group::channel_to(session_id id) const {
-  const auto found = peers_.find(id);
-  return found == peers_.end() ? nullptr : &found->second.link;
+  const peer* other = find_or_null(peers_, id);
+  return other != nullptr ? &other->link : nullptr;
 }
 
 bool group::silent(session_id id) const {

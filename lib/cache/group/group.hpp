@@ -116,6 +116,7 @@ class group {
   instant next_deadline() const;
 
  private:
+  void update_own_record(participant next);
   void line_up_behind(const view& theirs);
   bool keeps_apart(session_id from, const report& theirs);
   void meet_other_group(session_id from, const report& theirs);
@@ -123,7 +124,6 @@ class group {
   void announce();
   instant report_to_all_at() const;
   void send_report(session_id to, const reported_assignments& table);
-  bool has_rested() const { return can_serve() && !has_lease(); }
 
   context& shared_;
   peer_map peers_;

@@ -139,9 +139,9 @@ report group_view::changes_since(std::uint32_t common_round) const {
 }
 
 void group_view::on_reported(session_id from, const report& theirs) {
-  const auto found = peers_.find(from);
-  if (found == peers_.end()) return;
-  peer::agreement_state& state = found->second.agreement;
+  peer* const sender = find_or_null(peers_, from);
+  if (sender == nullptr) return;
+  peer::agreement_state& state = sender->agreement;
   state.has_group = state.has_group || theirs.current.origin != 0;
   state.lists_us = state.lists_us || theirs.lists(self_);
   // It may have removed us so long ago that it has forgotten our tombstone.
@@ -206,8 +206,8 @@ bool group_view::removed_may_serve() const {
 }
 
 bool group_view::is_fenced(session_id id) const {
-  const auto found = tombstones_.find(id);
-  return found != tombstones_.end() && found->second.fenced();
+  const tombstone* gone = find_or_null(tombstones_, id);
+  return gone != nullptr && gone->fenced();
 }
 
 // While no member has had a weight, all of them vote.

@@ -144,8 +144,8 @@ bool group_view::has_majority(Supports supports) const {
     std::optional<bool> casting_vote;
     for (const session_id id : voters) {
       if (is_fenced(id)) continue;
-      const auto other = peers_.find(id);
-      const bool vote = id == self_ || (other != peers_.end() && supports(other->second));
+      const peer* other = find_or_null(peers_, id);
+      const bool vote = id == self_ || (other != nullptr && supports(*other));
       unopposed = unopposed && (vote || ended_during_lease_.contains(id));
       lead += vote ? 1 : -1;
       if (!casting_vote) casting_vote = vote;

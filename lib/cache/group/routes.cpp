@@ -14,10 +14,10 @@ void routes::connected(session_id to) {
 
 void routes::disconnected(session_id to) {
   open_.erase(to);
-  const auto found = peers_.find(to);
-  if (found == peers_.end()) return;
-  peer::route_state& route = found->second.route;
-  found->second.link.close();
+  peer* const other = find_or_null(peers_, to);
+  if (other == nullptr) return;
+  peer::route_state& route = other->route;
+  other->link.close();
   route.has_table = route.has_answered = false;
   route.relay = 0;
   route.relay_at = shared_.now + shared_.settings.lease / 2;
@@ -32,37 +32,36 @@ void routes::on_removed(session_id id, const peer& gone) {
 }
 
 void routes::transmit(session_id to, const message& what) {
-  const auto found = peers_.find(to);
-  if (found == peers_.end() || found->second.route.relay == 0) return shared_.out.send(to, what);
+  const peer* other = find_or_null(peers_, to);
+  if (other == nullptr || other->route.relay == 0) return shared_.out.send(to, what);
   relayed envelope{self_, to};
   encode(what, envelope.bytes);
-  shared_.out.send(found->second.route.relay, {0, std::move(envelope)});
+  shared_.out.send(other->route.relay, {0, std::move(envelope)});
 }
 
 std::uint64_t routes::send(session_id to, payload body) {
-  const auto found = peers_.find(to);
-  return found == peers_.end() ? UINT64_MAX : found->second.link.send(std::move(body));
+  peer* const other = find_or_null(peers_, to);
+  return other == nullptr ? UINT64_MAX : other->link.send(std::move(body));
 }
 
 void routes::schedule_report(session_id to) {
-  if (const auto found = open_.find(to); found != open_.end()) found->second.report_due = true;
+  if (open_route* route = find_or_null(open_, to)) route->report_due = true;
 }
 
 void routes::ask_for_report(session_id from) {
-  if (const auto found = open_.find(from); found != open_.end()) found->second = {};
+  if (open_route* route = find_or_null(open_, from)) *route = {};
 }
 
 bool routes::on_relayed(session_id via, const relayed& envelope) {
   if (!peers_.contains(via)) return false;
   if (envelope.to == self_) {
     if (!envelope.bytes.empty()) return true;
-    const auto target = peers_.find(envelope.from);
-    if (target != peers_.end() && target->second.route.relay == via) disconnected(envelope.from);
+    const peer* target = find_or_null(peers_, envelope.from);
+    if (target != nullptr && target->route.relay == via) disconnected(envelope.from);
   } else if (envelope.from == via) {
-    const auto target = peers_.find(envelope.to);
-    if (target != peers_.end() && target->second.link.is_open() &&
-        target->second.route.relay == 0) {
-      target->second.route.clients.insert(via);
+    peer* const target = find_or_null(peers_, envelope.to);
+    if (target != nullptr && target->link.is_open() && target->route.relay == 0) {
+      target->route.clients.insert(via);
       shared_.out.send(envelope.to, {0, envelope});
     } else {
       send(via, relayed{envelope.to, via});

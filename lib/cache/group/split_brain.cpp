@@ -33,18 +33,14 @@ session_list split_brain::strays(session_id from, const view& theirs) const {
   return found;
 }
 
-bool split_brain::yields_to(session_id from, const report& theirs, bool written) const {
-  return theirs.current.origin != view_.current().origin ? yields_to_other_origin(theirs, written)
-                                                         : yields_to_other_part(from, theirs);
-}
-
 // Of two groups that were founded separately, one that has entries wins against an empty one. Next,
 // several nodes win against a single one, and then the older group wins. Loaded entries count too:
 // otherwise one newcomer that has removed a key would empty a cache that has only been read.
 //
 // Nobody yields to a group without a lease, for that may be the remains of a cluster that has been
 // restarted, with old values. Such a group gets some time to regain its lease, and then it yields.
-bool split_brain::yields_to_other_origin(const report& theirs, bool written) const {
+bool split_brain::yields_to(session_id from, const report& theirs, bool written) const {
+  if (theirs.current.origin == view_.current().origin) return yields_to_other_part(from, theirs);
   // The two ages are measured by different clocks, at different moments. So both sides must find
   // a small difference to be none, and then go by the origins. So does a node of version 5, which
   // reports no age.
@@ -92,10 +88,9 @@ std::uint32_t split_brain::last_common_round(const view& theirs) const {
   if (theirs.origin != view_.current().origin) return 0;
   std::optional<std::uint32_t> earliest;
   for (const participant& each : theirs.members) {
-    const auto gone = view_.tombstones().find(each.id);
-    if (gone == view_.tombstones().end() && !view_.contains(each.id)) continue;
-    const std::uint32_t round =
-        view_.contains(each.id) ? view_.current().round : gone->second.round;
+    const tombstone* gone = find_or_null(view_.tombstones(), each.id);
+    if (gone == nullptr && !view_.contains(each.id)) continue;
+    const std::uint32_t round = view_.contains(each.id) ? view_.current().round : gone->round;
     earliest = std::min(earliest.value_or(round), round);
   }
   return earliest.value_or(0);  // If they are all strangers, any change may be news to them.

@@ -39,7 +39,6 @@ class split_brain {
   void advance();
 
  private:
-  bool yields_to_other_origin(const report& theirs, bool written) const;
   bool yields_to_other_part(session_id from, const report& theirs) const;
 
   const context& shared_;

@@ -11,6 +11,16 @@ constexpr duration linger_time = std::chrono::seconds{2};
 /// While the loader fails and an old answer is served, it is tried this often.
 constexpr duration retry_pause = std::chrono::seconds{1};
 
+/// The first byte of a write request.
+enum class verb : char { acquire = 'a', fill = 'f', set = 's' };
+
+std::string write_request(verb what, load_id held, load_id token, const record& given) {
+  std::string header{static_cast<char>(what)};
+  append_number(header, held);
+  append_number(header, token);
+  return given.encode({}, std::move(header));
+}
+
 std::string response_of(record found, load_id held, instant now) {
   found.omits_value = found.version == held && found.value.size() >= revalidated_size_min;
   if (found.omits_value) found.value = {};
@@ -28,14 +38,6 @@ std::string cache_store::look_up(load_id held) {
   std::string bytes;
   if (held != 0) append_number(bytes, held);
   return bytes;
-}
-
-std::string cache_store::write_request(verb what, load_id held, load_id token,
-                                       const record& given) {
-  std::string header{static_cast<char>(what)};
-  append_number(header, held);
-  append_number(header, token);
-  return given.encode({}, std::move(header));
 }
 
 std::string cache_store::acquire(load_id held, load_id replaced, const load_token& token) {

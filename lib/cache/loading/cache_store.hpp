@@ -47,10 +47,7 @@ class cache_store final : public memory_store {
                result<std::string>& outcome);
 
  private:
-  enum class verb : char { acquire = 'a', fill = 'f', set = 's' };
-
   static instant instant_of(clock::time_point time);
-  static std::string write_request(verb what, load_id held, load_id token, const record& given);
   void store_token(shard_id shard, std::string_view key, record next, const load_token& token,
                    instant now);
   void store_outcome(shard_id shard, std::string_view key, record next, const record& outcome,

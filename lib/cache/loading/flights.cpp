@@ -51,39 +51,36 @@ void flights::get(const std::string& key, instant began, instant deadline, calle
     ours.callers.push_back({began, deadline, patient_until, who});
     ours.next_caller_at = std::min(ours.next_caller_at, patient_until);
     set_alarm(ours);
-    check_stale(key, ours);
+    check_stale(ours);
   }
   if (!is_new) return;
   ours.batch = with;
-  begin_attempt(key, ours);
+  begin_attempt(ours);
 }
 
 void flights::cancel(const std::string& key, caller_id who) {
-  const auto found = flights_.find(key);
-  if (found == flights_.end()) return;
-  flight& ours = found->second;
-  if (std::erase_if(ours.callers, [who](const caller& each) { return each.id == who; }) != 0)
+  flight* ours = find_or_null(flights_, key);
+  if (ours && std::erase_if(ours->callers, [who](const caller& each) { return each.id == who; }))
     out_.answer(who, error_of(errc::canceled, "the call was canceled"), false);
 }
 
 // A flight that is loading doesn't look at the record. But a caller that joins it may get the stale
 // answer only if that has not been removed meanwhile.
-void flights::check_stale(const std::string& key, flight& ours) {
+void flights::check_stale(flight& ours) {
   if (!ours.stale || ours.callers.empty() ||
       may_share(ours.stale->current_at, ours.callers.back()) ||
       std::exchange(ours.stale->is_being_checked, true)) {
     return;
   }
-  out_.submit({.key = key, .body = cache_store::look_up(ours.seen_version)}, {},
-              [this, key, asked = now_](const result<std::string>& response) {
-                const auto found = flights_.find(key);
-                if (found == flights_.end() || !found->second.stale) return;
-                flight& waiting = found->second;
-                if (record::decode(response.value, asked).version != waiting.seen_version)
-                  return waiting.stale.reset();
-                waiting.stale->current_at = std::max(waiting.stale->current_at, asked);
-                waiting.stale->is_being_checked = false;
-                check_stale(key, waiting);
+  out_.submit({.key = *ours.key, .body = cache_store::look_up(ours.seen_version)}, {},
+              [this, key = *ours.key, asked = now_](const result<std::string>& response) {
+                flight* waiting = find_or_null(flights_, key);
+                if (waiting == nullptr || !waiting->stale) return;
+                if (record::decode(response.value, asked).version != waiting->seen_version)
+                  return waiting->stale.reset();
+                waiting->stale->current_at = std::max(waiting->stale->current_at, asked);
+                waiting->stale->is_being_checked = false;
+                check_stale(*waiting);
               });
 }
 
@@ -119,10 +116,10 @@ void flights::call_for_batches() {
   }
 }
 
-void flights::begin_attempt(const std::string& key, flight& ours) {
-  static_cast<attempt&>(ours) = {.held = out_.near_version(key)};
+void flights::begin_attempt(flight& ours) {
+  static_cast<attempt&>(ours) = {.held = out_.near_version(*ours.key)};
   hold_batch(ours.batch);
-  unsent_look_ups_.push_back(key);
+  unsent_look_ups_.push_back(*ours.key);
 }
 
 // The responses to one call of submit_many() come together. So each owner gets a call of its own,
@@ -131,8 +128,7 @@ void flights::send_look_ups() {
   const auto request_for = [this](const std::string& key) {
     return cache_store::look_up(flights_.at(key).held);
   };
-  if (unsent_look_ups_.empty()) return;
-  if (unsent_look_ups_.size() == 1 || out_.session() == 0) {
+  if (unsent_look_ups_.size() <= 1 || out_.session() == 0) {
     for (const std::string& key : unsent_look_ups_) {
       out_.submit({.key = key, .body = request_for(key)}, {},
                   [this, key, asked = now_](const result<std::string>& response) {
@@ -161,18 +157,18 @@ void flights::on_looked_up(const std::string& key, const result<std::string>& re
                            instant asked) {
   flight& ours = flights_.at(key);
   const batch_id held = ours.has_waited ? 0 : ours.batch;
-  response ? on_record(key, ours, record::decode(response.value, asked), asked)
-           : go_on_alone(key, ours);
+  response ? on_record(ours, record::decode(response.value, asked), asked) : go_on_alone(ours);
   release_batch(held);
 }
 
 // Takes the next step, given what the key's owner held at some time after `asked`.
-void flights::on_record(const std::string& key, flight& ours, const record& seen, instant asked) {
+void flights::on_record(flight& ours, const record& seen, instant asked) {
+  const std::string& key = *ours.key;
   const bool has_new_version =
       ours.missed && seen.version != 0 && seen.version != ours.seen_version;
   const bool has_new_failure = ours.missed && seen.failure && seen.failure->id != ours.seen_failure;
   if (seen.is_servable(asked) || (has_new_version && seen.has_answer())) {
-    std::optional<result<std::string>> outcome = answer_in(seen, key, ours);
+    std::optional<result<std::string>> outcome = answer_in(seen, ours);
     if (!outcome) {  // Our copy has been evicted meanwhile.
       ours.held = 0;
       if (!ours.has_waited) hold_batch(ours.batch);
@@ -184,12 +180,12 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
     if (seen.wants_refresh(asked)) refresh(key, ours.batch);
     return land(key, asked, *std::move(outcome), !ours.missed && ours.lone_load == 0);
   }
-  if (has_new_version) return go_on_alone(key, ours);  // The value is too large to be stored.
+  if (has_new_version) return go_on_alone(ours);  // The value is too large to be stored.
   // If the database is down for all, the members must not wait for each other's failures in turn.
-  if (has_new_failure && ++ours.failures == 2) return go_on_alone(key, ours);
+  if (has_new_failure && ++ours.failures == 2) return go_on_alone(ours);
 
   std::optional<result<std::string>> stale;
-  if (seen.has_answer() && asked < seen.stale_until) stale = answer_in(seen, key, ours);
+  if (seen.has_answer() && asked < seen.stale_until) stale = answer_in(seen, ours);
   ours.stale.reset();
   if (stale) ours.stale = {*std::move(stale), asked, seen.stale_until};
   ours.missed = true;
@@ -202,7 +198,7 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
   if (waits) {
     // The callers of popular keys must not fill all places while another member's load hangs.
     const bool is_crowded = out_.waiting_callers() > flights_.size() + flights_max_ / 2;
-    if (is_crowded && ours.lone_load == 0) load_alone(key, ours);
+    if (is_crowded && ours.lone_load == 0) load_alone(ours);
     // All keys with the same pause look at the same moments, so that they share their requests.
     ours.has_waited = true;
     ours.look_again_at = (now_ / ours.pause + 1) * ours.pause;
@@ -211,7 +207,7 @@ void flights::on_record(const std::string& key, flight& ours, const record& seen
   }
   // While our loader hangs or times out, a token would only make others wait. But an old answer is
   // served only once the owner knows of a failure.
-  if (slow_failures_ >= slow_failures_max && !ours.stale) return go_on_alone(key, ours);
+  if (slow_failures_ >= slow_failures_max && !ours.stale) return go_on_alone(ours);
   acquire(key, ours.held, seen.token ? seen.token->id : 0, false, ours.batch);
 }
 
@@ -231,18 +227,20 @@ void flights::yield_after(const load& failed) {
 }
 
 // Nothing if the owner has left the value out, and we don't have it after all.
-std::optional<result<std::string>> flights::answer_in(const record& seen, const std::string& key,
-                                                      flight& ours) {
+std::optional<result<std::string>> flights::answer_in(const record& seen, flight& ours) {
   if (!seen.omits_value) return seen.to_result();
   if (ours.stale && ours.seen_version == seen.version)
     return std::exchange(ours.stale, std::nullopt).value().outcome;
-  return out_.near_copy(key, seen.version);
+  return out_.near_copy(*ours.key, seen.version);
 }
 
 void flights::refresh(const std::string& key, batch_id with) {
   if (stopped_ || refreshes_.size() >= flights_max_ || !refreshes_.insert(key).second) return;
-  if (latest_load_failed_) return postponed_refreshes_.push_back({now_ + refresh_delay, key, with});
-  acquire(key, out_.near_version(key), 0, true, with);
+  const auto begin = [=, this] {
+    if (!stopped_) acquire(key, out_.near_version(key), 0, true, with);
+  };
+  if (!latest_load_failed_) return begin();
+  delayed_.emplace(now_ + refresh_delay, begin);
 }
 
 void flights::acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh,
@@ -262,34 +260,32 @@ void flights::acquire(const std::string& key, load_id held, load_id replaced, bo
 void flights::on_acquired(load next, batch_id with, const result<std::string>& response,
                           instant asked) {
   const record seen = record::decode(response.value, asked);
+  next.began = now_;
   if (seen.token && seen.token->id == next.id) {
     if (!next.is_refresh) flights_.at(next.key).awaits = step::token_load;
-    next.began = now_;
     return begin_load(next, with);
   }
   // Our request may yet arrive, even after a remove() of the key. So we give the token back
   // unused, and load the value only for ourselves.
-  if (response.error == errc::timed_out)
-    insist_on(next.key, next.id, {}, now_ + settings_.load_timeout);
+  if (response.error == errc::timed_out) insist_on(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   flight& ours = flights_.at(next.key);
   // The record may also have had no room for the token.
-  if (!response || !(seen.is_servable(asked) || seen.is_loading(asked)))
-    return go_on_alone(next.key, ours);
-  on_record(next.key, ours, seen, asked);
+  if (!response || !(seen.is_servable(asked) || seen.is_loading(asked))) return go_on_alone(ours);
+  on_record(ours, seen, asked);
 }
 
 // The cluster has nothing more to offer to this attempt.
-void flights::go_on_alone(const std::string& key, flight& ours) {
-  if (!ours.is_wanted()) return land(key, now_, {});
+void flights::go_on_alone(flight& ours) {
+  if (!ours.is_wanted()) return land(*ours.key, now_, {});
   ours.awaits = step::lone_load;
-  if (ours.lone_load == 0) load_alone(key, ours);
+  if (ours.lone_load == 0) load_alone(ours);
 }
 
-void flights::load_alone(const std::string& key, flight& ours) {
+void flights::load_alone(flight& ours) {
   ours.lone_load = ++last_id_;
   ours.lone_load_began = now_;
-  begin_load({ours.lone_load, key, now_}, ours.batch);
+  begin_load({ours.lone_load, *ours.key, now_}, ours.batch);
 }
 
 void flights::begin_load(const load& next, batch_id with) {
@@ -300,22 +296,18 @@ void flights::begin_load(const load& next, batch_id with) {
   if (batches_[with].undecided == 0) due_batches_.push_back(with);
 }
 
-void flights::call_loader(loader_call next) {
-  std::erase_if(next.loads, [this](const load& each) { return drop_if_unwanted(each); });
-  next.loads.empty() ? loads_.end_call(next.id) : out_.call_loader(std::move(next));
-}
-
 // A load whose callers have gone while it waited for its turn would only hold up those who are
 // still there.
 bool flights::drop_if_unwanted(const load& queued) {
   if (queued.is_refresh) return false;
   if (queued.has_token) {
     if (flights_.at(queued.key).is_wanted()) return false;
-    insist_on(queued.key, queued.id, {}, queued.began + settings_.load_timeout);
+    insist_on(queued);
     land(queued.key, now_, {});
   } else {
-    const auto found = flights_.find(queued.key);  // It may have got its answer elsewhere.
-    if (found != flights_.end() && found->second.is_wanted()) return false;
+    const flight* ours =
+        find_or_null(flights_, queued.key);  // It may have got its answer elsewhere.
+    if (ours != nullptr && ours->is_wanted()) return false;
     on_loaded_alone(queued, now_, {});
   }
   loads_.take(queued.id);
@@ -347,13 +339,12 @@ void flights::on_loaded(load ended, result<std::string> outcome,
 
 // The flight may have got its answer elsewhere, and another one may have begun since.
 void flights::on_loaded_alone(const load& ended, instant current_at, result<std::string> outcome) {
-  const auto found = flights_.find(ended.key);
-  if (found == flights_.end()) return;
-  flight& ours = found->second;
-  const bool is_latest = ours.lone_load == ended.id;
-  if (is_latest) ours.lone_load = 0;
-  if (!is_latest || ours.awaits != step::lone_load)
-    return answer_callers(ours, current_at, std::move(outcome));
+  flight* ours = find_or_null(flights_, ended.key);
+  if (ours == nullptr) return;
+  const bool is_latest = ours->lone_load == ended.id;
+  if (is_latest) ours->lone_load = 0;
+  if (!is_latest || ours->awaits != step::lone_load)
+    return answer_callers(*ours, current_at, std::move(outcome));
   const bool failed = is_failure(outcome);
   land(ended.key, failed ? now_ : current_at, std::move(outcome));
 }
@@ -386,7 +377,7 @@ void flights::fill(finished_load finished) {
   if (size < windowed_size_min) return send_fill(next);
   if (unsent_bytes_ >= unsent_bytes_max && now_ < hurry_until_) {
     // The loader is being called although there is no room, so this value is not stored.
-    insist_on(ended.key, ended.id, {}, ended.began + settings_.load_timeout);
+    insist_on(ended);
     return on_filled(*next, now_, {});
   }
   unsent_bytes_ += size;
@@ -409,10 +400,7 @@ void flights::on_filled(finished_load& finished, instant asked,
                         const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  if (!response) {
-    insist_on(ended.key, ended.id, insisting_bytes_ < fill_window ? fill_request(finished) : "",
-              ended.began + settings_.load_timeout);
-  }
+  if (!response) insist_on(ended, insisting_bytes_ < fill_window ? fill_request(finished) : "");
   if (is_failure(finished.outcome)) yield_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
@@ -425,20 +413,22 @@ void flights::on_filled(finished_load& finished, instant asked,
 
 // Sends a fill that waits for a silent owner, since other members would otherwise wait until the
 // token is overdue. An empty body only returns the token, and so does each repetition.
-void flights::insist_on(const std::string& key, load_id token, std::string body,
-                        instant overdue_at) {
+void flights::insist_on(const load& locked, std::string body) {
+  const instant overdue_at = locked.began + settings_.load_timeout;
   if (now_ >= overdue_at) return;
-  if (body.empty()) body = cache_store::fill(token, {});
+  if (body.empty()) body = cache_store::fill(locked.id, {});
   const std::size_t size = body.size();
   insisting_bytes_ += size;
-  out_.submit(
-      {.kind = operation::fill, .key = key, .body = std::move(body), .waits_for_deadline = true},
-      std::chrono::ceil<milliseconds>(overdue_at - now_),
-      [=, this](const result<std::string>& response) {
-        insisting_bytes_ -= size;
-        if (!response && response.error != errc::stopped)
-          tokens_to_return_.push_back({now_ + return_pause, key, token, overdue_at});
-      });
+  out_.submit({.kind = operation::fill,
+               .key = locked.key,
+               .body = std::move(body),
+               .waits_for_deadline = true},
+              std::chrono::ceil<milliseconds>(overdue_at - now_),
+              [=, this](const result<std::string>& response) {
+                insisting_bytes_ -= size;
+                if (!response && response.error != errc::stopped)
+                  delayed_.emplace(now_ + return_pause, [=, this] { insist_on(locked); });
+              });
 }
 
 // For those who still wait, the flight begins again. Unless we are stopping, the token is overdue,
@@ -452,7 +442,7 @@ void flights::give_up(load overdue) {
   if (!stopped_ && (overdue.is_refresh || flights_.at(overdue.key).stale))
     return fill(
         {std::move(overdue), error_of(errc::timed_out, "the load has exceeded load_timeout"), {}});
-  if (stopped_) insist_on(overdue.key, overdue.id, {}, overdue.began + settings_.load_timeout);
+  if (stopped_) insist_on(overdue);
   yield_after(overdue);
   if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
   land(overdue.key, -forever, {});
@@ -465,7 +455,7 @@ void flights::land(const std::string& key, instant current_at, result<std::strin
   flight& ours = found->second;
   answer_callers(ours, current_at, std::move(outcome), is_hit);
   ours.loads_anyway = false;
-  if (!ours.callers.empty()) return begin_attempt(key, ours);
+  if (!ours.callers.empty()) return begin_attempt(ours);
   if (ours.alarm) alarms_.erase(*ours.alarm);
   flights_.erase(found);
 }
@@ -500,10 +490,10 @@ void flights::set_alarm(flight& ours) {
   const instant at = std::min(ours.next_caller_at, ours.look_again_at);
   if (ours.alarm && (*ours.alarm)->first == at) return;
   if (const auto earlier = std::exchange(ours.alarm, std::nullopt)) alarms_.erase(*earlier);
-  if (at != forever) ours.alarm = alarms_.emplace_hint(alarms_.end(), at, ours.key);
+  if (at != forever) ours.alarm = alarms_.emplace_hint(alarms_.end(), at, &ours);
 }
 
-void flights::check_callers(const std::string& key, flight& ours) {
+void flights::check_callers(flight& ours) {
   const auto is_impatient = [&](const caller& each) { return now_ >= each.patient_until; };
   if (ours.awaits == step::fill && std::ranges::any_of(ours.callers, is_impatient))
     answer_callers(ours, ours.filled->ended.began, ours.filled->outcome);
@@ -526,19 +516,18 @@ void flights::check_callers(const std::string& key, flight& ours) {
       // A second load would be no quicker than the one that we are running with the token.
       if (ours.awaits != step::token_load && !has_lone_load(ours, each) &&
           loads_.size() < flights_max_)
-        load_alone(key, ours);
+        load_alone(ours);
     }
     next = std::min({next, each.patient_until, each.deadline});
   }
   ours.next_caller_at = std::max(next, now_ + deadline_resolution);
 }
 
-void flights::wake(const std::string& key) {
-  flight& ours = flights_.at(key);
-  if (now_ >= ours.next_caller_at) check_callers(key, ours);
+void flights::wake(flight& ours) {
+  if (now_ >= ours.next_caller_at) check_callers(ours);
   if (now_ >= ours.look_again_at) {
     ours.look_again_at = forever;
-    unsent_look_ups_.push_back(key);
+    unsent_look_ups_.push_back(*ours.key);
   }
   set_alarm(ours);
 }
@@ -563,32 +552,25 @@ void flights::advance() {
     wake(*alarms_.begin()->second);
   while (!yielded_.empty() && yielded_.begin()->second <= now_)
     yielded_.erase(yielded_.begin());
-  while (!postponed_refreshes_.empty() && postponed_refreshes_.front().at <= now_) {
-    const postponed_refresh& next = postponed_refreshes_.front();
-    if (!stopped_) acquire(next.key, out_.near_version(next.key), 0, true, next.with);
-    postponed_refreshes_.pop_front();
-  }
+  while (!delayed_.empty() && delayed_.begin()->first <= now_)
+    delayed_.extract(delayed_.begin()).mapped()();
   send_look_ups();
   call_for_batches();
-  while (!tokens_to_return_.empty() && tokens_to_return_.front().at <= now_) {
-    const token_to_return& next = tokens_to_return_.front();
-    insist_on(next.key, next.id, {}, next.overdue_at);
-    tokens_to_return_.pop_front();
-  }
   for (; !unsent_fills_.empty() && filling_bytes_ < fill_window; unsent_fills_.pop_front()) {
     unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
     send_fill(unsent_fills_.front());
   }
   const bool may_call = !stopped_ && (unsent_bytes_ < unsent_bytes_max || now_ < hurry_until_);
-  while (std::optional<loader_call> next = loads_.begin_call(now_, may_call))
-    call_loader(*std::move(next));
+  while (std::optional<loader_call> next = loads_.begin_call(now_, may_call)) {
+    std::erase_if(next->loads, [this](const load& each) { return drop_if_unwanted(each); });
+    next->loads.empty() ? loads_.end_call(next->id) : out_.call_loader(*std::move(next));
+  }
 }
 
 instant flights::next_deadline() const {
   instant next = stopped_ ? forever : loads_.next_deadline();
   if (!alarms_.empty()) next = std::min(next, alarms_.begin()->first);
-  if (!tokens_to_return_.empty()) next = std::min(next, tokens_to_return_.front().at);
-  if (!postponed_refreshes_.empty()) next = std::min(next, postponed_refreshes_.front().at);
+  if (!delayed_.empty()) next = std::min(next, delayed_.begin()->first);
   return next;
 }
 

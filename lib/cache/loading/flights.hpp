@@ -147,8 +147,9 @@ class flights {
     duration pause = milliseconds{1};
   };
 
+  struct flight;
   /// When to wake which flight. The keys are those in `flights_`.
-  using alarm_list = std::multimap<instant, const std::string*>;
+  using alarm_list = std::multimap<instant, flight*>;
 
   struct flight : attempt {
     bool is_wanted() const { return !callers.empty() || loads_anyway; }
@@ -169,34 +170,19 @@ class flights {
     std::vector<load_id> loads{};
   };
 
-  struct postponed_refresh {
-    instant at;
-    std::string key;
-    batch_id with;
-  };
-
-  struct token_to_return {
-    instant at;
-    std::string key;
-    load_id id;
-    instant overdue_at;
-  };
-
   // The steps of a flight.
-  void begin_attempt(const std::string& key, flight& ours);
+  void begin_attempt(flight& ours);
   void send_look_ups();
   void on_looked_up(const std::string& key, const result<std::string>& response, instant asked);
-  void on_record(const std::string& key, flight& ours, const record& seen, instant asked);
-  std::optional<result<std::string>> answer_in(const record& seen, const std::string& key,
-                                               flight& ours);
+  void on_record(flight& ours, const record& seen, instant asked);
+  std::optional<result<std::string>> answer_in(const record& seen, flight& ours);
   bool must_wait(const flight& ours, const record& seen, instant asked) const;
   void acquire(const std::string& key, load_id held, load_id replaced, bool is_refresh,
                batch_id with);
   void on_acquired(load next, batch_id with, const result<std::string>& response, instant asked);
-  void go_on_alone(const std::string& key, flight& ours);
-  void load_alone(const std::string& key, flight& ours);
+  void go_on_alone(flight& ours);
+  void load_alone(flight& ours);
   void begin_load(const load& next, batch_id with);
-  void call_loader(loader_call next);
   bool drop_if_unwanted(const load& queued);
   void on_loaded_alone(const load& ended, instant current_at, result<std::string> outcome);
   void fill(finished_load finished);
@@ -210,20 +196,20 @@ class flights {
   bool may_share(instant current_at, const caller& waiting) const;
   bool has_lone_load(const flight& ours, const caller& waiting) const;
   bool may_get_stale(const flight& ours, const caller& waiting) const;
-  void check_stale(const std::string& key, flight& ours);
+  void check_stale(flight& ours);
   void answer_callers(flight& ours, instant current_at, result<std::string> outcome,
                       bool is_hit = false);
-  void check_callers(const std::string& key, flight& ours);
+  void check_callers(flight& ours);
 
   std::string fill_request(const finished_load& finished) const;
-  void insist_on(const std::string& key, load_id token, std::string body, instant overdue_at);
+  void insist_on(const load& locked, std::string body = {});
   void keep_near(const std::string& key, const result<std::string>& outcome, load_id version,
                  instant until);
   void yield_after(const load& failed);
   void hold_batch(batch_id id);
   void release_batch(batch_id id);
   void call_for_batches();
-  void wake(const std::string& key);
+  void wake(flight& ours);
   void set_alarm(flight& ours);
 
   const cache_options settings_;
@@ -236,7 +222,6 @@ class flights {
   std::unordered_map<std::string, flight, key_hash> flights_;
   alarm_list alarms_;
   std::set<std::string> refreshes_;
-  std::deque<postponed_refresh> postponed_refreshes_;
   std::vector<std::string> unsent_look_ups_;
   std::map<batch_id, batch> batches_;
   std::vector<batch_id> due_batches_;
@@ -250,7 +235,8 @@ class flights {
   std::size_t unsent_bytes_ = 0;
   std::size_t filling_bytes_ = 0;    ///< Of the fills that are on their way.
   std::size_t insisting_bytes_ = 0;  ///< Of the fills that are being repeated.
-  std::deque<token_to_return> tokens_to_return_;
+  /// Postponed refreshes and repeated releases of load locks, by the time at which they are due.
+  std::multimap<instant, std::function<void()>> delayed_;
 };
 
 }  // namespace lifering::cache_detail

@@ -4,14 +4,9 @@
 
 namespace lifering::cache_detail {
 
-void load_queue::add(load ordered) {
-  const load_id id = ordered.id;
-  by_age_.emplace(ordered.began, id);
-  loads_.emplace(id, std::move(ordered));
-}
-
-void load_queue::call_for(std::vector<load_id> ids) {
-  waiting_calls_.push_back(std::move(ids));
+void load_queue::add(const load& ordered) {
+  by_age_.emplace(ordered.began, ordered.id);
+  loads_.emplace(ordered.id, ordered);
 }
 
 std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
@@ -20,8 +15,9 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
     running_calls_.erase(running_calls_.begin());
     ++hung_calls_;
   }
+  const auto is_gone = [&](load_id id) { return !loads_.contains(id); };
   for (; !waiting_calls_.empty(); waiting_calls_.pop_front()) {
-    std::erase_if(waiting_calls_.front(), [&](load_id id) { return !loads_.contains(id); });
+    std::erase_if(waiting_calls_.front(), is_gone);
     if (!waiting_calls_.front().empty()) break;
   }
   if (!allowed || waiting_calls_.empty() || running_calls_.size() >= settings_.loaders ||
@@ -30,7 +26,6 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
   }
   // Under overload, the oldest load would always begin just before it is given up, and none would
   // succeed. So the newest goes first then (adaptive LIFO; Maurer 2015, "Fail at Scale").
-  const auto is_gone = [&](load_id id) { return !loads_.contains(id); };
   const bool takes_newest =
       now >= loads_.at(waiting_calls_.front().front()).began + settings_.load_timeout / 2 &&
       !std::ranges::all_of(waiting_calls_.back(), is_gone);

@@ -40,9 +40,9 @@ class load_queue {
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
 
   /// Its time runs from `ordered.began`.
-  void add(load ordered);
+  void add(const load& ordered);
   /// Queues one call of the loader for these loads.
-  void call_for(std::vector<load_id> ids);
+  void call_for(std::vector<load_id> ids) { waiting_calls_.push_back(std::move(ids)); }
   /// The next call that may begin now, if any. Call it also when none is `allowed`, since it
   /// tidies the queue.
   std::optional<loader_call> begin_call(instant now, bool allowed = true);

@@ -44,8 +44,7 @@ load_failure take_failure(std::string_view& bytes) {
 
 }  // namespace
 
-std::string record::encode(instant base, std::string prefix) const {
-  std::string bytes = std::move(prefix);
+std::string record::encode(instant base, std::string bytes) const {
   const auto append_time = [&](instant time) {
     append_number(bytes, static_cast<std::uint64_t>((time - base).count()));
   };

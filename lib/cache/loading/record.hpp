@@ -50,7 +50,7 @@ struct record {
 
   /// Clocks differ between members, so times are written as their distance from `base`. That is the
   /// entry's expiry in a store, and the present in a message.
-  std::string encode(instant base, std::string prefix = {}) const;
+  std::string encode(instant base, std::string bytes = {}) const;
   /// Empty or damaged bytes yield a record of some kind, and never an error.
   static record decode(std::string_view bytes, instant base);
   /// What a load or set() has found, with times from 0 on. `outcome` is a value or errc::not_found.

@@ -41,7 +41,7 @@ void forwarder::on_response(session_id from, response answer) {
   if (answer.result == outcome::done) {
     std::stable_partition(members_.begin(), members_.end(),
                           [from](session_id id) { return id == from; });
-    return finish(pending, outcome::done, std::move(answer.body));
+    return finish(answer.id, outcome::done, std::move(answer.body));
   }
   if (answer.result != outcome::unavailable && answer.result != outcome::busy)
     pending.may_have_run = true;
@@ -82,13 +82,12 @@ void forwarder::abort() {
 }
 
 void forwarder::fail(const call& done) {
-  if (done.may_have_run || !done.awaited.empty()) return finish(done, outcome::unknown);
-  finish(done, outcome::unavailable,
+  if (done.may_have_run || !done.awaited.empty()) return finish(done.asked.id, outcome::unknown);
+  finish(done.asked.id, outcome::unavailable,
          "this member has left, and no member that it knew could make the change");
 }
 
-void forwarder::finish(const call& done, outcome result, std::string body) {
-  const call_id id = done.asked.id;
+void forwarder::finish(call_id id, outcome result, std::string body) {
   calls_.erase(id);
   out_.complete(id, result, std::move(body));
 }

@@ -42,7 +42,7 @@ class forwarder {
   };
 
   void ask_next(call& pending);
-  void finish(const call& done, outcome result, std::string body = {});
+  void finish(call_id id, outcome result, std::string body = {});
   void fail(const call& done);
 
   const cache_node_options& settings_;

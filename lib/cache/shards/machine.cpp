@@ -28,8 +28,7 @@ machine::machine(context shared, participant self, inheritance before)
 
 void machine::observe(gossip_view told) {
   gossip_ = std::move(told);
-  if (group_.must_rejoin()) return;
-  group_.observe(gossip_, leaving_);
+  if (!group_.must_rejoin()) group_.observe(gossip_, leaving_);
 }
 
 void machine::submit(request asked) {
@@ -50,14 +49,14 @@ void machine::leave() {
 
 void machine::receive(session_id from, message incoming) {
   if (group_.must_rejoin()) return;
-  if (auto* asked = std::get_if<request>(&incoming.body);
-      asked != nullptr && incoming.sequence == 0) {
+  if (incoming.sequence != 0) return handle(from, std::move(incoming));
+  if (auto* asked = std::get_if<request>(&incoming.body)) {  // It comes from a forwarder.
     const bool takes_it = !closed_ && (group_.contains(from) || group_.was_removed(from));
     return takes_it ? router_.submit_for(from, std::move(*asked))
                     : shared_.out.send_back(from, {asked->id, outcome::unavailable});
   }
   const auto* envelope = std::get_if<relayed>(&incoming.body);
-  if (envelope == nullptr || incoming.sequence != 0) return handle(from, std::move(incoming));
+  if (envelope == nullptr) return handle(from, std::move(incoming));
   if (!group_.on_relayed(from, *envelope)) return;
   std::string_view bytes = envelope->bytes;
   if (auto content = decode(bytes, shared_.settings)) handle(envelope->from, std::move(*content));
@@ -197,10 +196,9 @@ std::optional<condition> machine::report_condition() const {
   if (!difference.empty()) made.summary = difference;
   if (shared_.source == entry_source::clients) return made;
   made.unresponsive = group_.unresponsive_names();
-  for (const std::string& name : made.unresponsive) {
-    made.degraded = true;
+  made.degraded = !made.unresponsive.empty();
+  for (const std::string& name : made.unresponsive)
     made.summary += ", no answer from " + base::quoted(name);
-  }
   if (!state.serving) {
     made.available = made.degraded = true;
     made.summary += ", loading without caching";

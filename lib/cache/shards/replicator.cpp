@@ -26,20 +26,6 @@ bool has(const session_list& ids, session_id id) {
 
 }  // namespace
 
-void rate_limit::refill(duration elapsed, std::uint64_t per_second, std::size_t sharers) {
-  const auto earned = [&](duration time) {
-    return time.count() * static_cast<std::int64_t>(per_second) /
-           static_cast<std::int64_t>(sharers);
-  };
-  constexpr duration burst = 2 * tick;
-  unlimited_ = per_second == 0;
-  millionths_ = std::min(millionths_ + earned(std::min(elapsed, burst)), earned(burst));
-}
-
-void rate_limit::spend(std::size_t units) {
-  if (!unlimited_) millionths_ -= static_cast<std::int64_t>(units) * 1'000'000;
-}
-
 replicator::replicator(context& shared, group& members)
     : shared_(shared),
       group_(members),
@@ -205,12 +191,15 @@ void replicator::on_settled() {
     publish({id, std::max(term, table_[id].term + 1), {heir}});
     if (alive.size() > 1) shards_[id].writes.push_back({{}, shards_[id].announcement});
   }
-  senders_ = std::max<std::size_t>(senders.size(), 1);
+  senders_ = std::max<std::int64_t>(std::ssize(senders), 1);
 }
 
 void replicator::advance() {
+  const auto rate = static_cast<std::int64_t>(shared_.settings.move_bytes_per_second);
+  const auto earned = [&](duration time) { return time.count() * rate / senders_; };
+  constexpr duration burst = 2 * tick;
   const duration elapsed = shared_.now - std::exchange(refilled_, shared_.now);
-  bytes_.refill(elapsed, shared_.settings.move_bytes_per_second, senders_);
+  copy_budget_ = std::min(copy_budget_ + earned(std::min(elapsed, burst)), earned(burst));
   for (auto each = active_.begin(); each != active_.end();)
     each = step(*each) ? std::next(each) : active_.erase(each);
   if (replicas_ > 1) refresh_backups();
@@ -242,7 +231,10 @@ bool replicator::step(shard_id id) {
   if (check(state.announcement) != progress::ready) return true;
   state.announcement.clear();
 
-  if (state.outgoing && is_pointless(id, *state.outgoing)) cancel_copy(id);
+  if (state.outgoing && is_pointless(id, *state.outgoing)) {
+    group_.send(state.outgoing->to, update{id, table_[id].term, true});
+    end_copy(id);
+  }
   if (!group_.settled()) return !state.writes.empty() || state.outgoing;
   const auto next = next_holders(id);
   if (!next) return true;
@@ -286,7 +278,8 @@ std::optional<session_list> replicator::next_holders(shard_id id) {
 // Sends as much as the limits allow. True when all of it has arrived.
 bool replicator::copy_to(shard_id id, session_id to) {
   const auto may_send = [&] {
-    return bytes_.allows() && group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
+    return rate_allows_copy() &&
+           group_.channel_to(to)->backlog() < copy_window(group_.round_trip(to));
   };
   auto& job = shards_[id].outgoing;
   if (!job) {
@@ -303,12 +296,13 @@ bool replicator::copy_to(shard_id id, session_id to) {
 // receiver ends up with the latest state, and deletions need no tombstones.
 void replicator::send_batch(shard_id id, copy& job) {
   update batch{id, table_[id].term};
-  std::size_t size = 0;
-  while (!job.keys.empty() && size < batch_bytes && bytes_.allows()) {
+  const std::string& bytes = batch.entries.bytes;
+  while (!job.keys.empty() && bytes.size() < batch_bytes && rate_allows_copy()) {
+    const auto size_before = std::ssize(bytes);
     save(job.keys.back(), batch);
     job.keys.pop_back();
-    bytes_.spend(batch.entries.bytes.size() - size);
-    size = batch.entries.bytes.size();
+    if (is_rate_limited())
+      copy_budget_ -= std::int64_t{1'000'000} * (std::ssize(bytes) - size_before);
     ++shared_.counters.entries_sent;
   }
   job.last_batch = group_.send(job.to, std::move(batch));
@@ -319,20 +313,13 @@ void replicator::end_copy(shard_id id) {
   shards_[id].outgoing.reset();
 }
 
-void replicator::cancel_copy(shard_id id) {
-  group_.send(shards_[id].outgoing->to, update{id, table_[id].term, true});
-  end_copy(id);
-}
-
 void replicator::save(std::string_view key, update& into) {
-  auto value = shared_.entries.save(into.shard, key);
-  if (value && value->size() > saved_size_max) value.reset();
-  into.entries.add({key, value});
+  into.entries.add({key, shared_.entries.save(into.shard, key)});
 }
 
 progress replicator::writable(shard_id id) {
   const shard& state = shards_[id];
-  progress result = check(state.announcement);
+  const progress result = check(state.announcement);
   bool waits =
       awaits_settling_ || state.paused || (state.outgoing && group_.congested(state.outgoing->to));
   for (const session_id holder : table_[id].holders) {
@@ -419,7 +406,6 @@ std::vector<std::string> replicator::waiting_for() const {
 }
 
 void replicator::describe(cache_node_stats& out) const {
-  out.shards_owned = out.shards_held = out.shards_moving = 0;
   for (const assignment& each : table_) {
     const session_list& targets = shards_[each.shard].targets;
     const bool held = has(each.holders, group_.self());

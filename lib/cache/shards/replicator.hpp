@@ -26,18 +26,6 @@ using pending_acks = std::vector<pending_ack>;
 
 enum class progress : std::uint8_t { ready, waiting, stalled };
 
-/// A token bucket that may be overdrawn. A rate of 0 is unlimited.
-class rate_limit {
- public:
-  void refill(duration elapsed, std::uint64_t per_second, std::size_t sharers);
-  bool allows() const { return unlimited_ || millionths_ > 0; }
-  void spend(std::size_t units);
-
- private:
-  bool unlimited_ = false;
-  std::int64_t millionths_ = 0;
-};
-
 class replicator {
  public:
   replicator(context& shared, group& members);
@@ -113,8 +101,9 @@ class replicator {
   bool copy_to(shard_id id, session_id to);
   void send_batch(shard_id id, copy& job);
   void end_copy(shard_id id);
-  void cancel_copy(shard_id id);
   void save(std::string_view key, update& into);
+  bool is_rate_limited() const { return shared_.settings.move_bytes_per_second != 0; }
+  bool rate_allows_copy() const { return !is_rate_limited() || copy_budget_ > 0; }
   session_list survivors(session_list holders) const;
   bool is_intact(const assignment& current) const;
   progress check(const pending_ack& sent);
@@ -129,8 +118,9 @@ class replicator {
   unsigned replicas_ = 1;      ///< The most that any member of the last settled view asks for.
   bool awaits_settling_ = false;
   std::size_t copies_ = 0;
-  std::size_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limit.
-  rate_limit bytes_;
+  std::int64_t senders_ = 1;  ///< Nodes that have shards to copy; they share the rate limit.
+  /// A token bucket for `move_bytes_per_second`, in millionths of a byte. It may be overdrawn.
+  std::int64_t copy_budget_ = 0;
   instant refilled_{};
 };
 

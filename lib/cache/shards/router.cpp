@@ -103,7 +103,7 @@ void router::dispatch(call& next) {
 }
 
 void router::on_response(session_id from, response answer) {
-  call* pending = find(answer.id);
+  call* pending = find_or_null(calls_, answer.id);
   if (pending == nullptr || pending->sent_to != from) return;
   if (answer.result != outcome::moved) return finish(*pending, std::move(answer));
   ++shared_.counters.redirected;
@@ -125,7 +125,7 @@ void router::advance() {
     for (request& each : multi_reads_.take_requests())
       submit(std::move(each));
     for (const call_id id : std::exchange(unsent_, {})) {
-      if (call* next = find(id)) dispatch(*next);
+      if (call* next = find_or_null(calls_, id)) dispatch(*next);
     }
   } while (multi_reads_.has_requests());
 }
@@ -173,7 +173,7 @@ void router::finish(call& done, response answer) {
   complete(done.asked, std::move(answer));
   calls_.erase(id);
   for (const call_id each : again) {
-    if (call* next = find(each)) start(*next);
+    if (call* next = find_or_null(calls_, each)) start(*next);
   }
 }
 
@@ -192,11 +192,6 @@ outcome router::outcome_if_dropped(const call& pending) const {
   const bool unexecuted = pending.sent_to == 0 ||
                           (pending.sent_to == group_.self() && local_.withdraw(pending.asked.id));
   return unexecuted ? outcome::unavailable : outcome::unknown;
-}
-
-router::call* router::find(call_id id) {
-  const auto found = calls_.find(id);
-  return found == calls_.end() ? nullptr : &found->second;
 }
 
 }  // namespace lifering::cache_detail

@@ -66,7 +66,6 @@ class router {
   void give_up(call& pending);
   void finish(call& done, response answer);
   outcome outcome_if_dropped(const call& pending) const;
-  call* find(call_id id);
 
   context& shared_;
   group& group_;

@@ -11,16 +11,14 @@ namespace lifering {
 namespace cache_detail {
 namespace {
 
-std::string too_large(std::size_t size) {
-  return "the value has " + std::to_string(size) + " bytes; give at most " +
-         std::to_string(cached_size_max);
-}
-
 /// The value, errc::not_found, or std::errc::value_too_large.
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
   if (value->size() <= cached_size_max) return {{}, *std::move(value)};
-  return {{std::make_error_code(std::errc::value_too_large), too_large(value->size())}, {}};
+  return {{std::make_error_code(std::errc::value_too_large),
+           "the value has " + std::to_string(value->size()) + " bytes; give at most " +
+               std::to_string(cached_size_max)},
+          {}};
 }
 
 /// Passes the only result of a get_many() on to a get().
@@ -86,14 +84,10 @@ async_detail::request<result<>> remove_request(cache_shell& shell, std::string_v
   return change_request(shell, {.kind = operation::clear, .key = shell.stored_key(key)});
 }
 
-const base::callback_thread_ptr& callbacks_of(const node_shell& node) noexcept {
-  return extension(node.member()).callbacks();
-}
-
 pending_call get_and_call(cache_shell& shell, std::string_view key,
                           std::optional<milliseconds> timeout,
                           callback<result<std::string>>& done) {
-  const base::callback_thread_ptr& thread = callbacks_of(shell.node());
+  const base::callback_thread_ptr& thread = shell.node().callbacks();
   if (result<std::string> found; shell.try_hit(key, found))
     return base::answer_now(thread, done, std::move(found));
   look_up keys;
@@ -106,7 +100,7 @@ pending_call get_and_call(cache_shell& shell, std::string_view key,
 pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string>& keys,
                                std::optional<milliseconds> timeout,
                                callback<cache::results>& done) {
-  const base::callback_thread_ptr& thread = callbacks_of(shell.node());
+  const base::callback_thread_ptr& thread = shell.node().callbacks();
   look_up found = look_up_all(shell, keys);
   if (shell.ends_at_once(found, timeout))
     return base::answer_now(thread, done, std::move(found.values));
@@ -117,12 +111,14 @@ pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string
 }  // namespace
 }  // namespace cache_detail
 
+using namespace cache_detail;
+
 const std::string& pending_load::key() const noexcept {
   return state_->key;
 }
 
 void pending_load::finish(loaded answer) const {
-  state_->end(cache_detail::outcome_of(std::move(answer.value)), answer.expiry);
+  state_->end(outcome_of(std::move(answer.value)), answer.expiry);
 }
 
 void pending_load::fail(std::string message, std::error_code error) const {
@@ -132,7 +128,7 @@ void pending_load::fail(std::string message, std::error_code error) const {
 
 cache_node::cache_node(cluster& members, cache_node_options settings) {
   throw_if(settings.validate());
-  host_ = std::make_unique<cache_detail::cache_host>(members, settings);
+  host_ = std::make_unique<cache_host>(members, settings);
 }
 
 cache_node::~cache_node() {
@@ -142,7 +138,7 @@ cache_node::~cache_node() {
   }
   // The last callbacks may still use this object.
   host_->shell.stop();
-  cache_detail::callbacks_of(host_->shell)->flush();
+  host_->shell.callbacks()->flush();
 }
 
 result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
@@ -150,9 +146,8 @@ result<> cache_node::wait_balanced(std::chrono::milliseconds timeout) {
 }
 
 pending_call cache_node::wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done) {
-  cache_detail::node_shell& node = host_->shell;
-  return base::answer_later(cache_detail::callbacks_of(node), done, [&](const auto& waiting) {
-    node.when_balanced(timeout, [waiting](const result<>& ended) { waiting->complete(ended); });
+  return base::answer_later(host_->shell.callbacks(), done, [&](const auto& call) {
+    host_->shell.when_balanced(timeout, [call](const result<>& ended) { call->complete(ended); });
   });
 }
 
@@ -185,78 +180,73 @@ cache::cache(cache_node& shared, const std::string& name,
   throw_if(check.result());
   throw_if(settings.validate());
   if (!load) throw_if(problem{errc::invalid_option, "the loader is empty; give a function"});
-  shell_ = std::make_shared<cache_detail::cache_shell>(*shared.host_, name, std::move(load),
-                                                       batches, settings);
+  shell_ = std::make_shared<cache_shell>(*shared.host_, name, std::move(load), batches, settings);
 }
 
 cache::~cache() {
   shell_->stop();
-  cache_detail::callbacks_of(shell_->node())->flush();
+  shell_->node().callbacks()->flush();
 }
 
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
   result<std::string> outcome;
   if (!shell_->try_hit(key, outcome)) {
-    cache_detail::look_up keys;
+    look_up keys;
     shell_->look_up_key(key, keys);
     outcome = shell_->ends_at_once(keys, timeout)
                   ? std::move(keys.values.front())
-                  : base::wait_for_result(cache_detail::get_request(*shell_, keys, timeout));
+                  : base::wait_for_result(get_request(*shell_, keys, timeout));
   }
   return outcome;
 }
 
 pending_call cache::get(std::string_view key, callback<result<std::string>> done) {
-  return cache_detail::get_and_call(*shell_, key, std::nullopt, done);
+  return get_and_call(*shell_, key, std::nullopt, done);
 }
 
 pending_call cache::get(std::string_view key, std::optional<milliseconds> timeout,
                         callback<result<std::string>> done) {
-  return cache_detail::get_and_call(*shell_, key, timeout, done);
+  return get_and_call(*shell_, key, timeout, done);
 }
 
 cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
-  cache_detail::look_up found = cache_detail::look_up_all(*shell_, keys);
+  look_up found = look_up_all(*shell_, keys);
   if (shell_->ends_at_once(found, timeout)) return std::move(found.values);
-  return base::wait_for_result(cache_detail::get_many_request(*shell_, found, timeout));
+  return base::wait_for_result(get_many_request(*shell_, found, timeout));
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, callback<results> done) {
-  return cache_detail::get_many_and_call(*shell_, keys, std::nullopt, done);
+  return get_many_and_call(*shell_, keys, std::nullopt, done);
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
                              callback<results> done) {
-  return cache_detail::get_many_and_call(*shell_, keys, timeout, done);
+  return get_many_and_call(*shell_, keys, timeout, done);
 }
 
 result<> cache::set(std::string_view key, const loaded& value) {
-  return base::wait_for_result(cache_detail::set_request(*shell_, key, value));
+  return base::wait_for_result(set_request(*shell_, key, value));
 }
 
 pending_call cache::set(std::string_view key, const loaded& value, callback<result<>> done) {
-  return base::answer_later(cache_detail::callbacks_of(shell_->node()), done,
-                            cache_detail::set_request(*shell_, key, value));
+  return base::answer_later(shell_->node().callbacks(), done, set_request(*shell_, key, value));
 }
 
 result<> cache::remove(std::string_view key) {
-  return base::wait_for_result(cache_detail::remove_request(*shell_, key));
+  return base::wait_for_result(remove_request(*shell_, key));
 }
 
 pending_call cache::remove(std::string_view key, callback<result<>> done) {
-  return base::answer_later(cache_detail::callbacks_of(shell_->node()), done,
-                            cache_detail::remove_request(*shell_, key));
+  return base::answer_later(shell_->node().callbacks(), done, remove_request(*shell_, key));
 }
 
 result<> cache::clear() {
-  return base::wait_for_result(
-      cache_detail::change_request(*shell_, {.kind = cache_detail::operation::clear}));
+  return base::wait_for_result(change_request(*shell_, {.kind = operation::clear}));
 }
 
 pending_call cache::clear(callback<result<>> done) {
-  return base::answer_later(
-      cache_detail::callbacks_of(shell_->node()), done,
-      cache_detail::change_request(*shell_, {.kind = cache_detail::operation::clear}));
+  return base::answer_later(shell_->node().callbacks(), done,
+                            change_request(*shell_, {.kind = operation::clear}));
 }
 
 std::optional<std::string> cache::owner(std::string_view key) const {

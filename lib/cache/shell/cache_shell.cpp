@@ -37,8 +37,8 @@ cache_host::cache_host(cluster& members, const cache_node_options& given)
       shell(members, entries, given, entry_source::loader) {}
 
 load_state::~load_state() {
-  if (ended) return;
-  end({{errc::canceled, "the loader dropped the load; call finish() or fail() on each"}, {}});
+  if (!ended)
+    end({{errc::canceled, "the loader dropped the load; call finish() or fail() on each"}, {}});
 }
 
 void load_state::end(result<std::string> outcome, std::optional<milliseconds> expiry) {
@@ -122,18 +122,13 @@ result<> cache_shell::check_key(std::string_view key) const {
                                        " bytes; give at most " + std::to_string(size_max)};
 }
 
-shard_id cache_shell::shard_of(std::string_view key) const {
-  return hashed_key(key).shard(shard_bits_);
-}
-
 // This also opens the key's shard for try_hit().
 std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key,
                                                                 look_up& into) {
   if (const auto response = node().try_read(key, cache_store::look_up(0))) {
     const record own = record::decode(*response, {});
     if (own.wants_refresh({})) into.to_refresh.push_back(key);
-    if (own.is_servable({})) return own.to_result();
-    return std::nullopt;
+    return own.is_servable({}) ? std::optional(own.to_result()) : std::nullopt;
   }
   const base::unique_lock lock(host_.mutex);
   const record copy = host_.near.find_record(shard_of(key), key);

@@ -146,7 +146,7 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   void cancel(const std::shared_ptr<waiting_call>& call);
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
   std::optional<result<std::string>> find_under_lock(const std::string& key, look_up& into);
-  shard_id shard_of(std::string_view key) const;
+  shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
   void count_passed_value(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
   void add_metrics(std::vector<metric>& all) override;

@@ -264,10 +264,9 @@ void network::exchange_receipts(link& from) {
 // For an accepted connection that waits after its handshake: resumes it if its peer is genuine.
 void network::confirm(const link_ptr& waiting) {
   const session_id peer = waiting->frames.peer();
-  if (const auto dialed = outgoing_.find(peer); dialed != outgoing_.end())
-    waiting->frames.confirm(dialed->second->frames.fingerprint());
-  if (const auto member = fingerprints_.find(peer); member != fingerprints_.end())
-    waiting->frames.confirm(member->second);
+  if (const link_ptr* dialed = find_or_null(outgoing_, peer))
+    waiting->frames.confirm((*dialed)->frames.fingerprint());
+  if (const auto* known = find_or_null(fingerprints_, peer)) waiting->frames.confirm(*known);
   if (!waiting->frames.is_believed()) return;
   // The earlier connection has most likely been given up, and we would never hear of that.
   if (const link_ptr earlier = std::exchange(incoming_[peer], waiting))

@@ -23,15 +23,11 @@ constexpr duration fault_log_interval = 10s;
 constexpr duration port_check_pause = 5s;  ///< After a member has been found alive.
 constexpr int default_port_offset = 1000;
 
-/// Throws not_started, as update() does. It accepts a member that has stopped, which a peer can
-/// cause at any moment, as for a name in use.
-void require_started(cluster& members) {
-  if (!monitor(members).running()) members.update({});
-}
-
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
-  require_started(members);
+  // update() throws errc::not_started before the start. It accepts a member that has stopped, which
+  // a peer can cause at any moment, for example because the name is in use.
+  if (!monitor(members).running()) members.update({});
   if (members.self().services.contains(settings.name)) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
                                             "' already; give each node a name of its own"});
@@ -207,19 +203,12 @@ void node_shell::start_session(inheritance before) {
   ours_.session = random_number() | session_id{1} << 63;
   ours_.secret = random_number();
   ours_.has_group = false;
-  const auto& member = monitor(cluster_).settings();
-  participant self;
-  self.id = ours_.session;
-  self.name = member.name;
-  self.zone = member.zone;
-  self.address = gossip_.own_address;
-  self.fingerprint = fingerprint_of(ours_.secret);
-  machine_.emplace(context{.settings = settings(),
-                           .entries = store_,
-                           .out = *this,
-                           .counters = counters_,
-                           .now = clock_now(),
-                           .source = source_},
+  participant self{.id = ours_.session,
+                   .name = monitor(cluster_).settings().name,
+                   .zone = monitor(cluster_).settings().zone,
+                   .address = gossip_.own_address,
+                   .fingerprint = fingerprint_of(ours_.secret)};
+  machine_.emplace(context{settings(), store_, *this, counters_, clock_now(), source_},
                    std::move(self), std::move(before));
   machine_->observe(gossip_);
   next_maintenance_ = {};
@@ -336,7 +325,7 @@ result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) 
 std::optional<std::string> node_shell::owner(std::string_view key) {
   const base::unique_lock lock(mutex_);
   if (!machine_ || key.empty()) return std::nullopt;
-  const session_id id = machine_->table()[shard_of(key, settings())].owner();
+  const session_id id = machine_->owner_of(shard_of(key, settings()));
   const participant* found = machine_->members().current().find(id);
   return found != nullptr ? std::optional(found->name) : std::nullopt;
 }
@@ -398,14 +387,13 @@ void node_shell::on_refused(const std::string& address, instant dialed) {
 // so if the member's host says that its gossip port is closed too, we take that for a refusal. The
 // address is dialed again and again, and each attempt looks at the latest result.
 void node_shell::on_unanswered(const std::string& address, instant dialed) {
-  if (const auto found = port_checks_.find(address); found != port_checks_.end()) {
-    const port_check& last = found->second;
-    if (last.is_closed.wait_for(0s) != std::future_status::ready) return;
-    if (last.is_closed.get()) {
-      on_refused(address, last.dialed);
-      return static_cast<void>(port_checks_.erase(found));
+  if (const port_check* last = find_or_null(port_checks_, address)) {
+    if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
+    if (last->is_closed.get()) {
+      on_refused(address, last->dialed);
+      return static_cast<void>(port_checks_.erase(address));
     }
-    if (dialed < last.dialed + port_check_pause) return;
+    if (dialed < last->dialed + port_check_pause) return;
   }
   std::vector<lifering::member> known = monitor(cluster_).tombstones();
   std::ranges::copy(cluster_.members(), std::back_inserter(known));
@@ -571,9 +559,7 @@ void node_shell::report_to_cluster() {
   if (!now) return;
   if (!now->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
     next_unresponsive_log_ = clock_now() + fault_log_interval;
-    std::string names;
-    for (const std::string& each : now->unresponsive)
-      names += (names.empty() ? "" : ", ") + base::quoted(each);
+    const std::string names = base::name_list(now->unresponsive);
     warn("our requests get no answer from " + names + ", so we load those keys ourselves");
   }
   if (clock_now() < turned_away_until_) now->summary += ", " + turned_away_;
@@ -605,10 +591,8 @@ void node_shell::advance_machine(instant now) {
   }
   multi_inbox_.clear();
   machine_->advance();
-  if (const std::uint32_t round = machine_->members().current().round; round != maintained_round_) {
-    maintained_round_ = round;
-    next_maintenance_ = {};
-  }
+  const std::uint32_t round = machine_->members().current().round;
+  if (std::exchange(maintained_round_, round) != round) next_maintenance_ = {};
   stopping_ = stopping_ || machine_->has_left();
   check_waiters(now);
   // The process also finishes its requests after a leave that has run out of time.
@@ -643,23 +627,21 @@ void node_shell::advance_requests(instant now) {
 void node_shell::check_waiters(instant now) {
   for (waiter& each : std::exchange(waiters_, {})) {
     const bool reached = each.wanted == goal::left ? machine_->has_left() : machine_->is_balanced();
-    result<std::string> ended;
-    if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
-      ended = {{errc::unreachable, "the node was removed before it could hand its entries over"},
-               {}};
-    } else if (!reached && stopping_) {
-      ended = has_stopped();
-    } else if (!reached && now >= each.deadline) {
-      const std::string_view difference = machine_->members().founder().incompatibility();
-      ended = {{errc::timed_out, difference.empty() ? "at the timeout the node was " +
-                                                          to_string(machine_->describe())
-                                                    : std::string(difference)},
-               {}};
-    } else if (!reached) {
+    if (!reached && !stopping_ && now < each.deadline) {
       waiters_.push_back(std::move(each));
       continue;
     }
-    completions_.emplace_back(std::move(each.done), std::move(ended));
+    result<> ended;
+    if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
+      ended = {errc::unreachable, "the node was removed before it could hand its entries over"};
+    } else if (!reached && stopping_) {
+      ended = has_stopped();
+    } else if (!reached) {
+      ended = {errc::timed_out, "at the timeout the node was " + to_string(machine_->describe())};
+      const std::string_view difference = machine_->members().founder().incompatibility();
+      if (!difference.empty()) ended.message = difference;
+    }
+    completions_.emplace_back(std::move(each.done), result<std::string>{std::move(ended), {}});
   }
 }
 

@@ -80,6 +80,7 @@ class node_shell final : effects, part, network::listener {
   /// Handlers on this context delay the node's own work, so they must be short and must not throw.
   asio::io_context& io() { return io_; }
   const cluster& member() const { return cluster_; }
+  const auto& callbacks() const { return extension(cluster_).callbacks(); }
   const cache_node_options& settings() const { return ours_.settings; }
 
  private:

@@ -175,8 +175,7 @@ std::optional<memory_store::entry> memory_store::find(shard_id shard, std::strin
 
 std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::string_view key) {
   const table::item* at = table_->find(shard, key);
-  if (at == nullptr) return std::nullopt;
-  return table_->describe(*at);
+  return at != nullptr ? std::optional(table_->describe(*at)) : std::nullopt;
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,

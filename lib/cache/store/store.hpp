@@ -46,6 +46,13 @@ inline std::uint64_t take_number(std::string_view& bytes) {
   return base::read_little_endian(taken);
 }
 
+/// The value that a map has for the key, or null.
+template <class Map>
+auto* find_or_null(Map& map, const typename Map::key_type& key) {
+  const auto found = map.find(key);
+  return found == map.end() ? nullptr : &found->second;
+}
+
 class read_gate;
 struct hashed_key;
 

@@ -83,6 +83,9 @@ struct view {
     const auto found = std::ranges::lower_bound(members, id, {}, &participant::id);
     return found != members.end() && found->id == id ? &*found : nullptr;
   }
+  bool has_address(const std::string& address) const {
+    return std::ranges::count(members, address, &participant::address) != 0;
+  }
   std::vector<const participant*> oldest_first() const {
     std::vector<const participant*> all;
     for (const participant& each : members)
@@ -349,10 +352,10 @@ struct context {
   effects& out;
   cache_node_stats& counters;
   instant now{};
+  entry_source source = entry_source::clients;
   /// In a group of up to this many nodes, all ping each other all the time. The simulator varies
   /// it.
   std::size_t small_group_max = 5;
-  entry_source source = entry_source::clients;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
   /// The limit for the size of this node's unanswered requests, and separately for those of other

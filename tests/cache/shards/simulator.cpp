@@ -116,7 +116,7 @@ void shard_simulator::new_session(host& at, detail::inheritance before) {
   const std::string name = std::to_string(at.index);
   at.has_joined = false;
   at.node.emplace(
-      detail::context{at.settings, *at.store, at, at.counters, at.clock(), small_group_max, source},
+      detail::context{at.settings, *at.store, at, at.counters, at.clock(), source, small_group_max},
       detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
       std::move(before));
 }
