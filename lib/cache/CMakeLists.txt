@@ -3,11 +3,11 @@
 # These two need no socket and no thread. The simulator links them alone.
 lifering_layer(cache_shards
   SOURCES store/key_hash.cpp store/lru_table.cpp store/memory_store.cpp wire/codec.cpp wire/framing.cpp
-    group/admission.cpp group/failure_detector.cpp group/founding.cpp group/group.cpp group/group_view.cpp
-    group/lease.cpp group/routes.cpp group/split_brain.cpp
+    group/admission.cpp group/failure_detector.cpp group/bootstrapper.cpp group/cache_group.cpp group/group_view.cpp
+    group/lease.cpp group/route_table.cpp group/split_brain.cpp
     shards/forwarder.cpp shards/machine.cpp shards/multi_reads.cpp shards/replicator.cpp shards/router.cpp shards/server.cpp
   LINKS lifering::sodium)
-lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/flights.cpp loading/load_queue.cpp loading/record.cpp)
+lifering_layer(cache_loading SOURCES loading/cache_store.cpp loading/single_flight.cpp loading/load_queue.cpp loading/record.cpp)
 
 lifering_layer(cache_node
   SOURCES shell/network.cpp shell/node_shell.cpp shell/options.cpp

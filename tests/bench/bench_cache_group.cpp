@@ -41,7 +41,7 @@ void measure(large_cache& world, const char* name, std::size_t times, auto chang
   std::fflush(stdout);
 }
 
-/// The oldest node goes first. It is the lender, so that role moves with each replacement.
+/// The oldest node goes first. It is the lease delegate, so that role moves with each replacement.
 void roll_out(large_cache& world, std::size_t replacements, std::chrono::milliseconds interval) {
   auto oldest = std::size_t{0};
   for (std::size_t done = 0; done < replacements; ++done, ++oldest) {

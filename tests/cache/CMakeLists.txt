@@ -12,7 +12,7 @@ lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(cache_machine
     SOURCES shards/framing_test.cpp shards/group_test.cpp shards/memory_store_test.cpp shards/simulation_test.cpp shards/simulator.cpp
-      record_test.cpp flights_test.cpp
+      record_test.cpp single_flight_test.cpp
     LAYERS base ring swim wire cache_shards cache_loading LABELS unit long)
   target_compile_definitions(cache_machine_test PRIVATE LIFERING_CODEC_CORPUS="${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/shards_codec")
   if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the library's mode.

@@ -11,14 +11,14 @@ namespace lifering {
 using namespace std::chrono_literals;
 
 /// No timeout is reached on a loaded machine.
-inline cache_node_options patient_node() {
+inline cache_node_options unhurried_node() {
   return {.shard_bits = 4, .request_timeout = 1min, .peer_timeout = 1min, .lease = 15s};
 }
 
 /// Its loader numbers the loads of all members.
 struct caching_member {
   caching_member(const options& settings, std::atomic<int>& loads,
-                 const cache_node_options& of_node = patient_node(),
+                 const cache_node_options& of_node = unhurried_node(),
                  const cache_options& of_cache = {.near_time = 1ms, .load_timeout = 1min})
       : member(settings) {
     member.start();

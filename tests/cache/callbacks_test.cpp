@@ -19,8 +19,8 @@ using namespace std::chrono_literals;
 using lifering_test::allocations;
 
 /// Its loader blocks for keys that begin with "slow", until release().
-struct lone_member {
-  explicit lone_member(const cache_node_options& settings = {}) {
+struct single_member {
+  explicit single_member(const cache_node_options& settings = {}) {
     member.start();
     node.emplace(member, settings);
     const auto load = [this](const std::string& key) {
@@ -33,7 +33,7 @@ struct lone_member {
     values.emplace(*node, "values", load, cache_options{.near_time = 0ms, .load_timeout = 1h});
     node->wait_balanced(1min).or_throw();
   }
-  ~lone_member() { release(); }
+  ~single_member() { release(); }
 
   void release() {
     released = true;
@@ -72,7 +72,7 @@ std::size_t allocations_of(const auto& call) {
 }
 
 TEST_CASE("a local hit calls back inside the call, and allocates no more than the blocking form") {
-  lone_member a;
+  single_member a;
   cache& values = *a.values;
   values.get("key").or_throw();
   int answers = 0;
@@ -97,7 +97,7 @@ TEST_CASE("a local hit calls back inside the call, and allocates no more than th
 }
 
 TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack") {
-  lone_member a;
+  single_member a;
   std::atomic<int> failures = 0;
   std::latch ended(1);
   std::function<void(int)> next = [&](int left) {
@@ -116,7 +116,7 @@ TEST_CASE("a long chain of hits, misses and changes doesn't overflow the stack")
 }
 
 TEST_CASE("a canceled get frees its place among the waiting callers, and its load goes on") {
-  lone_member a({.requests_max = 2});
+  single_member a({.requests_max = 2});
   cache& values = *a.values;
   awaited<result<std::string>> staying;
   values.get("slow", staying.callback());
@@ -137,7 +137,7 @@ TEST_CASE("a canceled get frees its place among the waiting callers, and its loa
 }
 
 TEST_CASE("no callback waits for a loader, not even while its cache is being destroyed") {
-  lone_member a;
+  single_member a;
   awaited<result<std::string>> slow;
   a.values->get("slow", slow.callback());
   for (int i = 1; i < 20; ++i)
@@ -153,7 +153,7 @@ TEST_CASE("no callback waits for a loader, not even while its cache is being des
 }
 
 TEST_CASE("a callback may destroy its cache") {
-  lone_member a;
+  single_member a;
   std::promise<void> destroyed;
   a.values->get("slow", [&](const auto&) {
     a.values.reset();

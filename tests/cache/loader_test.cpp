@@ -22,12 +22,12 @@ namespace {
 
 using std::chrono::milliseconds;
 
-bool soon(const std::function<bool()>& condition) {
-  return lifering::testing::eventually(condition, patience);
+bool holds_eventually(const std::function<bool()>& condition) {
+  return lifering::testing::eventually(condition, long_wait);
 }
 
 /// Keeps the loads of an asynchronous loader, so that the test can answer them.
-class load_desk {
+class held_loads {
  public:
   lifering::async_loader loader() {
     return {[this](lifering::pending_load load) {
@@ -42,7 +42,7 @@ class load_desk {
   }
 
   lifering::pending_load await(std::size_t index) {
-    REQUIRE(soon([&] { return size() > index; }));
+    REQUIRE(holds_eventually([&] { return size() > index; }));
     const std::lock_guard lock(mutex_);
     return loads_[index];
   }
@@ -85,8 +85,8 @@ struct caching_member {
 /// Members named "0", "1" and so on, each with the cache "test".
 struct cache_world {
   cache_world(std::size_t count, auto load,
-              lifering::cache_options settings = {.near_time = {}, .load_timeout = 2 * patience},
-              const lifering::cache_node_options& shared = generous()) {
+              lifering::cache_options settings = {.near_time = {}, .load_timeout = 2 * long_wait},
+              const lifering::cache_node_options& shared = long_timeouts()) {
     while (members.size() < count) {
       auto options = network.options(std::to_string(members.size()));
       options.protocol.tolerated_outage = std::chrono::seconds{3};  // For a busy machine.
@@ -96,13 +96,13 @@ struct cache_world {
       added.cache.emplace(*added.node, "test", load, settings);
     }
     for (auto& each : members) {
-      REQUIRE(soon([&] {
+      REQUIRE(holds_eventually([&] {
         return each.member.members().size() == count && each.node->stats().nodes == count;
       }));
     }
     for (int round = 0; round < 2; ++round) {
       for (auto& each : members)
-        REQUIRE(each.node->wait_balanced(patience));
+        REQUIRE(each.node->wait_balanced(long_wait));
     }
   }
 
@@ -114,16 +114,18 @@ struct cache_world {
 
   std::string key_of(std::size_t index) {
     std::string key;
-    REQUIRE(soon([&] { return (*this)[index].owner(key += 'k') == std::to_string(index); }));
+    REQUIRE(holds_eventually(
+        [&] { return (*this)[index].owner(key += 'k') == std::to_string(index); }));
     return key;
   }
 
-  /// Begins a very patient get of another member's key, and waits until it has had an answer.
+  /// Begins a get of another member's key with a very long timeout, and waits until it has had an
+  /// answer.
   auto begin_to_wait(std::size_t index, const std::string& key) {
     const auto sent = [&] { return members[index].node->stats().forwarded; };
     const auto before = sent();
-    auto value = async_get((*this)[index], key, 60 * patience, asio::use_future);
-    REQUIRE(soon([&] { return sent() >= before + 2; }));
+    auto value = async_get((*this)[index], key, 60 * long_wait, asio::use_future);
+    REQUIRE(holds_eventually([&] { return sent() >= before + 2; }));
     return value;
   }
 
@@ -142,20 +144,20 @@ struct cache_world {
 };
 
 TEST_CASE("a get ends at its deadline, and its load goes on for the others") {
-  load_desk desk;
-  cache_world world(1, desk.loader());
+  held_loads held;
+  cache_world world(1, held.loader());
   auto waiting = async_get(world[0], "key", asio::use_future);
-  desk.await(0);
+  held.await(0);
   CHECK(world[0].get("key", milliseconds{1}).error == lifering::errc::timed_out);
   CHECK(world[0].get_many({"key"}, milliseconds{1}).at(0).error == lifering::errc::timed_out);
-  desk.await(0).finish("value");
-  desk.await(0).fail("only the first answer counts");
+  held.await(0).finish("value");
+  held.await(0).fail("only the first answer counts");
   CHECK(waiting.get().or_throw() == "value");
-  CHECK(desk.size() == 1);
+  CHECK(held.size() == 1);
 }
 
 TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded without it") {
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.peer_timeout = milliseconds{200};
   cache_world world(
       3, [](const std::string& key) { return key; }, {}, settings);
@@ -165,14 +167,15 @@ TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded 
   };
   {
     const frozen_node starved(world.node(0));
-    CHECK(world[1].get(key, patience).or_throw() == key);
-    CHECK(soon([&] {
+    CHECK(world[1].get(key, long_wait).or_throw() == key);
+    CHECK(holds_eventually([&] {
       return report().degraded &&
              report().summary.find("no answer from \"0\"") != std::string::npos;
     }));
-    CHECK(soon([&] { return world.log.says("cache: our requests get no answer from"); }));
+    CHECK(
+        holds_eventually([&] { return world.log.says("cache: our requests get no answer from"); }));
   }
-  CHECK(soon([&] { return !report().degraded; }));
+  CHECK(holds_eventually([&] { return !report().degraded; }));
 }
 
 TEST_CASE("a load that hangs is given up, and its thread is replaced") {
@@ -183,32 +186,32 @@ TEST_CASE("a load that hangs is given up, and its thread is replaced") {
     return "value";
   };
   cache_world world(1, load, {.load_timeout = milliseconds{100}, .loaders = 1});
-  CHECK(soon([&] { return world[0].get("key", patience).value == "value"; }));
+  CHECK(holds_eventually([&] { return world[0].get("key", long_wait).value == "value"; }));
   CHECK(world[0].stats().load_failures >= 1);
   released.count_down();
 }
 
 TEST_CASE("callers stop waiting for another member's load once they take half of the places") {
-  load_desk desk;
-  auto settings = generous();
+  held_loads held;
+  auto settings = long_timeouts();
   settings.requests_max = 4;
-  cache_world world(2, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience}, settings);
+  cache_world world(2, held.loader(), {.near_time = {}, .load_timeout = 2 * long_wait}, settings);
   world[0].get("k", [](const auto&) {});
-  desk.await(0);
-  auto crowd = async_get_many(world[1], {"k", "k", "k", "k"}, 60 * patience, asio::use_future);
-  desk.await(1).finish("value");
+  held.await(0);
+  auto crowd = async_get_many(world[1], {"k", "k", "k", "k"}, 60 * long_wait, asio::use_future);
+  held.await(1).finish("value");
   CHECK(crowd.get().at(3).value == "value");
 }
 
 TEST_CASE("another member takes a load over when gossip has lost the loading member") {
-  load_desk desk;
-  cache_world world(3, desk.loader());
+  held_loads held;
+  cache_world world(3, held.loader());
   const std::string key = world.key_of(0);
   auto lost = async_get(world[2], key, asio::use_future);
-  desk.await(0);
+  held.await(0);
   auto waiting = world.begin_to_wait(1, key);
   world.members[2].member.stop();
-  desk.await(1).finish("value");  // This waits for less than the load's timeout.
+  held.await(1).finish("value");  // This waits for less than the load's timeout.
   CHECK(waiting.get().or_throw() == "value");
 }
 
@@ -258,17 +261,17 @@ TEST_CASE("a loader chooses each key's expiry, and may say that a key has no val
   CHECK(world.metric("cache_misses") == 4);
   CHECK(world.metric("cache_loads") == 4);
   auto& owner = world[std::stoul(world[0].owner("brief").value())];
-  CHECK(soon([&] { return owner.get("brief").value == "6"; }));
+  CHECK(holds_eventually([&] { return owner.get("brief").value == "6"; }));
   CHECK(world[1].get("lasting").value == "1");
   CHECK(world[0].get("huge").error == std::errc::value_too_large);
 }
 
-TEST_CASE("set replaces near copies, and wins against a load that is under way") {
-  load_desk desk;
-  cache_world world(2, desk.loader(), {.near_time = milliseconds{20}, .load_timeout = patience});
+TEST_CASE("set replaces near cache entries, and wins against a load that is under way") {
+  held_loads held;
+  cache_world world(2, held.loader(), {.near_time = milliseconds{20}, .load_timeout = long_wait});
   const std::string key = world.key_of(0);
   auto loading = async_get(world[1], key, asio::use_future);
-  const auto load = desk.await(0);
+  const auto load = held.await(0);
   world[0].set(key, "new").or_throw();
   load.finish("old");
   CHECK(loading.get().or_throw() == "old");
@@ -278,26 +281,26 @@ TEST_CASE("set replaces near copies, and wins against a load that is under way")
 }
 
 TEST_CASE(
-    "a load token that arrives after a remove() is returned, and not filled with an older value") {
-  load_desk desk;
-  auto settings = generous();
+    "a load lock that arrives after a remove() is returned, and not filled with an older value") {
+  held_loads held;
+  auto settings = long_timeouts();
   settings.peer_timeout = std::chrono::seconds{1};
-  cache_world world(3, desk.loader(), {.near_time = {}, .load_timeout = 2 * patience}, settings);
+  cache_world world(3, held.loader(), {.near_time = {}, .load_timeout = 2 * long_wait}, settings);
   const std::string key = world.key_of(0);
   detail::node_shell& asker = world.node(1);
 
-  // The link is cut between the owner's "miss" and the request for a token. If a slow machine makes
-  // us cut it earlier, the asker never requests a token, and all checks still hold.
+  // The link is cut between the owner's "miss" and the request for a load lock. If a slow machine
+  // makes us cut it earlier, the asker never requests a load lock, and all checks still hold.
   std::optional<frozen_node> owner_frozen(world.node(0));
   auto loading = async_get(world[1], key, asio::use_future);
-  REQUIRE(soon([&] { return asker.stats().forwarded != 0 || desk.size() != 0; }));
+  REQUIRE(holds_eventually([&] { return asker.stats().forwarded != 0 || held.size() != 0; }));
   {
     const frozen_node asker_frozen(asker);
     owner_frozen.reset();
     std::this_thread::sleep_for(milliseconds{100});
     world.network.partition({"1"});
   }
-  const auto load = desk.await(0);
+  const auto load = held.await(0);
   world[0].remove(key).or_throw();
   world.network.heal();
   load.finish("old");
@@ -309,7 +312,7 @@ TEST_CASE(
     other += '+';
   world[1].set(other, "value").or_throw();
   auto later = async_get(world[0], key, asio::use_future);
-  desk.await(1).finish("new");
+  held.await(1).finish("new");
   CHECK(later.get().or_throw() == "new");
 }
 
@@ -317,7 +320,8 @@ TEST_CASE("a node's thread runs other handlers until the node is destroyed") {
   cache_world world(1, [](const std::string& key) { return key; });
   detail::node_shell& node = world.node(0);
   world.members[0].member.stop();
-  REQUIRE(soon([&] { return read_key(node, "key", {}).error == lifering::errc::stopped; }));
+  REQUIRE(
+      holds_eventually([&] { return read_key(node, "key", {}).error == lifering::errc::stopped; }));
   asio::post(node.io(), asio::use_future).get();
 
   bool has_run = false;
@@ -331,40 +335,41 @@ TEST_CASE("a node's thread runs other handlers until the node is destroyed") {
 TEST_CASE("a member with other shard_bits only loads, and says why, until the others are gone") {
   std::atomic<int> loads = 0;
   const auto load = [&](const std::string&) { return std::to_string(++loads); };
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.lease = milliseconds{500};
-  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, settings);
+  cache_world world(1, load, {.near_time = {}, .load_timeout = long_wait}, settings);
   settings.shard_bits = 6;
   caching_member odd(world.network.options("odd"), settings);
-  lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = patience});
+  lifering::cache cache(*odd.node, "test", load, {.near_time = {}, .load_timeout = long_wait});
   const auto names_the_setting =
       Catch::Matchers::ContainsSubstring("its shard_bits is 5, and ours is 6");
   CHECK_THAT(cache.remove("key").message, names_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
   const auto report = [&] { return lifering::extension(odd.member).service_reports()["cache"]; };
-  REQUIRE(soon([&] { return report().summary.find("shard_bits") != std::string::npos; }));
+  REQUIRE(
+      holds_eventually([&] { return report().summary.find("shard_bits") != std::string::npos; }));
   CHECK(report().available);
 
   world.members.clear();
-  CHECK(soon([&] { return !!cache.set("key", "value"); }));
+  CHECK(holds_eventually([&] { return !!cache.set("key", "value"); }));
 }
 
 TEST_CASE("a destroyed cache leaves its loads to other members, and they may still be answered") {
-  load_desk desk;
+  held_loads held;
   {
-    cache_world world(2, desk.loader());
+    cache_world world(2, held.loader());
     const std::string key = world.key_of(0);
     auto loading = async_get(world[0], key, asio::use_future);
-    desk.await(0);
+    held.await(0);
     auto waiting = world.begin_to_wait(1, key);
     world.members[0].cache.reset();
     CHECK(loading.get().error == lifering::errc::stopped);
-    desk.await(1);
+    held.await(1);
     world.members[1].cache.reset();
     CHECK(waiting.get().error == lifering::errc::stopped);
   }
-  desk.await(0).finish("late");
+  held.await(0).finish("late");
 }
 
 TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
@@ -390,8 +395,8 @@ TEST_CASE("a cache can be destroyed while its loader asks it for other keys") {
 TEST_CASE("hits without a lock never show a replaced value while their shard moves") {
   const unsigned replicas = GENERATE(1U, 2U);
   cache_world world(
-      2, [](const std::string&) { return "0"; }, {.near_time = {}, .load_timeout = patience},
-      generous(replicas));
+      2, [](const std::string&) { return "0"; }, {.near_time = {}, .load_timeout = long_wait},
+      long_timeouts(replicas));
   const std::string key = world.key_of(0);
   std::atomic<int> newest = 0;  // That anybody has stored or seen.
   std::atomic<int> old_values = 0;
@@ -415,7 +420,7 @@ TEST_CASE("hits without a lock never show a replaced value while their shard mov
   }
   for (int number = 1; number <= 40; ++number) {
     if (number == 20) world.members[0].member.drain();
-    if (number == 30) REQUIRE(soon([&] { return world[0].owner(key) == "1"; }));
+    if (number == 30) REQUIRE(holds_eventually([&] { return world[0].owner(key) == "1"; }));
     world[1].set(key, std::to_string(number)).or_throw();
     note(number);
     read(0);
@@ -425,28 +430,29 @@ TEST_CASE("hits without a lock never show a replaced value while their shard mov
 }
 
 TEST_CASE("hits without a lock end with the lease") {
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.lease = milliseconds{500};
   settings.peer_timeout = milliseconds{500};
   cache_world world(
-      3, [](const std::string&) { return "loaded"; }, {.near_time = {}, .load_timeout = patience},
+      3, [](const std::string&) { return "loaded"; }, {.near_time = {}, .load_timeout = long_wait},
       settings);
   const std::string key = world.key_of(2);
-  REQUIRE(soon([&] { return world[0].set(key, "old") && world[2].get(key).value == "old"; }));
+  REQUIRE(holds_eventually(
+      [&] { return world[0].set(key, "old") && world[2].get(key).value == "old"; }));
   world.network.partition({"2"});
-  REQUIRE(soon([&] { return !!world[0].set(key, "new"); }));
+  REQUIRE(holds_eventually([&] { return !!world[0].set(key, "new"); }));
   CHECK(world[2].get(key).value != "old");
   world.network.heal();
-  CHECK(soon([&] { return world.log.says("other nodes have served without us"); }));
-  CHECK(soon([&] { return !!world[2].remove(key); }));
+  CHECK(holds_eventually([&] { return world.log.says("other nodes have served without us"); }));
+  CHECK(holds_eventually([&] { return !!world[2].remove(key); }));
 }
 
 TEST_CASE("hits without a lock keep their entry from eviction") {
   const auto load = [](const std::string&) { return std::string(1000, 'v'); };
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.memory = 64 << 10;
   settings.shard_bits = 12;  // Few hot keys share a shard with a cold one, whose load closes it.
-  cache_world world(1, load, {.near_time = {}, .load_timeout = patience}, settings);
+  cache_world world(1, load, {.near_time = {}, .load_timeout = long_wait}, settings);
   for (int i = 0; i < 10; ++i)
     world[0].get("hot " + std::to_string(i)).or_throw();
   for (int round = 0; round < 10; ++round) {

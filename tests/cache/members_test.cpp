@@ -14,9 +14,9 @@ namespace {
 /// Two members whose loader returns how often it has been called, and waits while `held`.
 struct two_caches {
   explicit two_caches(lifering::cache_options settings = {},
-                      const lifering::cache_node_options& shared = generous())
+                      const lifering::cache_node_options& shared = long_timeouts())
       : node_a(first, shared), node_b(second, shared) {
-    settings.load_timeout = patience;
+    settings.load_timeout = long_wait;
     settings.loaders = 2;
     const auto load = [this](const std::string&) {
       const int number = ++loads;
@@ -28,7 +28,7 @@ struct two_caches {
     REQUIRE(eventually([&] { return node_a.stats().nodes + node_b.stats().nodes == 4; }));
     // Tests count entries and requests, which a shard that still moves would change.
     for (auto* each : {&node_a, &node_b, &node_a})
-      REQUIRE(each->wait_balanced(patience));
+      REQUIRE(each->wait_balanced(long_wait));
   }
 
   std::atomic<int> loads = 0;
@@ -59,7 +59,7 @@ TEST_CASE("a key is loaded once however many ask, even if it moves meanwhile") {
 
 TEST_CASE("a member that leaves can change keys all the while, and afterwards") {
   two_caches both({.near_time = {}});
-  auto left = std::async([&] { return both.first.leave(patience); });
+  auto left = std::async([&] { return both.first.leave(long_wait); });
   for (bool has_left = false; !has_left;) {
     has_left = left.wait_for(std::chrono::seconds{0}) == std::future_status::ready;
     const std::string old = both.b->get("key").or_throw();
@@ -70,7 +70,7 @@ TEST_CASE("a member that leaves can change keys all the while, and afterwards") 
 }
 
 TEST_CASE("a member can change keys after a leave that has run out of time") {
-  auto slow = generous();
+  auto slow = long_timeouts();
   slow.move_bytes_per_second = 1;
   two_caches both({.near_time = {}}, slow);
   for (int i = 0; i < 100; ++i)
@@ -87,7 +87,8 @@ TEST_CASE("a member can change keys after a leave that has run out of time") {
   change_to("without them");
 }
 
-TEST_CASE("clear() empties one cache on all members, with its near copies and its running loads") {
+TEST_CASE(
+    "clear() empties one cache on all members, with its near cache entries and its running loads") {
   two_caches both;
   lifering::cache words(both.node_a, "number", [](const std::string&) { return "loaded"; });
   words.set("skey", "kept").or_throw();

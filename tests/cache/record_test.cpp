@@ -15,11 +15,11 @@ namespace {
 using lifering::cache_detail::cache_store;
 using lifering::cache_detail::instant;
 using lifering::cache_detail::load_failure;
-using lifering::cache_detail::load_token;
+using lifering::cache_detail::load_lock;
 using lifering::cache_detail::record;
 
 const record plain{.answer = record::kind::value, .version = 7, .value = "v"};
-const load_token token{.id = 8, .holder = 9, .deadline = instant(4000)};
+const load_lock lock{.id = 8, .holder = 9, .deadline = instant(4000)};
 
 TEST_CASE("the cache's recorded records are read, and written again in the same way") {
   const auto check = [](const record& meant, const std::string& digits) {
@@ -35,12 +35,12 @@ TEST_CASE("the cache's recorded records are read, and written again in the same 
   full.refresh_at = instant(-1000);
   full.served_until = instant(2000);
   full.stale_until = instant(3000);
-  full.token = token;
+  full.lock = lock;
   full.failure = load_failure{10, make_error_code(lifering::errc::timed_out), "slow"};
   check(full,
         "1d 0700000000000000 "
         "18fcffffffffffff d007000000000000 b80b000000000000 "  // The times.
-        "0800000000000000 0900000000000000 a00f000000000000 "  // The token.
+        "0800000000000000 0900000000000000 a00f000000000000 "  // The load lock.
         "0a00000000000000 0200000000000000 1b00000000000000 0400000000000000 736c6f77 "  // The
                                                                                          // failure.
         "76");
@@ -51,9 +51,9 @@ static_assert(static_cast<int>(lifering::errc::not_found) == 19);
 static_assert(static_cast<int>(lifering::errc::keys_lost) == 42);
 
 TEST_CASE("the cache's requests are written as they were recorded") {
-  CHECK(cache_store::look_up(0).empty());
-  CHECK(cache_store::look_up(7) == bytes_from_hex("0700000000000000"));
-  CHECK(cache_store::acquire(7, 6, token) ==
+  CHECK(cache_store::lookup(0).empty());
+  CHECK(cache_store::lookup(7) == bytes_from_hex("0700000000000000"));
+  CHECK(cache_store::acquire(7, 6, lock) ==
         bytes_from_hex("61 0700000000000000 0600000000000000 08 0000000000000000 "
                        "0800000000000000 0900000000000000 a00f000000000000"));
   CHECK(cache_store::fill(8, plain) ==

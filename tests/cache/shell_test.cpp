@@ -1,5 +1,6 @@
-// The cache's shells give their machines each input and option, carry out each of their effects,
-// and give back what a call has taken. The simulator has a shell of its own, so it can't show that.
+// The cache's I/O drivers give their state machines each input and option, carry out each of their
+// effects, and give back what a call has taken. The simulator has its own driver, so it can't show
+// that.
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <unistd.h>
@@ -60,7 +61,7 @@ void get_200_keys(caching_member& through) {
     through.values->get(std::to_string(key)).or_throw();
 }
 
-TEST_CASE("a connection ends when its key is removed, and returns with the new key") {
+TEST_CASE("a connection ends when its encryption key is removed, and returns with the new one") {
   group all;
   const auto with_keyring = [&](const std::string& name) {
     options given = all.options_of(name);
@@ -152,7 +153,7 @@ TEST_CASE("a loader's error reaches the caller with its code, however it is repo
 
 TEST_CASE("the nodes follow their members' zones, weights and phases, and clear() reaches all") {
   group all;
-  cache_node_options twice = patient_node();
+  cache_node_options twice = unhurried_node();
   twice.replicas = 2;
   const auto add = [&](const std::string& name, const std::string& zone) -> caching_member& {
     options given = all.options_of(name);
@@ -177,7 +178,7 @@ TEST_CASE("the nodes follow their members' zones, weights and phases, and clear(
 
 TEST_CASE("a get gives its place among the waiting callers back, however it ends") {
   group all;
-  cache_node_options few = patient_node();
+  cache_node_options few = unhurried_node();
   few.requests_max = 4;
   cache& values = *all.add(all.options_of("a"), few).values;
   CHECK(values.clear());  // It has more shards to ask than places.
@@ -202,10 +203,10 @@ TEST_CASE("a get gives its place among the waiting callers back, however it ends
   CHECK(values.stats().misses == misses + 5);
 }
 
-TEST_CASE("each change waits until the near copies have expired") {
+TEST_CASE("each change waits until the near cache entries have expired") {
   group all;
   cache& values =
-      *all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 80ms}).values;
+      *all.add(all.options_of("a"), unhurried_node(), cache_options{.near_time = 80ms}).values;
   const auto time_of = [](auto change) {
     const auto began = std::chrono::steady_clock::now();
     change().or_throw();
@@ -216,9 +217,10 @@ TEST_CASE("each change waits until the near copies have expired") {
   CHECK(time_of([&] { return values.clear(); }) >= 85ms);
 }
 
-TEST_CASE("a member keeps near copies of other members' values, in an eighth of its memory") {
+TEST_CASE(
+    "a member keeps near cache entries of other members' values, in an eighth of its memory") {
   group all;
-  cache_node_options small = patient_node();
+  cache_node_options small = unhurried_node();
   small.memory = 80'000;
   const cache_options lasting{.near_time = 1min, .load_timeout = 1min};
   caching_member& a = all.add(all.options_of("a"), small, lasting);
@@ -230,7 +232,8 @@ TEST_CASE("a member keeps near copies of other members' values, in an eighth of 
   CHECK(bool(a.values->get(key, 0ms)) == (size < 10'000));
 }
 
-TEST_CASE("a large near copy that has expired is used again only while its value is the same") {
+TEST_CASE(
+    "a large near cache entry that has expired is used again only while its value is the same") {
   group all;
   caching_member& a = all.add(all.options_of("a"));
   caching_member& b = all.add(all.options_of("b"));
@@ -249,7 +252,7 @@ TEST_CASE("a large near copy that has expired is used again only while its value
 TEST_CASE("a hit shortly before the expiry has the value loaded anew, so that nobody waits") {
   group all;
   const cache_options ahead{.expiry = 400ms, .refresh_ahead = 200ms, .load_timeout = 1min};
-  cache& values = *all.add(all.options_of("a"), patient_node(), ahead).values;
+  cache& values = *all.add(all.options_of("a"), unhurried_node(), ahead).values;
   values.set("key", "expires like a loaded value").or_throw();
   // On a busy machine the value may expire all the same, and the next one is tried.
   CHECK(eventually([&] {
@@ -268,7 +271,7 @@ TEST_CASE("a cache and a node wait for the callbacks of the calls that their des
     ++returned;
   };
   caching_member& a =
-      all.add(all.options_of("a"), patient_node(), cache_options{.near_time = 300ms});
+      all.add(all.options_of("a"), unhurried_node(), cache_options{.near_time = 300ms});
   const std::vector<std::error_code> all_stopped(3, errc::stopped);
   std::vector<std::error_code> errors = all_stopped;
   cache& ending = *a.values;

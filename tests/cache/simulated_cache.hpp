@@ -1,4 +1,4 @@
-// The real flights and stores of a cache on each host of the shards' simulator, in front of a
+// The real single_flight and stores of a cache on each host of the shards' simulator, in front of a
 // database whose rows are numbers that rise with each change.
 #pragma once
 
@@ -12,7 +12,7 @@
 #include <string>
 
 #include "cache/loading/cache_store.hpp"
-#include "cache/loading/flights.hpp"
+#include "cache/loading/single_flight.hpp"
 #include "cache/shards/simulator.hpp"
 
 namespace lifering_test {
@@ -21,7 +21,7 @@ class simulated_cache {
  public:
   using outcome = lifering::result<std::string>;
   using cache_store = lifering::cache_detail::cache_store;
-  using flights = lifering::cache_detail::flights;
+  using single_flight = lifering::cache_detail::single_flight;
   using load_id = lifering::cache_detail::load_id;
   using milliseconds = std::chrono::milliseconds;
 
@@ -55,7 +55,7 @@ class simulated_cache {
   /// As get_many() does with a batch loader. Each key gets an element at the end of `calls`.
   void get_many(std::size_t index, const std::vector<std::string>& keys,
                 std::optional<milliseconds> timeout = {}) {
-    const flights::batch_id batch = member_at(index).machine.new_batch();
+    const single_flight::batch_id batch = member_at(index).machine.new_batch();
     for (const std::string& key : keys)
       get_in(batch, index, key, timeout);
   }
@@ -107,24 +107,24 @@ class simulated_cache {
   std::deque<std::shared_ptr<call>> calls;
 
  private:
-  struct member final : flights::effects {
+  struct member final : single_flight::effects {
     member(simulated_cache& of, std::size_t at)
         : all(of),
           index(at),
           machine(all.settings, all.world.settings.requests_max, all.world.random.next() >> 1,
                   *this) {}
 
-    void submit(detail::request asked, std::optional<milliseconds> timeout,
-                flights::continuation then) override {
-      asked.timeout_ms =
+    void submit(detail::shard_request request, std::optional<milliseconds> timeout,
+                single_flight::continuation then) override {
+      request.timeout_ms =
           static_cast<std::uint32_t>(timeout.value_or(all.world.settings.request_timeout).count());
       all.world.submit_with(
-          index, std::move(asked), [this, then](detail::outcome ended, std::string body) {
+          index, std::move(request), [this, then](detail::outcome ended, std::string body) {
             after({}, [then, response = result_of(ended, std::move(body))] { then(response); });
           });
     }
 
-    void submit_many(detail::read_list reads, flights::multi_continuation then) override {
+    void submit_many(detail::read_list reads, single_flight::multi_continuation then) override {
       all.world.submit_with(index, std::move(reads),
                             [this, then](std::vector<detail::response> ended) {
                               std::vector<outcome> responses;
@@ -160,7 +160,7 @@ class simulated_cache {
       after(time, [this, id = next.id] { machine.on_call_returned(id); });
     }
 
-    void answer(flights::caller_id to, outcome found, bool) override {
+    void answer(single_flight::caller_id to, outcome found, bool) override {
       call& answered = *all.calls.at(to - 1);
       if (answered.got) throw std::logic_error("a get was answered twice");
       --callers;
@@ -169,16 +169,17 @@ class simulated_cache {
     }
     void count_failed_load() override {}
     load_id near_version(const std::string& key) override { return near[key].first; }
-    std::optional<outcome> near_copy(const std::string& key, load_id version) override {
+    std::optional<outcome> near_value(const std::string& key, load_id version) override {
       return near[key].first == version ? std::optional(near[key].second) : std::nullopt;
     }
-    void keep_near(const std::string& key, const lifering::cache_detail::record& copy) override {
+    void store_near_entry(const std::string& key,
+                          const lifering::cache_detail::record& copy) override {
       near[key] = {copy.version, copy.to_result()};
     }
     std::size_t waiting_callers() override { return callers; }
-    detail::session_id session() override { return node().members().self(); }
-    bool was_removed(detail::session_id id) override { return node().members().was_removed(id); }
-    detail::session_id owner_of(const std::string& key) override {
+    detail::node_id own_id() override { return node().group().self(); }
+    bool was_removed(detail::node_id id) override { return node().group().was_removed(id); }
+    detail::node_id owner_of(const std::string& key) override {
       return node().owner_of(detail::shard_of(key, all.world.settings));
     }
 
@@ -195,18 +196,18 @@ class simulated_cache {
 
     simulated_cache& all;
     const std::size_t index;
-    flights machine;
+    single_flight machine;
     std::size_t callers = 0;
     std::multimap<detail::instant, std::function<void()>> inputs;
     std::map<std::string, std::pair<load_id, outcome>> near;
   };
 
-  std::shared_ptr<call> get_in(flights::batch_id batch, std::size_t index, const std::string& key,
-                               std::optional<milliseconds> timeout) {
+  std::shared_ptr<call> get_in(single_flight::batch_id batch, std::size_t index,
+                               const std::string& key, std::optional<milliseconds> timeout) {
     const auto made = calls.emplace_back(std::make_shared<call>());
     made->began = world.now;
     made->oldest_allowed = removed_[key];
-    flights& machine = member_at(index).machine;
+    single_flight& machine = member_at(index).machine;
     ++member_at(index).callers;
     machine.set_time(world.now);
     machine.get(key, world.now, world.now + timeout.value_or(settings.load_timeout), calls.size(),
@@ -214,11 +215,12 @@ class simulated_cache {
     return made;
   }
 
-  void erase(std::size_t index, detail::request asked, const std::map<std::string, int>& changed) {
-    asked.kind = detail::operation::clear;
-    asked.waits_for_deadline = true;
+  void erase(std::size_t index, detail::shard_request request,
+             const std::map<std::string, int>& changed) {
+    request.kind = detail::operation::clear;
+    request.waits_for_deadline = true;
     member& at = member_at(index);
-    at.submit(std::move(asked), {}, [this, &at, changed](const outcome& response) {
+    at.submit(std::move(request), {}, [this, &at, changed](const outcome& response) {
       if (!response) return;
       at.after(settings.near_time + detail::duration{1}, [this, changed] {
         for (const auto& [key, number] : changed)

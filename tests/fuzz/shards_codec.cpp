@@ -26,8 +26,8 @@ void run(bytes_view input) {
     deliver(std::exchange(dialer.output(), {}), acceptor);
     deliver(std::exchange(acceptor.output(), {}), dialer);
   }
-  acceptor.confirm(fingerprint_of(first.secret));
-  LIFERING_CHECK(acceptor.is_believed());
+  acceptor.authenticate(commitment_to(first.secret));
+  LIFERING_CHECK(acceptor.is_authenticated());
   std::string frame;
   append_number(frame, input.size());
   deliver(frame.append(as_text(input)), acceptor);

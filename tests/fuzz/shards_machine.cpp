@@ -15,7 +15,7 @@ namespace {
 using namespace cache_detail;
 
 struct checked_effects final : effects {
-  void send(session_id to, const message&) override { LIFERING_CHECK(connections.contains(to)); }
+  void send(node_id to, const message&) override { LIFERING_CHECK(connections.contains(to)); }
   void complete(call_id id, outcome, std::string) override {
     LIFERING_CHECK(pending.erase(id) == 1);
   }
@@ -23,19 +23,19 @@ struct checked_effects final : effects {
     LIFERING_CHECK(pending.erase(id) == 1);
   }
 
-  std::set<session_id> connections;
+  std::set<node_id> connections;
   std::set<call_id> pending;
 };
 
 }  // namespace
 
-// Each step is one byte: the action, and the session that it concerns. A message follows its step.
+// Each step is one byte: the action, and the node that it concerns. A message follows its step.
 void run(bytes_view input) {
   using namespace std::chrono_literals;
   const lifering::cache_node_options settings{
       .replicas = 2, .shard_bits = 2, .partition_timeout = 3s};
   view all{1, 0, 9, {{1, "a", "", "a", 1000}, {2, "b", "", "b", 1000}, {3, "c", "", "c", 1000}}};
-  for (participant& each : all.members) {
+  for (node_record& each : all.members) {
     each.votes = true;
     each.replicas = 2;
     each.lease_ms = 1000;
@@ -45,22 +45,22 @@ void run(bytes_view input) {
   checked_effects out;
   instant now = 1s;
   machine node({settings, entries, out, counters, now}, all.members[0]);
-  group& members = node.members();
-  for (const session_id peer : {2U, 3U}) {
+  cache_group& members = node.group();
+  for (const node_id peer : {2U, 3U}) {
     out.connections.insert(peer);
     members.connected(peer);
     node.receive(peer, {0, report{all}});
     node.receive(peer, {0, pong{static_cast<std::uint64_t>(now.count())}});
   }
   node.advance();
-  LIFERING_CHECK(node.describe().serving);
+  LIFERING_CHECK(node.stats().serving);
 
   for (std::string_view rest = as_text(input); !rest.empty() && !members.must_rejoin();
        node.advance()) {
     const auto step = static_cast<std::uint8_t>(rest.front());
     rest.remove_prefix(1);
     const unsigned number = step & 3U;
-    const session_id peer = 2 + number;
+    const node_id peer = 2 + number;
     switch (step >> 2 & 7) {
       case 0:
         node.set_time(now += number * number * 150ms);

@@ -7,29 +7,29 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// For how many times reconnect_time() a crash counts. That is a minute by default.
-constexpr int crash_memory = 12;
+/// A crash is remembered for this many times reconnect_time(), which is a minute by default.
+constexpr int crash_memory_factor = 12;
 
 }  // namespace
 
-void admission::consider(const view& theirs) {
-  const auto is_in_reach = [&](const participant& each) { return routes_.reaches(each.id); };
+void admission::on_foreign_view(const view& peer_view) {
+  const auto is_in_reach = [&](const node_record& each) { return routes_.reaches(each.id); };
   const bool reaches_most =
-      2 * std::ranges::count_if(theirs.members, is_in_reach) > std::ssize(theirs.members);
-  if (std::exchange(asks_, reaches_most) || !reaches_most) return;
-  for (const participant& each : theirs.members)
+      2 * std::ranges::count_if(peer_view.members, is_in_reach) > std::ssize(peer_view.members);
+  if (std::exchange(asks_admission_, reaches_most) || !reaches_most) return;
+  for (const node_record& each : peer_view.members)
     routes_.schedule_report(each.id);
 }
 
-bool admission::admits(session_id newcomer, const report& theirs) {
-  if (!theirs.asks_admission) return false;
+bool admission::admits(node_id newcomer, const report& peer_report) {
+  if (!peer_report.asks_admission) return false;
   note_crashes();
-  const participant* record = theirs.current.find(newcomer);
-  const bool is_looping = record != nullptr && crashes_.count(record->name) >= 2;
-  const instant from = shared_.now + (is_looping ? shared_.reconnect_time() : duration{});
+  const node_record* record = peer_report.current.find(newcomer);
+  const bool is_crash_looping = record != nullptr && crashes_.count(record->name) >= 2;
+  const instant from = context_.now + (is_crash_looping ? context_.reconnect_time() : duration{});
   applicant& known = applicants_.try_emplace(newcomer, applicant{from}).first->second;
-  known.is_to_be_asked = !view_.settled() || shared_.now < known.admitted_from;
-  return !known.is_to_be_asked;
+  known.was_deferred = !view_.settled() || context_.now < known.admitted_from;
+  return !known.was_deferred;
 }
 
 void admission::advance() {
@@ -39,22 +39,24 @@ void admission::advance() {
   });
   if (!view_.settled()) return;
   for (auto& [id, each] : applicants_) {
-    if (shared_.now >= each.admitted_from && std::exchange(each.is_to_be_asked, false))
+    if (context_.now >= each.admitted_from && std::exchange(each.was_deferred, false))
       routes_.ask_for_report(id);
   }
 }
 
 void admission::note_crashes() {
   std::erase_if(crashes_, [&](const auto& each) {
-    return shared_.now >= each.second + crash_memory * shared_.reconnect_time();
+    return context_.now >= each.second + crash_memory_factor * context_.reconnect_time();
   });
   if (std::exchange(seen_round_, view_.current().round) == view_.current().round) return;
   for (auto& [id, name] : std::exchange(staying_, {})) {
-    if (!view_.contains(id)) crashes_.emplace(std::move(name), shared_.now);
+    if (!view_.contains(id)) crashes_.emplace(std::move(name), context_.now);
   }
-  for (const participant& each : view_.current().members) {
+  for (const node_record& each : view_.current().members) {
     if (each.leaving) {
-      crashes_.erase(each.name);  // A rollout often follows a crash loop, and must not wait.
+      // An orderly leave forgives earlier crashes, so that the rollout of a fix doesn't have to
+      // wait.
+      crashes_.erase(each.name);
     } else {
       staying_.emplace(each.id, each.name);
     }

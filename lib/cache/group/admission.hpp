@@ -1,16 +1,16 @@
-// Decides when a newcomer enters a group that is running.
+// Decides when a new node is admitted to a running cache group.
 //
-// Every member must report a view before it settles, and until then no shard is taken over. So a
-// newcomer that dies at once, or that most members can't reach, holds everybody up until it has
-// been removed. Three rules keep such a node from doing that again and again:
-//   - A newcomer asks for admission only when it has connections to most of the members. Relays can
-//     bridge the rest. It takes the group's view only when that lists it.
-//   - Members admit newcomers only into a settled view.
-//   - A member that has lately seen a name go twice without leaving admits that name only once it
-//     has stayed up for reconnect_time(). A member that has joined since may admit it sooner.
+// A view settles only when every member has reported it, and until then no shard is taken over. So
+// a new node that dies at once, or that most members can't reach, delays all others until it has
+// been removed. Three rules keep such a node from doing that repeatedly:
+//   - A new node asks for admission only when it has connections to most members; relays can bridge
+//     the rest. It adopts the group's view only when that view lists it.
+//   - Members admit new nodes only into a settled view.
+//   - A member that has recently seen a name crash twice admits a node of that name only after the
+//     node has stayed up for reconnect_time(). A member that has joined since may admit it sooner.
 //
-// Invariant: between two settled views, the members grow by at most the newcomers that were waiting
-// at the first. So the quorum sets never fill up with the sessions of a node in a crash loop.
+// Invariant: between two settled views, the group grows by at most the new nodes that were waiting
+// at the first. So the quorum sets never fill up with the ids of a node in a crash loop.
 #pragma once
 
 #include <cstdint>
@@ -23,36 +23,39 @@ namespace lifering::cache_detail {
 
 class admission {
  public:
-  admission(const context& shared, routes& paths, const group_view& members)
-      : shared_(shared), routes_(paths), view_(members) {}
+  admission(const machine_context& context, route_table& routes, const group_view& membership)
+      : context_(context), routes_(routes), view_(membership) {}
 
-  /// For a node without a group, which has been shown a group's view that doesn't list it.
-  void consider(const view& theirs);
-  bool asks() const { return asks_ && view_.current().origin == 0; }
+  /// Decides whether we ask for admission. It is called while we have no group, with the view of a
+  /// group that doesn't list us.
+  void on_foreign_view(const view& peer_view);
+  bool asks_admission() const { return asks_admission_ && view_.current().group_id == 0; }
 
-  /// For a node with a group: whether to merge the report of a node that has none.
-  bool admits(session_id newcomer, const report& theirs);
+  /// Whether we, as a member of a group, merge the report of a node that has no group yet.
+  bool admits(node_id newcomer, const report& peer_report);
 
-  /// Notes crashes, and asks those who were turned away to report again when their time has come.
-  /// Call it again when the view has settled.
+  /// Notes crashes, and asks the nodes that were turned away for a new report once they may be
+  /// admitted. Call it again when the view has settled.
   void advance();
 
  private:
   struct applicant {
     instant admitted_from;
-    bool is_to_be_asked = false;
+    bool was_deferred = false;
   };
 
   void note_crashes();
 
-  const context& shared_;
-  routes& routes_;
+  const machine_context& context_;
+  route_table& routes_;
   const group_view& view_;
-  bool asks_ = false;
-  std::map<session_id, applicant> applicants_;
+  bool asks_admission_ = false;
+  std::map<node_id, applicant> applicants_;
   std::uint32_t seen_round_ = 0;
-  std::map<session_id, std::string> staying_;  ///< The members of that round that were not leaving.
-  std::multimap<std::string, instant> crashes_;  ///< The recent ones, by the member's name.
+  /// The names of the members that were not leaving in `seen_round_`.
+  std::map<node_id, std::string> staying_;
+  /// The times of recent crashes, by the member's name.
+  std::multimap<std::string, instant> crashes_;
 };
 
 }  // namespace lifering::cache_detail

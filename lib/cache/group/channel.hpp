@@ -1,4 +1,4 @@
-// Ordered, exactly-once delivery between two sessions, over connections that may break.
+// Ordered, exactly-once delivery between two cache nodes, over connections that may break.
 #pragma once
 
 #include <deque>
@@ -11,13 +11,14 @@ namespace lifering::cache_detail {
 
 class channel {
  public:
-  /// Requests and writes that need a peer wait while it has this many bytes to acknowledge.
+  /// Requests and writes that need a peer wait while this many bytes sent to it are unacknowledged.
   static constexpr std::size_t backlog_max = std::size_t{8} << 20;
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
-  /// Starts transmitting, with everything that is unacknowledged. The ack comes last, or each new
-  /// connection would make a peer wait for us again whom our large responses don't reach.
+  /// Starts transmitting, and first repeats all unacknowledged messages. The ack is sent last.
+  /// Otherwise a peer that our large responses can't reach would take us for responsive after each
+  /// reconnect, and would wait for us again.
   void open() {
     open_ = true;
     for (const message& each : unacknowledged_)
@@ -46,22 +47,22 @@ class channel {
   bool accept(const message& incoming) {
     if (incoming.sequence != received_ + 1) return false;
     ++received_;
-    // Nobody waits for the ack of a request or response, so these don't cause a packet each.
-    const bool lazy = std::holds_alternative<request>(incoming.body) ||
-                      std::holds_alternative<response>(incoming.body);
-    owed_ += lazy ? cost(incoming.body) : ack_threshold;
+    // Nobody waits for the ack of a request or a response, so those acks are delayed and combined.
+    const bool can_delay_ack = std::holds_alternative<shard_request>(incoming.body) ||
+                               std::holds_alternative<response>(incoming.body);
+    unacked_received_ += can_delay_ack ? cost(incoming.body) : ack_threshold;
     return true;
   }
 
   void ack_if_due() {
-    if (owed_ >= ack_threshold) send_ack();
+    if (unacked_received_ >= ack_threshold) send_ack();
   }
-  void ack_if_owed() {
-    if (owed_ != 0) send_ack();
+  void ack_if_pending() {
+    if (unacked_received_ != 0) send_ack();
   }
   void send_ack() {
     if (open_) transmit_({0, ack{received_}});
-    owed_ = 0;
+    unacked_received_ = 0;
   }
 
   bool acknowledged(std::uint64_t sequence) const {
@@ -76,12 +77,12 @@ class channel {
   /// Approximately the memory that a message occupies.
   static std::size_t cost(const payload& body) {
     std::size_t bytes = 128;
-    if (const auto* asked = std::get_if<request>(&body)) {
-      bytes += asked->size();
-    } else if (const auto* answer = std::get_if<response>(&body)) {
-      bytes += answer->body.size() + answer->riders.bytes.size();
-    } else if (const auto* change = std::get_if<update>(&body)) {
-      bytes += change->entries.bytes.size();
+    if (const auto* as_request = std::get_if<shard_request>(&body)) {
+      bytes += as_request->size();
+    } else if (const auto* as_response = std::get_if<response>(&body)) {
+      bytes += as_response->body.size() + as_response->batched_responses.bytes.size();
+    } else if (const auto* as_update = std::get_if<update>(&body)) {
+      bytes += as_update->entries.bytes.size();
     }
     return bytes;
   }
@@ -92,7 +93,7 @@ class channel {
   std::uint64_t received_ = 0;
   std::deque<message> unacknowledged_;
   std::size_t backlog_ = 0;
-  std::size_t owed_ = 0;  ///< Bytes received since our last ack.
+  std::size_t unacked_received_ = 0;  ///< The bytes received since our last ack.
 };
 
 }  // namespace lifering::cache_detail

@@ -1,5 +1,5 @@
-// The other nodes that gossip takes for present. This is an opinion, which differs between members,
-// so no guarantee rests on it.
+// The addresses of the other cache nodes whose members gossip reports as present. Members can
+// disagree about that, so no guarantee depends on it.
 #pragma once
 
 #include <algorithm>
@@ -13,7 +13,7 @@ namespace lifering::cache_detail {
 
 class discovery {
  public:
-  /// Returns whether an address has gone.
+  /// Replaces the addresses, and returns whether one has been removed.
   bool update(const std::set<std::string>& addresses, instant now) {
     const auto is_gone = [&](const auto& each) { return !addresses.contains(each.first); };
     const bool has_shrunk = std::erase_if(since_, is_gone) != 0;
@@ -29,7 +29,7 @@ class discovery {
       return each.second <= time || current.has_address(each.first);
     });
   }
-  /// The addresses, and since when gossip lists each.
+  /// The addresses, each with the time since which gossip lists it.
   const std::map<std::string, instant>& all() const { return since_; }
 
  private:

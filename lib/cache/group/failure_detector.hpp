@@ -1,11 +1,14 @@
-// Turns gossip's opinions, silence and refused connections into the decision to remove a member.
+// Decides to remove a member of the view, based on gossip, unanswered pings and refused
+// connections.
 //
-// Safety doesn't depend on these decisions being right, since a removed session is fenced before
-// anybody takes over from it. There are two exceptions, which the public headers name as limits: a
-// refusal is believed, and a minority proceeds without a quorum after `partition_timeout`.
+// Safety doesn't depend on these decisions being right, since a removed node is fenced before any
+// node takes over its shards. There are two exceptions, which the public headers name as limits: a
+// refused connection is taken as proof that the process is gone, and a minority serves without a
+// quorum after `partition_timeout`.
 //
-// Invariant: an outage in which nobody has a majority removes nobody who is alive, unless gossip
-// gives them up for `partition_timeout`. Silence counts only while we have had a lease for a while.
+// Invariant: an outage in which no node has a majority removes no live node, unless gossip reports
+// that node as failed for `partition_timeout`. Silence counts only after we have had a lease for a
+// while.
 #pragma once
 
 #include <optional>
@@ -19,37 +22,40 @@ namespace lifering::cache_detail {
 
 class failure_detector {
  public:
-  failure_detector(context& shared, peer_map& peers, const discovery& gossip,
-                   const group_view& members, lease& ours)
-      : shared_(shared), peers_(peers), gossip_(gossip), view_(members), lease_(ours) {}
+  failure_detector(machine_context& context, peer_map& peers, const discovery& gossip,
+                   const group_view& membership, lease& own_lease)
+      : context_(context), peers_(peers), gossip_(gossip), view_(membership), lease_(own_lease) {}
 
   /// The host refused a connection attempt that began at `dialed`.
   void refused(const std::string& address, instant dialed);
-  /// This process didn't run for that long, which doesn't count as its peers' silence.
-  void forgive_stall(duration stall);
+  /// Notes that this process didn't run for that long. That time doesn't count as silence of its
+  /// peers.
+  void discount_stall(duration stall);
 
-  /// The members that are to be removed now.
+  /// Returns tombstones for the members that must be removed now.
   std::vector<tombstone> failed();
-  /// After `partition_timeout` without a lease: the sessions without which we now proceed.
-  session_list lost_majority();
+  /// After `partition_timeout` without a lease, returns the nodes without which we now serve as a
+  /// minority. Otherwise the list is empty.
+  node_list nodes_to_abandon();
 
-  /// Whether we have wanted a lease for that long, and have had none.
-  bool stuck_for(duration time) const {
-    return !lease_.is_held() && stuck_since_ && shared_.now >= *stuck_since_ + time;
+  /// Whether we have needed a lease for that long without getting one.
+  bool lacks_lease_for(duration time) const {
+    return !lease_.is_held() && leaseless_since_ && context_.now >= *leaseless_since_ + time;
   }
   instant next_deadline() const;
 
  private:
   bool hears_majority();
 
-  context& shared_;
+  machine_context& context_;
   peer_map& peers_;
   const discovery& gossip_;
   const group_view& view_;
   lease& lease_;
-  std::optional<instant> stuck_since_;
+  std::optional<instant> leaseless_since_;
   instant no_removal_until_{};
-  instant newcomer_waited_at_{};  ///< When we last lacked a report for our first view.
+  /// The last time at which we, as a new node, still lacked a report for our first view.
+  instant newcomer_waited_at_{};
 };
 
 }  // namespace lifering::cache_detail

@@ -5,159 +5,166 @@
 
 namespace lifering::cache_detail {
 
-void lease::on_ping(session_id from, peer& sender, const ping& asked) {
-  sender.vote.last_pong = pong{asked.sent_at};
-  sender.vote.awaits_loan = asked.borrows;
-  if (asked.borrows) need();
+void lease::on_ping(node_id from, peer_state& sender, const ping& received) {
+  sender.vote.last_pong = pong{received.sent_at};
+  sender.vote.awaits_delegation = received.wants_delegation;
+  if (received.wants_delegation) need();
   send_pong(from, sender);
 }
 
-void lease::on_pong(peer& sender, const pong& answer) {
-  const instant sent = std::min(instant(answer.sent_at), shared_.now);
-  sender.vote.until = std::max(sender.vote.until, sent + shared_.settings.lease);
-  if (answer.lent != 0 && view_.has_quorum_sets()) {
-    const duration lent = std::min<duration>(duration(answer.lent), shared_.settings.lease);
-    borrowed_until_ = std::max(borrowed_until_, sent + lent);
+void lease::on_pong(peer_state& sender, const pong& answer) {
+  const instant sent = std::min(instant(answer.sent_at), context_.now);
+  sender.vote.until = std::max(sender.vote.until, sent + context_.settings.lease);
+  if (answer.delegated_us != 0 && view_.has_quorum_sets()) {
+    const duration delegated =
+        std::min<duration>(duration(answer.delegated_us), context_.settings.lease);
+    delegated_until_ = std::max(delegated_until_, sent + delegated);
   }
   has_new_votes_ = true;
 }
 
-void lease::on_route_opened(session_id id, peer& other) {
-  if (other.vote.last_pong) routes_.transmit(id, {0, *other.vote.last_pong});
-  send_ping(id, other);
+void lease::on_route_opened(node_id id, peer_state& peer) {
+  if (peer.vote.last_pong) routes_.transmit(id, {0, *peer.vote.last_pong});
+  send_ping(id, peer);
 }
 
 // Finds the latest time until which a majority has granted a lease.
 void lease::count_votes() {
   has_new_votes_ = false;
   std::vector<instant> ends{instant::max()};
-  for (const auto& [id, other] : peers_)
-    ends.push_back(other.vote.until);
+  for (const auto& [id, peer] : peers_)
+    ends.push_back(peer.vote.until);
   std::ranges::sort(ends);
   const auto beyond = std::partition_point(ends.begin(), ends.end(), [&](instant end) {
-    if (shared_.now < needs_all_votes_until_ && end > ends.front()) return false;
-    return view_.has_majority([end](const peer& other) { return other.vote.until >= end; });
+    if (context_.now < needs_all_votes_until_ && end > ends.front()) return false;
+    return view_.has_majority([end](const peer_state& peer) { return peer.vote.until >= end; });
   });
   voted_until_ = beyond == ends.begin() ? instant{} : *std::prev(beyond);
-  until_ = std::max(voted_until_, borrowed_until_);
+  until_ = std::max(voted_until_, delegated_until_);
 }
 
-void lease::forgive_stall(duration stall) {
-  if (wanted_since_) *wanted_since_ += stall;
-  if (needs_all_votes_until_ > shared_.now - stall) needs_all_votes_until_ += stall;
-  // If a majority was frozen for this long, the others may have gone on without it. It must not
-  // serve its old values before it has had time to hear of that.
-  if (stall >= shared_.settings.partition_timeout)
-    needs_all_votes_until_ = shared_.now + shared_.reconnect_time();
+void lease::discount_stall(duration stall) {
+  if (awaited_since_) *awaited_since_ += stall;
+  if (needs_all_votes_until_ > context_.now - stall) needs_all_votes_until_ += stall;
+  // If a majority was frozen for this long, the other nodes may have branched off. The majority
+  // must not serve its old values before it has had time to hear of that, so it needs all votes for
+  // a while.
+  if (stall >= context_.settings.partition_timeout)
+    needs_all_votes_until_ = context_.now + context_.reconnect_time();
 }
 
 void lease::advance() {
   if (has_new_votes_) count_votes();
-  if (is_held()) wanted_since_.reset();
+  if (is_held()) awaited_since_.reset();
 }
 
 void lease::give_up() {
-  until_ = presumed_until_ = {};
-  rests_ = false;
+  until_ = expected_by_ = {};
+  is_idle_ = false;
 }
 
-// Only a node that has a lease goes to rest. So one that is cut off stays awake, and knows that it
-// can't serve. A silent peer wakes us, since we may be the one who is cut off, or have to remove
-// it.
-void lease::rest_or_wake() {
-  const bool wanted = group_is_small() || shared_.now < needed_until_ ||
+// Only a node that has a lease becomes idle, so a node that is cut off keeps pinging and knows that
+// it can't serve. A silent peer ends the idle state, since either we are cut off or we have to
+// remove that peer.
+void lease::update_idle_state() {
+  const bool wanted = group_is_small() || context_.now < needed_until_ ||
                       std::ranges::any_of(peers_, [&](auto& each) {
-                        return each.second.silent_for(shared_.settings.lease, shared_.now);
+                        return each.second.silent_for(context_.settings.lease, context_.now);
                       });
   if (!wanted && is_held()) {
-    rests_ = true;
-  } else if (wanted && rests_) {
-    rests_ = false;
-    presumed_until_ = shared_.now + shared_.settings.lease;
-    expect_loan();
+    is_idle_ = true;
+  } else if (wanted && is_idle_) {
+    is_idle_ = false;
+    expected_by_ = context_.now + context_.settings.lease;
+    ask_delegate();
   }
 }
 
-void lease::expect_loan() {
-  waking_until_ =
-      shared_.now + std::min<duration>(shared_.ping_interval(), shared_.settings.peer_timeout / 2);
-  if (lender() != view_.self()) peers_.at(lender()).vote.pinged.reset();
+void lease::ask_delegate() {
+  waking_until_ = context_.now +
+                  std::min<duration>(context_.ping_interval(), context_.settings.peer_timeout / 2);
+  if (delegate() != view_.self()) peers_.at(delegate()).vote.pinged_at.reset();
 }
 
 lease::state lease::current_state() const {
   if (group_is_small()) return state::voting;
-  if (rests_ || !view_.has_quorum_sets()) return state::resting;
-  if (lender() == view_.self()) return state::voting;
-  if (shared_.now < loan_runs_low()) return state::borrowing;
-  return shared_.now < waking_until_ ? state::waking : state::voting;
+  if (is_idle_ || !view_.has_quorum_sets()) return state::idle;
+  if (delegate() == view_.self()) return state::voting;
+  if (context_.now < delegation_low_at()) return state::delegated;
+  return context_.now < waking_until_ ? state::waking : state::voting;
 }
 
 void lease::send_pings() {
-  const instant now = shared_.now;
-  const state ours = current_state();
-  const bool asks_lender = ours == state::borrowing || ours == state::waking;
-  next_ping_ = now + shared_.ping_interval();
-  if (asks_lender) next_ping_ = std::min(next_ping_, std::max(loan_runs_low(), waking_until_));
+  const instant now = context_.now;
+  const state current = current_state();
+  const bool asks_delegate = current == state::delegated || current == state::waking;
+  next_ping_ = now + context_.ping_interval();
+  if (asks_delegate)
+    next_ping_ = std::min(next_ping_, std::max(delegation_low_at(), waking_until_));
 
-  if (ours != state::voting && now >= next_check_) {
-    next_check_ = now + shared_.settings.lease;
-    auto next = peers_.upper_bound(last_checked_ != 0 ? last_checked_ : view_.self());
+  if (current != state::voting && now >= next_probe_) {
+    next_probe_ = now + context_.settings.lease;
+    auto next = peers_.upper_bound(last_probed_ != 0 ? last_probed_ : view_.self());
     if (next == peers_.end()) next = peers_.begin();
-    last_checked_ = next->first;
-    next->second.vote.pinged.reset();
+    last_probed_ = next->first;
+    next->second.vote.pinged_at.reset();
   }
-  for (auto& [id, other] : peers_) {
-    const std::optional<instant>& pinged = other.vote.pinged;
-    if (other.vote.awaits_loan && voted_until_ >= now + 2 * shared_.ping_interval())
-      send_pong(id, other);
-    const bool in_doubt = other.awaited_since || other.ack_awaited_since || !other.link.is_open();
-    if (pinged && ours != state::voting && !in_doubt && !(asks_lender && id == lender())) continue;
-    duration interval = shared_.ping_interval();
+  for (auto& [id, peer] : peers_) {
+    const std::optional<instant>& pinged_at = peer.vote.pinged_at;
+    if (peer.vote.awaits_delegation && voted_until_ >= now + 2 * context_.ping_interval())
+      send_pong(id, peer);
+    const bool in_doubt = peer.awaited_since || peer.ack_awaited_since || !peer.link.is_open();
+    if (pinged_at && current != state::voting && !in_doubt && !(asks_delegate && id == delegate()))
+      continue;
+    duration interval = context_.ping_interval();
     // The last ping may have overtaken the messages whose acknowledgement it was to bring.
-    if (other.ack_awaited_since) interval = std::min(interval, shared_.stall_time() / 4);
+    if (peer.ack_awaited_since) interval = std::min(interval, context_.stall_time() / 4);
     // If a large group is slow to answer because it is overloaded, we must not add to the load.
-    if (other.awaited_since && !group_is_small()) interval = shared_.settings.lease;
-    if (!pinged || now >= *pinged + interval) send_ping(id, other);
-    next_ping_ = std::min(next_ping_, *pinged + interval);
+    if (peer.awaited_since && !group_is_small()) interval = context_.settings.lease;
+    if (!pinged_at || now >= *pinged_at + interval) send_ping(id, peer);
+    next_ping_ = std::min(next_ping_, *pinged_at + interval);
   }
 }
 
-// Answers the peer's latest ping. We lend only what a majority has granted to ourselves. If that is
-// too little to last until the peer's next ping, we answer again as soon as we have more.
-void lease::send_pong(session_id id, peer& other) {
-  if (other.vote.awaits_loan) {
+// Answers the peer's latest ping. We delegate only the lease that a majority has granted us
+// directly. If that doesn't last until the peer's next ping, we answer again as soon as it has been
+// renewed.
+void lease::send_pong(node_id id, peer_state& peer) {
+  if (peer.vote.awaits_delegation) {
     const duration left =
-        std::clamp<duration>(voted_until_ - shared_.now, {}, shared_.settings.lease);
-    other.vote.last_pong->lent = static_cast<std::uint32_t>(left.count());
-    other.vote.awaits_loan = left < 2 * shared_.ping_interval();
+        std::clamp<duration>(voted_until_ - context_.now, {}, context_.settings.lease);
+    peer.vote.last_pong->delegated_us = static_cast<std::uint32_t>(left.count());
+    peer.vote.awaits_delegation = left < 2 * context_.ping_interval();
   }
-  if (other.link.is_open()) routes_.transmit(id, {0, *other.vote.last_pong});
+  if (peer.link.is_open()) routes_.transmit(id, {0, *peer.vote.last_pong});
 }
 
-void lease::send_ping(session_id id, peer& other) {
-  // Pings travel on the peer's connection. Ours is found broken only if it carries something too.
-  if (other.link.backlog() != 0 || other.silent_for(shared_.ping_interval() / 2, shared_.now))
-    other.link.send_ack();
-  other.vote.pinged = shared_.now;
-  if (!other.awaited_since) other.awaited_since = shared_.now;
-  if (!other.ack_awaited_since && other.link.backlog() != 0 &&
-      shared_.source == entry_source::loader) {
-    other.ack_awaited_since = shared_.now;
-    other.awaited_ack = other.link.last_sent();
+void lease::send_ping(node_id id, peer_state& peer) {
+  // Pings travel on the connection that the peer has dialed. Send an ack on our own connection too,
+  // because a broken connection is noticed only if it carries a message.
+  if (peer.link.backlog() != 0 || peer.silent_for(context_.ping_interval() / 2, context_.now))
+    peer.link.send_ack();
+  peer.vote.pinged_at = context_.now;
+  if (!peer.awaited_since) peer.awaited_since = context_.now;
+  if (!peer.ack_awaited_since && peer.link.backlog() != 0 &&
+      context_.source == entry_source::loader) {
+    peer.ack_awaited_since = context_.now;
+    peer.awaited_ack = peer.link.last_sent();
   }
-  if (other.link.is_open()) {
-    const bool borrows = id == lender() && !group_is_small() && !rests_;
-    routes_.transmit(id, {0, ping{static_cast<std::uint64_t>(shared_.now.count()), borrows}});
+  if (peer.link.is_open()) {
+    const bool wants_delegation = id == delegate() && !group_is_small() && !is_idle_;
+    routes_.transmit(id,
+                     {0, ping{static_cast<std::uint64_t>(context_.now.count()), wants_delegation}});
   }
 }
 
-void lease::watch(session_id id, peer& other) {
-  if (!other.awaited_since && shared_.now >= other.heard + tick) send_ping(id, other);
+void lease::ping_if_quiet(node_id id, peer_state& peer) {
+  if (!peer.awaited_since && context_.now >= peer.heard_at + tick) send_ping(id, peer);
 }
 
 bool lease::is_cut_off() const {
-  const auto answers = [&](const peer& other) {
-    return !other.silent_for(shared_.settings.peer_timeout, shared_.now);
+  const auto answers = [&](const peer_state& peer) {
+    return !peer.silent_for(context_.settings.peer_timeout, context_.now);
   };
   return view_.has_quorum_sets() && !view_.has_majority(answers);
 }
@@ -165,8 +172,8 @@ bool lease::is_cut_off() const {
 bool lease::is_overdue() {
   need();
   if (is_held()) return false;
-  if (!wanted_since_) wanted_since_ = shared_.now;
-  return shared_.now >= *wanted_since_ + shared_.settings.peer_timeout || is_cut_off();
+  if (!awaited_since_) awaited_since_ = context_.now;
+  return context_.now >= *awaited_since_ + context_.settings.peer_timeout || is_cut_off();
 }
 
 }  // namespace lifering::cache_detail

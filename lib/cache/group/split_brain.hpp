@@ -1,6 +1,7 @@
-// Two groups that have served independently of each other are a *split brain*. When they meet, the
-// nodes of one yield: they drop their entries and join the other as new sessions. There they erase
-// the keys that they have changed since the split, so that no value comes back which they replaced.
+// Two cache groups that have served independently of each other are a *split brain*. When they
+// meet, the nodes of one group yield: they drop their entries and join the other group with new
+// ids. There they erase the keys that they have changed since the split, so that no value returns
+// which they had replaced.
 //
 // Invariant: while two such groups keep their leases and can talk, exactly one of them yields.
 // Each rule compares the two by an order that both compute alike, and a group that fails to get a
@@ -15,39 +16,42 @@ namespace lifering::cache_detail {
 
 class split_brain {
  public:
-  split_brain(const context& shared, const peer_map& peers, routes& paths,
-              const group_view& members, const lease& ours, const failure_detector& failures)
-      : shared_(shared),
+  split_brain(const machine_context& context, const peer_map& peers, route_table& routes,
+              const group_view& membership, const lease& own_lease,
+              const failure_detector& failures)
+      : context_(context),
         peers_(peers),
-        routes_(paths),
-        view_(members),
-        lease_(ours),
+        routes_(routes),
+        view_(membership),
+        lease_(own_lease),
         failures_(failures) {}
 
   /// Whether the sender belongs to a group that has served independently of ours.
-  bool is_shown_by(session_id from, const report& theirs) const;
+  bool is_revealed_by(node_id from, const report& peer_report) const;
   /// Notes a node of the other group, which gets our report until one of the groups has yielded.
-  void meet(session_id from);
-  void forget(session_id id) { others_.erase(id); }
-  bool is_other_side(session_id id) const { return others_.contains(id); }
-  /// Our members that turn out to belong to the sender's separately founded group.
-  session_list strays(session_id from, const view& theirs) const;
-  /// `written` says whether our group has entries.
-  bool yields_to(session_id from, const report& theirs, bool written) const;
+  void meet(node_id from);
+  void forget(node_id id) { other_side_.erase(id); }
+  bool is_other_side(node_id id) const { return other_side_.contains(id); }
+  /// Returns the members of our view that turn out to belong to the sender's separately
+  /// bootstrapped group.
+  node_list foreign_members(node_id from, const view& peer_view) const;
+  /// Whether our group must yield to the sender's. `has_entries` says whether our group has
+  /// entries.
+  bool yields_to(node_id from, const report& peer_report, bool has_entries) const;
   /// The last round of our view in which the other group still had our changes.
-  std::uint32_t last_common_round(const view& theirs) const;
+  std::uint32_t last_common_round(const view& peer_view) const;
   void advance();
 
  private:
-  bool yields_to_other_part(session_id from, const report& theirs) const;
+  bool yields_to_other_part(node_id from, const report& peer_report) const;
 
-  const context& shared_;
+  const machine_context& context_;
   const peer_map& peers_;
-  routes& routes_;
+  route_table& routes_;
   const group_view& view_;
   const lease& lease_;
   const failure_detector& failures_;
-  std::set<session_id> others_;
+  std::set<node_id> other_side_;
   instant next_report_{};
 };
 

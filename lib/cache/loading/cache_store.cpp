@@ -14,15 +14,15 @@ constexpr duration retry_pause = std::chrono::seconds{1};
 /// The first byte of a write request.
 enum class verb : char { acquire = 'a', fill = 'f', set = 's' };
 
-std::string write_request(verb what, load_id held, load_id token, const record& given) {
-  std::string header{static_cast<char>(what)};
-  append_number(header, held);
-  append_number(header, token);
+std::string write_request(verb kind, load_id known_version, load_id lock_id, const record& given) {
+  std::string header{static_cast<char>(kind)};
+  append_number(header, known_version);
+  append_number(header, lock_id);
   return given.encode({}, std::move(header));
 }
 
-std::string response_of(record found, load_id held, instant now) {
-  found.omits_value = found.version == held && found.value.size() >= revalidated_size_min;
+std::string response_of(record found, load_id known_version, instant now) {
+  found.omits_value = found.version == known_version && found.value.size() >= revalidated_size_min;
   if (found.omits_value) found.value = {};
   return found.encode(now);
 }
@@ -34,18 +34,18 @@ void serve_stale_until(record& stale, instant time) {
 
 }  // namespace
 
-std::string cache_store::look_up(load_id held) {
+std::string cache_store::lookup(load_id known_version) {
   std::string bytes;
-  if (held != 0) append_number(bytes, held);
+  if (known_version != 0) append_number(bytes, known_version);
   return bytes;
 }
 
-std::string cache_store::acquire(load_id held, load_id replaced, const load_token& token) {
-  return write_request(verb::acquire, held, replaced, {.token = token});
+std::string cache_store::acquire(load_id known_version, load_id replaced, const load_lock& lock) {
+  return write_request(verb::acquire, known_version, replaced, {.lock = lock});
 }
 
-std::string cache_store::fill(load_id token, const record& outcome) {
-  return write_request(verb::fill, 0, token, outcome);
+std::string cache_store::fill(load_id lock_id, const record& outcome) {
+  return write_request(verb::fill, 0, lock_id, outcome);
 }
 
 std::string cache_store::set(const record& next) {
@@ -72,49 +72,50 @@ std::string cache_store::read(shard_id shard, std::string_view key, std::string_
 }
 
 std::string cache_store::write(shard_id shard, std::string_view key, std::string_view request) {
-  const auto what = static_cast<verb>(request.at(0));
+  const auto kind = static_cast<verb>(request.at(0));
   request.remove_prefix(1);
-  const load_id held = take_number(request);
-  const load_id token = take_number(request);
+  const load_id known_version = take_number(request);
+  const load_id lock_id = take_number(request);
   const instant now = time();
   const record given = record::decode(request, now);
-  if (what == verb::set) {
+  if (kind == verb::set) {
     erase(shard, key);
     if (given.is_servable(now)) put_record(shard, key, given, given.stale_until);
     return {};
   }
 
   const record old = find_record(shard, key);
-  const bool has_that_token = old.token && old.token->id == token;
-  if (what == verb::acquire) {
+  const bool has_that_lock = old.lock && old.lock->id == lock_id;
+  if (kind == verb::acquire) {
     const bool needs_load = !old.is_servable(now) || now >= old.refresh_at;
-    if (needs_load && (!old.is_loading(now) || has_that_token))
-      store_token(shard, key, old, given.token.value(), now);
-    return response_of(find_record(shard, key), held, now);
+    if (needs_load && (!old.is_loading(now) || has_that_lock))
+      store_lock(shard, key, old, given.lock.value(), now);
+    return response_of(find_record(shard, key), known_version, now);
   }
-  if (!has_that_token) return {};
+  if (!has_that_lock) return {};
   store_outcome(shard, key, old, given, now);
   return given.failure ? response_of(find_record(shard, key), 0, now) : record{}.encode(now);
 }
 
-// The previous outcome stays, since members that waited for it may not have seen it yet. An overdue
-// token stays for as long again, because a late value is still good if nobody has taken over.
-void cache_store::store_token(shard_id shard, std::string_view key, record next,
-                              const load_token& token, instant now) {
+// The previous outcome stays, since members that waited for it may not have seen it yet. An expired
+// lock stays for another lock period, because a late value is still good if no other member has
+// taken the lock.
+void cache_store::store_lock(shard_id shard, std::string_view key, record next,
+                             const load_lock& lock, instant now) {
   if (now >= next.stale_until + linger_time) {
     next.answer = record::kind::nothing;
     next.value = {};
   }
-  if (next.failure && next.is_servable(now)) serve_stale_until(next, token.deadline);
-  next.token = token;
-  const instant token_expires = token.deadline + (token.deadline - now);
+  if (next.failure && next.is_servable(now)) serve_stale_until(next, lock.deadline);
+  next.lock = lock;
+  const instant lock_expires = lock.deadline + (lock.deadline - now);
   put_record(shard, key, next,
-             next.has_answer() ? std::max(next.stale_until, token_expires) : token_expires);
+             next.has_answer() ? std::max(next.stale_until, lock_expires) : lock_expires);
 }
 
 void cache_store::store_outcome(shard_id shard, std::string_view key, record next,
                                 const record& outcome, instant now) {
-  next.token.reset();
+  next.lock.reset();
   if (outcome.has_answer()) {
     next = outcome;
   } else if (outcome.failure) {
@@ -123,7 +124,8 @@ void cache_store::store_outcome(shard_id shard, std::string_view key, record nex
     serve_stale_until(next, now + 2 * retry_pause);
   }
   const instant expires = std::max(next.has_answer() ? next.stale_until : now, now + linger_time);
-  // A new version without an answer tells those who wait that they have to load for themselves.
+  // If the record is too large, a new version without an answer tells the waiting members to load
+  // the key locally.
   if (!put_record(shard, key, next, expires))
     put_record(shard, key, {.version = outcome.version}, now + linger_time);
 }

@@ -4,9 +4,9 @@
 
 namespace lifering::cache_detail {
 
-void load_queue::add(const load& ordered) {
-  by_age_.emplace(ordered.began, ordered.id);
-  loads_.emplace(ordered.id, ordered);
+void load_queue::add(const load& queued) {
+  by_age_.emplace(queued.began, queued.id);
+  loads_.emplace(queued.id, queued);
 }
 
 std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
@@ -24,7 +24,7 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
       running_calls_.size() + hung_calls_ >= settings_.loaders + hung_calls_max) {
     return std::nullopt;
   }
-  // Under overload, the oldest load would always begin just before it is given up, and none would
+  // Under overload, the oldest load would always begin just before its timeout, and none would
   // succeed. So the newest goes first then (adaptive LIFO; Maurer 2015, "Fail at Scale").
   const bool takes_newest =
       now >= loads_.at(waiting_calls_.front().front()).began + settings_.load_timeout / 2 &&

@@ -8,8 +8,9 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr unsigned kind_mask = 3;
-constexpr unsigned has_times = 4;  ///< Otherwise all three equal the base.
-constexpr unsigned has_token = 8;
+/// Without this flag, the record's three times equal the base.
+constexpr unsigned has_times = 4;
+constexpr unsigned has_lock = 8;
 constexpr unsigned has_failure = 16;
 constexpr unsigned has_no_value = 32;
 constexpr std::size_t failure_text_max = 4096;
@@ -52,17 +53,17 @@ std::string record::encode(instant base, std::string bytes) const {
       has_answer() && (refresh_at != base || served_until != base || stale_until != base);
   bytes.reserve(bytes.size() + 8 * plain_header_size + value.size());
   bytes += static_cast<char>(static_cast<unsigned>(answer) | (is_timed ? has_times : 0) |
-                             (token ? has_token : 0) | (failure ? has_failure : 0) |
+                             (lock ? has_lock : 0) | (failure ? has_failure : 0) |
                              (omits_value ? has_no_value : 0));
   append_number(bytes, version);
   if (is_timed) {
     for (const instant time : {refresh_at, served_until, stale_until})
       append_time(time);
   }
-  if (token) {
-    append_number(bytes, token->id);
-    append_number(bytes, token->holder);
-    append_time(token->deadline);
+  if (lock) {
+    append_number(bytes, lock->id);
+    append_number(bytes, lock->holder);
+    append_time(lock->deadline);
   }
   if (failure) append_failure(bytes, *failure);
   bytes += value;
@@ -82,8 +83,8 @@ record record::decode(std::string_view bytes, instant base) {
                .omits_value = (flags & has_no_value) != 0};
   for (instant* time : {&found.refresh_at, &found.served_until, &found.stale_until})
     *time = (flags & has_times) != 0 ? take_time() : base;
-  if ((flags & has_token) != 0)
-    found.token = load_token{take_number(bytes), take_number(bytes), take_time()};
+  if ((flags & has_lock) != 0)
+    found.lock = load_lock{take_number(bytes), take_number(bytes), take_time()};
   if ((flags & has_failure) != 0) found.failure = take_failure(bytes);
   found.value = bytes;
   return found;

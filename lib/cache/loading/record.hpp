@@ -1,4 +1,4 @@
-// What a key's owner knows about the key, and its form as bytes.
+// The record that a key's owner keeps for the key, and its encoding.
 #pragma once
 
 #include <chrono>
@@ -17,17 +17,18 @@ using std::chrono::milliseconds;
 /// Identifies one load, or one call of set(), in the whole cluster. Never 0.
 using load_id = std::uint64_t;
 
-/// A time that never comes, and that is far from an overflow.
+/// A time that never comes, but that can be added to without an overflow.
 inline constexpr instant forever = std::chrono::years{200};
 /// From this size on, a value is not sent to a member that has the same version.
 inline constexpr std::size_t revalidated_size_min = 1024;
-/// Leaves room for the other fields of a record and of a request.
+/// The largest value that can be cached. It leaves room for the other fields of a record and of a
+/// request.
 inline constexpr std::size_t cached_size_max = value_size_max - 8192;
 
-/// The right of one node to load a key.
-struct load_token {
+/// The right of one cache node to load a key, until the deadline.
+struct load_lock {
   load_id id = 0;
-  session_id holder = 0;
+  node_id holder = 0;
   instant deadline{};
 };
 
@@ -37,23 +38,26 @@ struct load_failure {
   std::string_view message{};
 };
 
-/// It refers to the bytes of its value and its failure's message, and doesn't own them.
+/// A key's answer with its lifetime, its load lock and its latest failure. It only refers to the
+/// bytes of the value and of the failure's message, and doesn't own them.
 struct record {
   enum class kind : std::uint8_t { nothing, value, not_found };
 
-  /// The bytes in front of a value that has nothing else to say; see is_plain_value().
+  /// The size of the header of a record that has only a version and a value; see is_plain_value().
   static constexpr std::size_t plain_header_size = 9;
   /// Whether the bytes are only a version and a value, which may be served until they expire.
   static bool is_plain_value(std::string_view bytes) {
     return bytes.size() >= plain_header_size && bytes[0] == static_cast<char>(kind::value);
   }
 
-  /// Clocks differ between members, so times are written as their distance from `base`. That is the
-  /// entry's expiry in a store, and the present in a message.
+  /// Appends the record to `bytes`, and returns them. Clocks differ between members, so times are
+  /// written as their distance from `base`. That is the entry's expiry in a store, and the current
+  /// time in a message.
   std::string encode(instant base, std::string bytes = {}) const;
-  /// Empty or damaged bytes yield a record of some kind, and never an error.
+  /// Never fails: empty or damaged bytes yield some record too.
   static record decode(std::string_view bytes, instant base);
-  /// What a load or set() has found, with times from 0 on. `outcome` is a value or errc::not_found.
+  /// Makes the record for the outcome of a load or a set(), with times that count from 0. `outcome`
+  /// is a value or errc::not_found.
   static record of(const result<std::string>& outcome, load_id version,
                    std::optional<milliseconds> expiry, const cache_options& settings);
 
@@ -61,26 +65,28 @@ struct record {
   /// The value, or errc::not_found.
   result<std::string> to_result() const;
   bool is_servable(instant now) const { return has_answer() && now < served_until; }
-  bool is_loading(instant now) const { return token && now < token->deadline; }
+  bool is_loading(instant now) const { return lock && now < lock->deadline; }
   bool wants_refresh(instant now) const {
     return is_servable(now) && now >= refresh_at && !is_loading(now);
   }
 
   kind answer = kind::nothing;
-  /// The load that has brought the answer. It stays when the answer is dropped.
+  /// The id of the load that has brought the answer. It stays when the answer is dropped.
   load_id version = 0;
   std::string_view value{};
-  bool omits_value = false;  ///< In a response to a member that has this version already.
+  /// Set in a response to a member that already has this version.
+  bool omits_value = false;
 
   instant refresh_at{};
   instant served_until{};
-  instant stale_until{};  ///< Until then, the answer is better than an error.
+  instant stale_until{};  ///< Until then, the answer is returned if a load fails.
 
-  std::optional<load_token> token{};
-  std::optional<load_failure> failure{};  ///< That of the latest load, if it has failed.
+  std::optional<load_lock> lock{};
+  /// The failure of the latest load, if that has failed.
+  std::optional<load_failure> failure{};
 };
 
-/// Whether it is neither a value nor errc::not_found.
+/// Whether a load's outcome is neither a value nor errc::not_found.
 inline bool is_failure(const result<>& outcome) {
   return !outcome && outcome.error != errc::not_found;
 }

@@ -1,5 +1,5 @@
-// The keys that this node has changed, in case that its group loses against another one; see
-// group/split_brain.hpp. Of the oldest changes it remembers only the shards.
+// The keys that this node has changed. It must erase them in the other group if its own group loses
+// a split brain; see group/split_brain.hpp. For the oldest changes, only the shards are remembered.
 #pragma once
 
 #include <cstddef>
@@ -17,7 +17,7 @@ class change_log {
  public:
   explicit change_log(shard_id shard_count) : forgotten_(shard_count) {}
 
-  /// `round` is that of the view. An empty key stands for the whole shard.
+  /// Records a change in this round of the view. An empty key stands for the whole shard.
   void add(std::uint32_t round, shard_id shard, std::string_view key) {
     changes_.push_back({round, shard, std::string(key)});
     for (bytes_ += sizeof(change) + key.size(); bytes_ > bytes_max; changes_.pop_front()) {
@@ -26,9 +26,9 @@ class change_log {
     }
   }
 
-  /// Covers all that was changed in later rounds than this one.
-  key_log after(std::uint32_t round) const {
-    key_log keys;
+  /// Returns at least the keys that were changed after this round.
+  key_set after(std::uint32_t round) const {
+    key_set keys;
     for (shard_id shard = 0; shard < forgotten_.size(); ++shard) {
       if (forgotten_[shard] > round) keys.emplace(shard, "");
     }
@@ -49,7 +49,8 @@ class change_log {
 
   std::deque<change> changes_;
   std::size_t bytes_ = 0;
-  std::vector<std::uint32_t> forgotten_;  ///< For each shard, the last round that left `changes_`.
+  /// For each shard, the round of the last change that was dropped from `changes_`.
+  std::vector<std::uint32_t> forgotten_;
 };
 
 }  // namespace lifering::cache_detail

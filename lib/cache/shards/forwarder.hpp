@@ -1,12 +1,13 @@
-// Carries the reads and changes of a node that has left, since its process still finishes requests.
-// It knows no socket, clock or thread.
+// Forwards the reads and writes of a cache node that has left its group, since its process may
+// still be finishing requests. It uses no socket, clock or thread.
 //
-// It asks a member to make each as a request of its own. For that it keeps the connections
-// that it had dialed, on which the members have already confirmed who it is. It opens no others.
+// The forwarder sends each request to a member of the group, which executes it like one of its own.
+// It uses the connections that the node had dialed, which are already authenticated, and opens no
+// others.
 //
-// Invariant: a write is executed at most once. It goes to a second member only if the first has
-// refused it. A read or an erasure does no harm twice, so it also goes on when a member is slow or
-// has gone.
+// Invariant: a write is executed at most once, since it goes to a second member only if the first
+// has refused it. A read or an erasure can safely be repeated, so it also goes to the next member
+// if the first is slow or has gone.
 #pragma once
 
 #include <map>
@@ -17,15 +18,15 @@ namespace lifering::cache_detail {
 
 class forwarder {
  public:
-  /// `members` are those to which we have a connection.
-  forwarder(const cache_node_options& settings, effects& out, session_list members)
-      : settings_(settings), out_(out), members_(std::move(members)) {}
+  /// `members` are the nodes to which we have a connection.
+  forwarder(const cache_node_options& settings, effects& output, node_list members)
+      : settings_(settings), output_(output), members_(std::move(members)) {}
 
   void set_time(instant now) { now_ = now; }
   /// `asked.id` must be unique. The outcome goes to effects::complete().
-  void submit(request asked);
-  void on_response(session_id from, response answer);
-  void disconnected(session_id member);
+  void submit(shard_request request);
+  void on_response(node_id from, response answer);
+  void disconnected(node_id member);
   void advance();
   instant next_deadline() const;
   /// Fails every request.
@@ -33,11 +34,11 @@ class forwarder {
 
  private:
   struct call {
-    request asked;
+    shard_request request;
     instant deadline;
     instant ask_next_at{};
-    session_list tried{};
-    session_list awaited{};  ///< Those of `tried` that have not answered.
+    node_list tried{};
+    node_list awaited{};  ///< The members in `tried` that have not answered yet.
     bool may_have_run = false;
   };
 
@@ -46,11 +47,12 @@ class forwarder {
   void fail(const call& done);
 
   const cache_node_options& settings_;
-  effects& out_;
-  session_list members_;  ///< Those that have answered lately come first.
+  effects& output_;
+  node_list members_;  ///< The members that have answered recently come first.
   std::map<call_id, call> calls_;
-  /// Until one has had no answer in time. A get can load instead, so only the first may wait.
-  bool takes_reads_ = true;
+  /// False once a read has timed out. A get() can call its loader instead, so only the first read
+  /// waits for silent members.
+  bool accepts_reads_ = true;
   instant now_{};
 };
 

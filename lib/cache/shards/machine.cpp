@@ -9,7 +9,7 @@
 namespace lifering::cache_detail {
 namespace {
 
-participant with_settings(participant self, const cache_node_options& settings) {
+node_record with_settings(node_record self, const cache_node_options& settings) {
   self.replicas = static_cast<std::uint8_t>(settings.replicas);
   self.lease_ms = static_cast<std::uint16_t>(settings.lease.count());
   return self;
@@ -17,23 +17,23 @@ participant with_settings(participant self, const cache_node_options& settings) 
 
 }  // namespace
 
-machine::machine(context shared, participant self, inheritance before)
-    : shared_(shared),
-      group_(shared_, with_settings(std::move(self), shared.settings)),
-      leaving_(before.leaving) {
-  router_.erasures() = std::move(before.erasures);
-  if (before.used_since) group_.founder().note_use(*before.used_since);
-  group_.founder().forbid_until(before.no_founding_until);
+machine::machine(machine_context context, node_record self, rejoin_state carried_over)
+    : context_(context),
+      group_(context_, with_settings(std::move(self), context.settings)),
+      leaving_(carried_over.leaving) {
+  router_.erasures() = std::move(carried_over.erasures);
+  if (carried_over.used_since) group_.bootstrap().note_use(*carried_over.used_since);
+  group_.bootstrap().forbid_until(carried_over.no_bootstrap_until);
 }
 
-void machine::observe(gossip_view told) {
-  gossip_ = std::move(told);
+void machine::observe(gossip_view gossip) {
+  gossip_ = std::move(gossip);
   if (!group_.must_rejoin()) group_.observe(gossip_, leaving_);
 }
 
-void machine::submit(request asked) {
+void machine::submit(shard_request request) {
   note_use();
-  router_.submit(std::move(asked));
+  router_.submit(std::move(request));
 }
 
 void machine::submit_many(call_id id, read_list reads) {
@@ -47,32 +47,32 @@ void machine::leave() {
   group_.observe(gossip_, leaving_);
 }
 
-void machine::receive(session_id from, message incoming) {
+void machine::receive(node_id from, message incoming) {
   if (group_.must_rejoin()) return;
   if (incoming.sequence != 0) return handle(from, std::move(incoming));
-  if (auto* asked = std::get_if<request>(&incoming.body)) {  // It comes from a forwarder.
-    const bool takes_it = !closed_ && (group_.contains(from) || group_.was_removed(from));
-    return takes_it ? router_.submit_for(from, std::move(*asked))
-                    : shared_.out.send_back(from, {asked->id, outcome::unavailable});
+  if (auto* request = std::get_if<shard_request>(&incoming.body)) {  // It comes from a forwarder.
+    const bool accepts = !closed_ && (group_.contains(from) || group_.was_removed(from));
+    return accepts ? router_.submit_forwarded(from, std::move(*request))
+                   : context_.output.send_back(from, {request->id, outcome::unavailable});
   }
   const auto* envelope = std::get_if<relayed>(&incoming.body);
   if (envelope == nullptr) return handle(from, std::move(incoming));
   if (!group_.on_relayed(from, *envelope)) return;
   std::string_view bytes = envelope->bytes;
-  if (auto content = decode(bytes, shared_.settings)) handle(envelope->from, std::move(*content));
+  if (auto content = decode(bytes, context_.settings)) handle(envelope->from, std::move(*content));
 }
 
-void machine::handle(session_id from, message incoming) {
+void machine::handle(node_id from, message incoming) {
   payload& body = incoming.body;
-  if (const auto* theirs = std::get_if<report>(&body)) {
-    if (!group_.merge(from, *theirs)) return;
-    follow_branch();
-    for (const assignment& each : theirs->assignments)
-      shards_.learn(each);
+  if (const auto* peer_report = std::get_if<report>(&body)) {
+    if (!group_.merge(from, *peer_report)) return;
+    clear_on_new_branch();
+    for (const assignment& each : peer_report->assignments)
+      shards_.adopt(each);
   } else if (!group_.accept(from, incoming)) {
     return;
-  } else if (auto* asked = std::get_if<request>(&body)) {
-    server_.on_request(from, std::move(*asked));
+  } else if (auto* request = std::get_if<shard_request>(&body)) {
+    server_.on_request(from, std::move(*request));
   } else if (auto* answer = std::get_if<response>(&body)) {
     router_.on_response(from, std::move(*answer));
   } else if (const auto* change = std::get_if<update>(&body)) {
@@ -82,7 +82,7 @@ void machine::handle(session_id from, message incoming) {
   } else if (const auto* notice = std::get_if<relayed>(&body)) {
     group_.on_relayed(from, *notice);
   } else {
-    shards_.learn(std::get<assignment>(body));
+    shards_.adopt(std::get<assignment>(body));
   }
 }
 
@@ -93,11 +93,11 @@ std::optional<response> machine::try_read(shard_id shard, std::string_view key,
 
 void machine::advance() {
   if (group_.must_rejoin()) return;
-  if (shared_.now > deadline_ + tick) group_.forgive_stall(shared_.now - deadline_);
+  if (context_.now > deadline_ + tick) group_.discount_stall(context_.now - deadline_);
   if (group_.advance()) shards_.on_settled();
-  follow_branch();
+  clear_on_new_branch();
   shards_.advance();
-  server_.begin_turn();
+  server_.begin_iteration();
   for (bool answered = true; answered;) {
     router_.advance();
     server_.advance();
@@ -106,114 +106,118 @@ void machine::advance() {
     for (response& each : responses)
       router_.on_response(group_.self(), std::move(each));
   }
-  closed_ = closed_ || (leaving_ && describe().balanced);
+  closed_ = closed_ || (leaving_ && stats().balanced);
   if (closed_) {  // Pings bring the acknowledgements that the leave waits for.
-    for (const participant& each : group_.current().members)
-      group_.watch(each.id);
+    for (const node_record& each : group_.current().members)
+      group_.ping_if_quiet(each.id);
   }
   group_.flush([this] { return shards_.to_report(); });
 
   deadline_ = group_.next_deadline();
   if (router_.busy() || server_.busy() || shards_.busy() || leaving_) {
-    deadline_ = std::min(deadline_, shared_.now + tick);
+    deadline_ = std::min(deadline_, context_.now + tick);
   }
 }
 
-// A minority that proceeds without a quorum has missed the majority's changes so far. Its callers
-// have been loading every value meanwhile, so dropping the old ones adds nothing to the load.
+// Drops all entries when we enter a new branch, because a minority has missed the majority's
+// changes. Its callers have been loading every value meanwhile, so dropping the old values causes
+// no extra loads.
 //
-// Its nodes do so at different moments, each perhaps under a branch of its own. So writes wait
-// until all agree, or a later clearing would make an owner differ from its backups.
-void machine::follow_branch() {
+// The minority's nodes do that at different moments, perhaps each under a branch of its own. So
+// writes wait until all agree, or a later clearing would make an owner differ from its backups.
+void machine::clear_on_new_branch() {
   if (std::exchange(branch_, group_.current().branch) != branch_ &&
-      shared_.source == entry_source::loader) {
+      context_.source == entry_source::loader) {
     clear_store();
     shards_.pause_writes_until_settled();
   }
 }
 
 void machine::clear_store() {
-  for (shard_id id = 0; id < shared_.shard_count(); ++id)
-    shared_.entries.clear(id);
+  for (shard_id id = 0; id < context_.shard_count(); ++id)
+    context_.entries.clear(id);
 }
 
 bool machine::is_balanced() const {
-  const cache_node_stats state = describe();
-  return state.balanced && state.serving && group_.knows_all();
+  const cache_node_stats state = stats();
+  return state.balanced && state.serving && group_.includes_all_nodes();
 }
 
-// Whether each of our shards has another holder, which is staying and which gossip reaches.
-bool machine::others_hold_all() const {
-  const auto stays = [this](session_id id) {
-    const participant* holder = group_.current().find(id);
-    return holder != nullptr && !holder->leaving && gossip_.addresses.contains(holder->address);
+// Whether each of our shards has another replica, which is not leaving and which gossip reaches.
+bool machine::others_replicate_all() const {
+  const auto stays = [this](node_id id) {
+    const node_record* replica = group_.current().find(id);
+    return replica != nullptr && !replica->leaving && gossip_.addresses.contains(replica->address);
   };
-  return !gossip_.isolated && std::ranges::all_of(table(), [&](const assignment& each) {
-    return std::ranges::count(each.holders, group_.self()) == 0 ||
-           std::ranges::any_of(each.holders, stays);
+  return !gossip_.isolated && std::ranges::all_of(assignments(), [&](const assignment& each) {
+    return std::ranges::count(each.replicas, group_.self()) == 0 ||
+           std::ranges::any_of(each.replicas, stays);
   });
 }
 
 // A peer sends us no request after it has acknowledged our last hand-over. So once everything is
 // acknowledged, no request is on its way here.
 bool machine::has_left() const {
-  // A node that has lost its connections, as when its sidecar ends first, can hand nothing over.
-  // Staying would only keep the other holders from taking over.
-  if (leaving_ && group_.stuck_for(shared_.settings.lease) && others_hold_all()) return true;
+  // A node that has lost its connections, for example because its sidecar ended first, can hand
+  // nothing over. Staying would only keep the other replicas from taking over.
+  if (leaving_ && group_.lacks_lease_for(context_.settings.lease) && others_replicate_all())
+    return true;
   if (!leaving_ || router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
-  const cache_node_stats state = describe();
-  return group_.current().origin == 0 ||
-         (state.balanced && (state.shards_held == 0 || group_.knows_all()));
+  const cache_node_stats state = stats();
+  return group_.current().group_id == 0 ||
+         (state.balanced && (state.shards_held == 0 || group_.includes_all_nodes()));
 }
 
-inheritance machine::end() {
+rejoin_state machine::end() {
   router_.abort();
   if (!group_.must_rejoin()) {
     group_.announce_leave(shards_.to_report());
     return {};
   }
   clear_store();
-  ++shared_.counters.resets;
-  key_log erasures = std::move(router_.erasures());
+  ++context_.counters.resets;
+  key_set erasures = std::move(router_.erasures());
   if (const auto round = group_.last_common_round())
     erasures.merge(server_.changes().after(*round));
-  // The group that has won exists, even if gossip lists none of its nodes at the moment.
+  // The winning group exists even if gossip lists none of its nodes at the moment, so don't
+  // bootstrap another one.
   return {.erasures = std::move(erasures),
-          .used_since = group_.founder().used_since(),
-          .no_founding_until = shared_.now + shared_.settings.partition_timeout,
+          .used_since = group_.bootstrap().used_since(),
+          .no_bootstrap_until = context_.now + context_.settings.partition_timeout,
           .leaving = leaving_};
 }
 
-std::optional<condition> machine::report_condition() const {
-  const founding& founder = group_.founder();
-  const std::string_view difference = founder.incompatibility();
-  if (!founder.used_since() && group_.current().origin == 0 && difference.empty()) return {};
-  const cache_node_stats state = describe();
-  condition made{.available = state.serving,
-                 .settled = state.balanced && !leaving_,  // A leave ends with the node.
-                 .summary = std::to_string(state.shards_moving) + " shards moving"};
-  if (!state.balanced) made.waiting_for = shards_.waiting_for();
-  if (!difference.empty()) made.summary = difference;
-  if (shared_.source == entry_source::clients) return made;
-  made.unresponsive = group_.unresponsive_names();
-  made.degraded = !made.unresponsive.empty();
-  for (const std::string& name : made.unresponsive)
-    made.summary += ", no answer from " + base::quoted(name);
+std::optional<node_condition> machine::report_condition() const {
+  const bootstrapper& bootstrap = group_.bootstrap();
+  const std::string_view difference = bootstrap.incompatibility();
+  if (!bootstrap.used_since() && group_.current().group_id == 0 && difference.empty()) return {};
+  const cache_node_stats state = stats();
+  node_condition condition{.available = state.serving,
+                           // A leave is complete only when the node has ended.
+                           .settled = state.balanced && !leaving_,
+                           .summary = std::to_string(state.shards_moving) + " shards moving"};
+  if (!state.balanced) condition.waiting_for = shards_.waiting_for();
+  if (!difference.empty()) condition.summary = difference;
+  if (context_.source == entry_source::clients) return condition;
+  condition.unresponsive = group_.unresponsive_names();
+  condition.degraded = !condition.unresponsive.empty();
+  for (const std::string& name : condition.unresponsive)
+    condition.summary += ", no answer from " + base::quoted(name);
   if (!state.serving) {
-    made.available = made.degraded = true;
-    made.summary += ", loading without caching";
+    condition.available = condition.degraded = true;
+    condition.summary += ", loading without caching";
     // A drain or a leave must not wait for entries that we don't have or can't hand over.
-    made.settled = !difference.empty() || group_.stuck_for(shared_.reconnect_time()) ||
-                   (group_.current().origin == 0 && gossip_.weight == 0);
+    condition.settled = !difference.empty() || group_.lacks_lease_for(context_.reconnect_time()) ||
+                        (group_.current().group_id == 0 && gossip_.weight == 0);
   }
-  return made;
+  return condition;
 }
 
-cache_node_stats machine::describe() const {
-  cache_node_stats result = shared_.counters;
+cache_node_stats machine::stats() const {
+  cache_node_stats result = context_.counters;
   result.serving = group_.can_serve();
   result.nodes = group_.current().members.size();
-  shards_.describe(result);
+  shards_.add_to_stats(result);
   result.balanced = result.balanced && !router_.erasing();
   return result;
 }

@@ -1,8 +1,9 @@
-// One session of a node as a pure machine: it knows no socket, clock or thread.
+// The state machine of a cache node, for as long as the node keeps one id. It uses no socket, clock
+// or thread.
 //
-// The caller sets the time, feeds any number of inputs, and then calls advance(); it also calls
-// advance() at next_deadline(). Once members().must_rejoin(), it makes a new machine with
-// what end() returns.
+// The caller sets the time, feeds any number of inputs, and then calls advance(). It also calls
+// advance() at next_deadline(). When group().must_rejoin() becomes true, the caller makes a new
+// state machine from what end() returns.
 #pragma once
 
 #include <optional>
@@ -14,90 +15,95 @@
 
 namespace lifering::cache_detail {
 
-/// What a session passes on to the next one of the same node.
-struct inheritance {
-  key_log erasures{};  ///< Keys that the next session has to erase in the group that it joins.
+/// The state that a node keeps when it rejoins with a new id.
+struct rejoin_state {
+  key_set erasures{};  ///< The keys that the node has to erase in the group that it joins.
   std::optional<instant> used_since{};
-  instant no_founding_until{};
+  instant no_bootstrap_until{};
   bool leaving = false;
 };
 
-/// What the member is to know about its node; see service_report.
-struct condition {
+/// The cache node's health, for its member's readiness and status; see service_report.
+struct node_condition {
   bool available = false;
   bool settled = false;
   std::vector<std::string> waiting_for{};
   std::string summary{};
   bool degraded = false;
-  std::vector<std::string> unresponsive{};  ///< Members whose keys we load for ourselves.
+  /// The members that don't answer, so that we load their keys locally.
+  std::vector<std::string> unresponsive{};
 };
 
 class machine {
  public:
-  /// The options fill in the `replicas` and the lease of `self`.
-  machine(context shared, participant self, inheritance before = {});
+  /// The `replicas` and `lease_ms` of `self` are filled in from the settings.
+  machine(machine_context context, node_record self, rejoin_state carried_over = {});
   machine(const machine&) = delete;
   machine& operator=(const machine&) = delete;
 
-  void set_time(instant now) { shared_.now = now; }
-  /// Takes the inputs about connections.
-  group& members() { return group_; }
-  const group& members() const { return group_; }
-  /// Call it for each new session, after each change, and often while wants_gossip().
-  void observe(gossip_view told);
+  void set_time(instant now) { context_.now = now; }
+  /// The cache group, which takes the inputs about connections.
+  cache_group& group() { return group_; }
+  const cache_group& group() const { return group_; }
+  /// Takes gossip's current state. Call it after construction, after each change, and often while
+  /// wants_gossip() is true.
+  void observe(gossip_view gossip);
   /// The message must have passed decode().
-  void receive(session_id from, message incoming);
-  /// The application wants the node to serve, so it may found a group. A request says so too.
-  void note_use() { group_.founder().note_use(shared_.now); }
-  void submit(request asked);
-  /// At least one read. They end together, with effects::complete_many().
+  void receive(node_id from, message incoming);
+  /// Notes that the application wants the node to serve, so that it may bootstrap a group. Each
+  /// request implies this.
+  void note_use() { group_.bootstrap().note_use(context_.now); }
+  void submit(shard_request request);
+  /// Submits one or more reads. They end together with effects::complete_many(), within
+  /// `request_timeout`.
   void submit_many(call_id id, read_list reads);
-  /// Needs no advance() afterwards.
+  /// Executes a read at once, if this node owns the shard and may serve it. No advance() is needed
+  /// afterwards.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
-  /// Begins to hand all shards over.
+  /// Begins to hand all shards over to other nodes.
   void leave();
 
   void advance();
-  instant next_deadline() const { return server_.turn_is_full() ? shared_.now : deadline_; }
+  instant next_deadline() const { return server_.iteration_is_full() ? context_.now : deadline_; }
 
-  /// We are about to found a group, which must rest on a fresh look at gossip.
-  bool wants_gossip() const { return group_.current().origin == 0; }
-  /// We serve, hold exactly our shards, and expect no further node.
+  /// Whether we have no group yet. A bootstrap must be based on gossip's latest state.
+  bool wants_gossip() const { return group_.current().group_id == 0; }
+  /// Whether we serve, hold exactly the shards that belong here, and expect no further node.
   bool is_balanced() const;
-  /// A leave has handed all shards over, so that we must take no further request of our own.
+  /// Whether a leave has handed all shards over. We must then submit no further request of our own.
   bool is_closed() const { return closed_; }
-  /// After leave(): ending now would cost no request and no entry.
+  /// Whether leave() has got so far that ending now would lose no request and no entry.
   bool has_left() const;
-  /// Fails all requests, and says goodbye or, if we must rejoin, empties the store. No input may
-  /// follow.
-  inheritance end();
+  /// Fails all requests. Then it announces our leave, or empties the store if we must rejoin. No
+  /// input may follow.
+  rejoin_state end();
 
-  cache_node_stats describe() const;
-  /// Nothing before the node has a group or has been used. A request founds the group, and a load
-  /// balancer would never send it if we reported ourselves unavailable until then.
-  std::optional<condition> report_condition() const;
-  session_id owner_of(shard_id shard) const { return shards_.owners()[shard]; }
+  cache_node_stats stats() const;
+  /// Returns nothing until the node has a group or has been used. The first request bootstraps the
+  /// group, and a load balancer would never send that request if we reported ourselves unavailable.
+  std::optional<node_condition> report_condition() const;
+  node_id owner_of(shard_id shard) const { return shards_.owners()[shard]; }
   bool owns(shard_id shard) const { return owner_of(shard) == group_.self(); }
-  /// Until then, the shards that we own may be read without asking the machine.
+  /// The time until which the shards that we own may be read without asking the state machine.
   instant readable_until() const {
     return closed_ || group_.must_rejoin() ? instant{} : group_.lease_until();
   }
   bool replicated(shard_id shard) const { return shards_.replicated(shard); }
-  const std::vector<assignment>& table() const { return shards_.table(); }
+  const std::vector<assignment>& assignments() const { return shards_.assignments(); }
 
  private:
-  void handle(session_id from, message incoming);
-  void follow_branch();
+  void handle(node_id from, message incoming);
+  void clear_on_new_branch();
   void clear_store();
-  bool others_hold_all() const;
+  bool others_replicate_all() const;
 
-  context shared_;
-  group group_;
-  replicator shards_{shared_, group_};
-  server server_{shared_, group_, shards_};
-  router router_{shared_, group_, shards_, server_};
+  machine_context context_;
+  cache_group group_;
+  replicator shards_{context_, group_};
+  server server_{context_, group_, shards_};
+  router router_{context_, group_, shards_, server_};
   gossip_view gossip_;
-  instant deadline_ = shared_.now;
+  instant deadline_ = context_.now;
   std::uint64_t branch_ = 0;
   bool leaving_ = false;
   bool closed_ = false;

@@ -14,24 +14,24 @@ constexpr std::size_t shared_request_bytes_max = 64 << 10;
 
 }  // namespace
 
-void multi_reads::add(call_id id, read_list reads, const session_list& owners) {
+void multi_reads::add(call_id id, read_list reads, const node_list& owners) {
   const std::size_t count = reads.size();
-  const instant deadline = shared_.now + shared_.settings.request_timeout;
-  const auto [made, is_new] = wholes_.emplace(
+  const instant deadline = context_.now + context_.settings.request_timeout;
+  const auto [created, is_new] = multi_reads_.emplace(
       id, multi_read{std::move(reads), deadline, std::vector<response>(count), count});
   LIFERING_CHECK(is_new && count != 0);
 
-  struct open_part {
+  struct open_request {
     std::vector<std::size_t> positions;
     std::size_t bytes = 0;
   };
-  std::map<session_id, open_part> by_owner;
+  std::map<node_id, open_request> by_owner;
   for (std::size_t position = 0; position < count; ++position) {
-    const auto& [key, body] = made->second.reads[position];
-    open_part& open = by_owner[owners[shard_of(key, shared_.settings)]];
+    const auto& [key, body] = created->second.reads[position];
+    open_request& open = by_owner[owners[shard_of(key, context_.settings)]];
     const std::size_t size = key.size() + body.size();
-    const bool is_full =
-        open.positions.size() > request::riders_max || open.bytes + size > shared_request_bytes_max;
+    const bool is_full = open.positions.size() > shard_request::batched_reads_max ||
+                         open.bytes + size > shared_request_bytes_max;
     if (is_full && !open.positions.empty()) make_request({id, std::exchange(open, {}).positions});
     open.positions.push_back(position);
     open.bytes += size;
@@ -40,44 +40,45 @@ void multi_reads::add(call_id id, read_list reads, const session_list& owners) {
     make_request({id, std::move(open.positions)});
 }
 
-void multi_reads::make_request(part asked) {
-  const multi_read& whole = wholes_.at(asked.whole);
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(whole.deadline - shared_.now);
-  const auto& [key, body] = whole.reads[asked.positions.front()];
-  request made{.id = next_request_id_++,
-               .shard = shard_of(key, shared_.settings),
-               .timeout_ms = static_cast<std::uint32_t>(std::max<std::int64_t>(left.count(), 0)),
-               .key = key,
-               .body = body};
-  for (const std::size_t position : std::span(asked.positions).subspan(1))
-    made.riders.add({whole.reads[position].first, whole.reads[position].second});
-  parts_.emplace(made.id, std::move(asked));
-  requests_.push_back(std::move(made));
+void multi_reads::make_request(sub_request sub) {
+  const multi_read& parent = multi_reads_.at(sub.parent);
+  const auto left = std::chrono::ceil<std::chrono::milliseconds>(parent.deadline - context_.now);
+  const auto& [key, body] = parent.reads[sub.positions.front()];
+  shard_request created{
+      .id = next_request_id_++,
+      .shard = shard_of(key, context_.settings),
+      .timeout_ms = static_cast<std::uint32_t>(std::max<std::int64_t>(left.count(), 0)),
+      .key = key,
+      .body = body};
+  for (const std::size_t position : std::span(sub.positions).subspan(1))
+    created.batched_reads.add({parent.reads[position].first, parent.reads[position].second});
+  sub_requests_.emplace(created.id, std::move(sub));
+  requests_.push_back(std::move(created));
 }
 
-void multi_reads::on_end(response answer) {
-  const part ended = std::move(parts_.extract(answer.id).mapped());
-  multi_read& whole = wholes_.at(ended.whole);
-  whole.responses[ended.positions.front()] = {.result = answer.result,
-                                              .body = std::move(answer.body)};
-  --whole.unanswered;
+void multi_reads::on_response(response answer) {
+  const sub_request ended = std::move(sub_requests_.extract(answer.id).mapped());
+  multi_read& parent = multi_reads_.at(ended.parent);
+  parent.responses[ended.positions.front()] = {.result = answer.result,
+                                               .body = std::move(answer.body)};
+  --parent.unanswered;
 
-  const std::vector<entry_batch::entry> riders = answer.riders.unpack();
-  for (std::size_t rider = 0; rider + 1 < ended.positions.size(); ++rider) {
-    const std::size_t position = ended.positions[rider + 1];
-    if (rider < riders.size() && riders[rider].value) {
-      whole.responses[position].body = *riders[rider].value;
-      --whole.unanswered;
+  const std::vector<entry_batch::entry> answers = answer.batched_responses.unpack();
+  for (std::size_t index = 0; index + 1 < ended.positions.size(); ++index) {
+    const std::size_t position = ended.positions[index + 1];
+    if (index < answers.size() && answers[index].value) {
+      parent.responses[position].body = *answers[index].value;
+      --parent.unanswered;
     } else if (answer.result == outcome::busy) {  // More requests would only add to the overload.
-      whole.responses[position].result = outcome::busy;
-      --whole.unanswered;
+      parent.responses[position].result = outcome::busy;
+      --parent.unanswered;
     } else {
-      make_request({ended.whole, {position}});
+      make_request({ended.parent, {position}});
     }
   }
-  if (whole.unanswered != 0) return;
-  shared_.out.complete_many(ended.whole, std::move(whole.responses));
-  wholes_.erase(ended.whole);
+  if (parent.unanswered != 0) return;
+  context_.output.complete_many(ended.parent, std::move(parent.responses));
+  multi_reads_.erase(ended.parent);
 }
 
 }  // namespace lifering::cache_detail

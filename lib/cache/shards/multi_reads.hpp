@@ -1,11 +1,10 @@
 // Reads of many keys that end together. Each owner gets one ordinary read, with the other keys that
-// it owns as *riders*. It answers a rider only if it can do so at once, as it would a local read.
+// it owns as *batched reads*. The owner answers a batched read only if it can do so at once.
 //
-// A rider that comes back without an answer, for any reason but an overload, is asked for again by
-// a request of its own. So riders need no rules for moves or failures.
+// A batched read that comes back unanswered is repeated as a request of its own, unless the owner
+// is overloaded. So batched reads need no rules for moves or failures.
 #pragma once
 
-#include <cstdint>
 #include <map>
 #include <utility>
 #include <vector>
@@ -19,15 +18,16 @@ class multi_reads {
   /// The ids of the requests that this class makes begin here.
   static constexpr call_id first_request_id = call_id{1} << 62;
 
-  explicit multi_reads(context& shared) : shared_(shared) {}
+  explicit multi_reads(machine_context& context) : context_(context) {}
 
-  /// `reads` must not be empty, and `owners` has each shard's. The responses go to
+  /// `reads` must not be empty, and `owners` has the owner of each shard. The responses go to
   /// effects::complete_many().
-  void add(call_id id, read_list reads, const session_list& owners);
+  void add(call_id id, read_list reads, const node_list& owners);
   bool has_requests() const { return !requests_.empty(); }
-  /// The caller must pass the end of each to on_end().
-  std::vector<request> take_requests() { return std::exchange(requests_, {}); }
-  void on_end(response answer);
+  /// Returns the requests to send. The caller must pass the response to each of them to
+  /// on_response().
+  std::vector<shard_request> take_requests() { return std::exchange(requests_, {}); }
+  void on_response(response answer);
 
  private:
   struct multi_read {
@@ -36,18 +36,19 @@ class multi_reads {
     std::vector<response> responses;
     std::size_t unanswered;
   };
-  /// What one request asks for.
-  struct part {
-    call_id whole;
-    std::vector<std::size_t> positions;  ///< In `reads`: of its own key, and then of its riders.
+  /// The reads of a multi_read that one request carries.
+  struct sub_request {
+    call_id parent;
+    /// Indexes into `reads`: the request's own key, and then its batched keys.
+    std::vector<std::size_t> positions;
   };
 
-  void make_request(part asked);
+  void make_request(sub_request sub);
 
-  context& shared_;
-  std::map<call_id, multi_read> wholes_;
-  std::map<call_id, part> parts_;
-  std::vector<request> requests_;
+  machine_context& context_;
+  std::map<call_id, multi_read> multi_reads_;
+  std::map<call_id, sub_request> sub_requests_;
+  std::vector<shard_request> requests_;
   call_id next_request_id_ = first_request_id;
 };
 

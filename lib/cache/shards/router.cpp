@@ -4,125 +4,127 @@
 
 namespace lifering::cache_detail {
 
-void router::submit(request asked) {
-  if (calls_.size() >= shared_.settings.requests_max || bytes_ > shared_.request_bytes_max()) {
-    return complete(asked, {.result = outcome::busy});
+void router::submit(shard_request request) {
+  if (calls_.size() >= context_.settings.requests_max || bytes_ > context_.request_bytes_max()) {
+    return complete(request, {.result = outcome::busy});
   }
-  add(std::move(asked));
+  add(std::move(request));
 }
 
-void router::submit_for(session_id guest, request asked) {
+void router::submit_forwarded(node_id sender, shard_request request) {
   const call_id id = next_own_id_++;
-  guests_.try_emplace(id, guest, std::exchange(asked.id, id));
-  submit(std::move(asked));
+  forwarded_.try_emplace(id, sender, std::exchange(request.id, id));
+  submit(std::move(request));
 }
 
 void router::start_erasures() {
-  while (!erasures_.empty() && erasures_under_way_ < erasures_under_way_max) {
+  while (!erasures_.empty() && running_erasures_ < running_erasures_max) {
     auto [shard, key] = std::move(erasures_.extract(erasures_.begin()).value());
-    ++erasures_under_way_;
+    ++running_erasures_;
     add({.id = next_own_id_++,
          .kind = operation::clear,
          .shard = shard,
-         .timeout_ms = static_cast<std::uint32_t>(shared_.settings.lease.count()),
+         .timeout_ms = static_cast<std::uint32_t>(context_.settings.lease.count()),
          .key = std::move(key),
          .waits_for_deadline = true});
   }
 }
 
-void router::complete(const request& asked, response answer) {
-  if (asked.id < multi_reads::first_request_id) {
-    shared_.out.complete(asked.id, answer.result, std::move(answer.body));
-  } else if (asked.id < first_own_id) {
-    answer.id = asked.id;
-    multi_reads_.on_end(std::move(answer));
-  } else if (const auto guest = guests_.extract(asked.id)) {
-    answer.id = guest.mapped().second;
-    shared_.out.send_back(guest.mapped().first, answer);
+void router::complete(const shard_request& request, response answer) {
+  if (request.id < multi_reads::first_request_id) {
+    context_.output.complete(request.id, answer.result, std::move(answer.body));
+  } else if (request.id < first_own_id) {
+    answer.id = request.id;
+    multi_reads_.on_response(std::move(answer));
+  } else if (const auto sender = forwarded_.extract(request.id)) {
+    answer.id = sender.mapped().second;
+    context_.output.send_back(sender.mapped().first, answer);
   } else {
-    --erasures_under_way_;
-    if (answer.result != outcome::done) erasures_.emplace(asked.shard, asked.key);
+    --running_erasures_;
+    if (answer.result != outcome::done) erasures_.emplace(request.shard, request.key);
   }
 }
 
-void router::add(request asked) {
-  const call_id id = asked.id;
-  const instant deadline = shared_.now + std::chrono::milliseconds{asked.timeout_ms};
-  bytes_ += asked.size();
-  const auto [made, is_new] = calls_.emplace(id, call{std::move(asked), deadline});
+void router::add(shard_request request) {
+  const call_id id = request.id;
+  const instant deadline = context_.now + std::chrono::milliseconds{request.timeout_ms};
+  bytes_ += request.size();
+  const auto [added, is_new] = calls_.emplace(id, call{std::move(request), deadline});
   LIFERING_CHECK(is_new);
-  start(made->second);
+  start(added->second);
 }
 
 void router::start(call& next) {
-  // In front of a loader, the flights have merged equal reads already.
-  if (shared_.source == entry_source::clients && next.asked.kind == operation::read &&
-      next.asked.riders.bytes.empty()) {
-    call& leader = *leaders_.emplace(next.asked.key, &next).first->second;
-    next.leads = &leader == &next;
-    if (!next.leads && leader.asked.body == next.asked.body) {
-      return (leader.hops == 0 ? leader.sharers : leader.latecomers).push_back(next.asked.id);
+  // With a loader, single_flight has coalesced equal reads already.
+  if (context_.source == entry_source::clients && next.request.kind == operation::read &&
+      next.request.batched_reads.bytes.empty()) {
+    call& leader = *leaders_.emplace(next.request.key, &next).first->second;
+    next.is_leader = &leader == &next;
+    if (!next.is_leader && leader.request.body == next.request.body) {
+      return (leader.hops == 0 ? leader.followers : leader.late_followers)
+          .push_back(next.request.id);
     }
   }
-  unsent_.push_back(next.asked.id);
+  unsent_.push_back(next.request.id);
 }
 
 // A write reaches the first backup before any read shows it, so that backup can answer reads.
-session_id router::destination(const request& asked) const {
-  const auto reachable = [&](session_id id) {
+node_id router::destination(const shard_request& request) const {
+  const auto reachable = [&](node_id id) {
     const channel* link = group_.channel_to(id);
     return id == group_.self() || (link != nullptr && link->is_open() && !group_.unresponsive(id));
   };
-  const assignment& current = shards_.table()[asked.shard];
+  const assignment& current = shards_.assignments()[request.shard];
   if (reachable(current.owner())) return current.owner();
-  const bool by_backup = asked.kind == operation::read && reachable(current.first_backup());
+  const bool by_backup = request.kind == operation::read && reachable(current.first_backup());
   return by_backup ? current.first_backup() : 0;
 }
 
 void router::dispatch(call& next) {
-  const assignment& current = shards_.table()[next.asked.shard];
-  const session_id to = destination(next.asked);
-  if (const std::string_view reason = group_.founder().incompatibility(); !reason.empty())
+  const assignment& current = shards_.assignments()[next.request.shard];
+  const node_id to = destination(next.request);
+  if (const std::string_view reason = group_.bootstrap().incompatibility(); !reason.empty())
     return finish(next, {.result = outcome::unavailable, .body = std::string(reason)});
-  const bool gives_up = to == 0 && !next.asked.waits_for_deadline &&
+  const bool gives_up = to == 0 && !next.request.waits_for_deadline &&
                         (group_.unresponsive(current.owner()) || group_.lease_is_overdue() ||
-                         shards_.is_unwanted(next.asked.shard));
-  if (next.hops == hops_max || shared_.now >= next.deadline || gives_up) return give_up(next);
+                         shards_.is_unplaced(next.request.shard));
+  if (next.hops == hops_max || context_.now >= next.deadline || gives_up) return give_up(next);
   if (to == 0 || group_.congested(to)) {
-    group_.watch(current.owner());
-    return unsent_.push_back(next.asked.id);
+    group_.ping_if_quiet(current.owner());
+    return unsent_.push_back(next.request.id);
   }
   ++next.hops;
   next.sent_to = to;
-  next.asked.term = current.term;
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(next.deadline - shared_.now);
-  next.asked.timeout_ms = static_cast<std::uint32_t>(left.count());
-  if (to == group_.self()) return local_.on_request(to, next.asked);
-  ++shared_.counters.forwarded;
-  group_.send(to, next.asked);
+  next.request.term = current.term;
+  const auto left = std::chrono::ceil<std::chrono::milliseconds>(next.deadline - context_.now);
+  next.request.timeout_ms = static_cast<std::uint32_t>(left.count());
+  if (to == group_.self()) return local_.on_request(to, next.request);
+  ++context_.counters.forwarded;
+  group_.send(to, next.request);
 }
 
-void router::on_response(session_id from, response answer) {
+void router::on_response(node_id from, response answer) {
   call* pending = find_or_null(calls_, answer.id);
   if (pending == nullptr || pending->sent_to != from) return;
   if (answer.result != outcome::moved) return finish(*pending, std::move(answer));
-  ++shared_.counters.redirected;
+  ++context_.counters.redirected;
   pending->sent_to = 0;
   unsent_.push_back(answer.id);
 }
 
 void router::advance() {
-  if (shared_.now >= supervised_ + tick / 2) {
-    supervised_ = shared_.now;
+  if (context_.now >= checked_at_ + tick / 2) {
+    checked_at_ = context_.now;
     for (auto each = calls_.begin(); each != calls_.end();) {
       const call_id id = each->first;
-      supervise(each->second);
+      check_call(each->second);
       each = calls_.upper_bound(id);
     }
   }
   start_erasures();
-  do {  // A request that fails at once leaves a request for each of its riders.
-    for (request& each : multi_reads_.take_requests())
+  // A request that fails at once leaves a new request for each of its batched reads.
+  do {
+    for (shard_request& each : multi_reads_.take_requests())
       submit(std::move(each));
     for (const call_id id : std::exchange(unsent_, {})) {
       if (call* next = find_or_null(calls_, id)) dispatch(*next);
@@ -130,49 +132,51 @@ void router::advance() {
   } while (multi_reads_.has_requests());
 }
 
-void router::supervise(call& pending) {
-  const session_id at = pending.sent_to;
-  if (shared_.now >= pending.deadline) return give_up(pending);
-  if (at == 0 || at == group_.self()) return;
-  group_.watch(at);
-  const bool given_up =
-      !group_.contains(at) || (!pending.asked.waits_for_deadline && group_.unresponsive(at));
-  const bool is_read = pending.asked.kind == operation::read;
-  // A second erasure can only cause a miss, and where there is a loader, a miss changes no answer.
-  const bool is_repeatable =
-      is_read || (pending.asked.kind == operation::clear && shared_.source == entry_source::loader);
-  if (given_up && !is_repeatable) return finish(pending, {.result = outcome::unknown});
-  if (given_up ||
-      (is_read && !group_.channel_to(at)->is_open() && destination(pending.asked) != 0)) {
+void router::check_call(call& pending) {
+  const node_id receiver = pending.sent_to;
+  if (context_.now >= pending.deadline) return give_up(pending);
+  if (receiver == 0 || receiver == group_.self()) return;
+  group_.ping_if_quiet(receiver);
+  const bool is_receiver_lost =
+      !group_.contains(receiver) ||
+      (!pending.request.waits_for_deadline && group_.unresponsive(receiver));
+  const bool is_read = pending.request.kind == operation::read;
+  // A repeated erasure can only cause a miss, and with a loader a miss changes no answer.
+  const bool is_repeatable = is_read || (pending.request.kind == operation::clear &&
+                                         context_.source == entry_source::loader);
+  if (is_receiver_lost && !is_repeatable) return finish(pending, {.result = outcome::unknown});
+  if (is_receiver_lost ||
+      (is_read && !group_.channel_to(receiver)->is_open() && destination(pending.request) != 0)) {
     pending.sent_to = 0;
-    unsent_.push_back(pending.asked.id);
+    unsent_.push_back(pending.request.id);
   }
 }
 
 void router::give_up(call& pending) {
   response answer{.result = outcome_if_dropped(pending)};
-  if (shards_.is_unwanted(pending.asked.shard))
+  if (shards_.is_unplaced(pending.request.shard))
     answer.body = "no member takes keys, since all are joining or drained";
   finish(pending, std::move(answer));
 }
 
 void router::finish(call& done, response answer) {
-  const call_id id = done.asked.id;
-  if (done.leads) leaders_.erase(done.asked.key);
-  std::vector<call_id> again = std::move(done.latecomers);
-  for (const call_id sharer : done.sharers) {
-    if (answer.result != outcome::done && shared_.now >= done.deadline) {
-      again.push_back(sharer);  // Its own deadline may be later.
-    } else if (const auto served = calls_.extract(sharer)) {
-      bytes_ -= done.asked.size();
-      ++shared_.counters.shared_reads;
-      complete(served.mapped().asked, answer);
+  const call_id id = done.request.id;
+  if (done.is_leader) leaders_.erase(done.request.key);
+  std::vector<call_id> restarted = std::move(done.late_followers);
+  for (const call_id follower : done.followers) {
+    if (answer.result != outcome::done && context_.now >= done.deadline) {
+      // The leader has timed out, but this read's deadline may be later.
+      restarted.push_back(follower);
+    } else if (const auto served = calls_.extract(follower)) {
+      bytes_ -= done.request.size();
+      ++context_.counters.shared_reads;
+      complete(served.mapped().request, answer);
     }
   }
-  bytes_ -= done.asked.size();
-  complete(done.asked, std::move(answer));
+  bytes_ -= done.request.size();
+  complete(done.request, std::move(answer));
   calls_.erase(id);
-  for (const call_id each : again) {
+  for (const call_id each : restarted) {
     if (call* next = find_or_null(calls_, each)) start(*next);
   }
 }
@@ -181,16 +185,16 @@ void router::abort() {
   leaders_.clear();
   unsent_.clear();
   for (const auto& [id, each] : std::exchange(calls_, {}))
-    complete(each.asked, {.result = outcome_if_dropped(each)});
+    complete(each.request, {.result = outcome_if_dropped(each)});
   while (multi_reads_.has_requests()) {
-    for (const request& each : multi_reads_.take_requests())
+    for (const shard_request& each : multi_reads_.take_requests())
       complete(each, {.result = outcome::unavailable});
   }
 }
 
 outcome router::outcome_if_dropped(const call& pending) const {
   const bool unexecuted = pending.sent_to == 0 ||
-                          (pending.sent_to == group_.self() && local_.withdraw(pending.asked.id));
+                          (pending.sent_to == group_.self() && local_.withdraw(pending.request.id));
   return unexecuted ? outcome::unavailable : outcome::unknown;
 }
 

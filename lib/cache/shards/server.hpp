@@ -15,18 +15,20 @@ namespace lifering::cache_detail {
 
 class server {
  public:
-  server(context& shared, group& members, replicator& shards)
-      : shared_(shared), group_(members), shards_(shards) {}
+  server(machine_context& context, cache_group& group, replicator& shards)
+      : context_(context), group_(group), shards_(shards) {}
 
   /// Queues a request of a peer or of this node.
-  void on_request(session_id from, request asked);
-  /// Removes a request of this node from the queue. False if it has been executed or answered.
+  void on_request(node_id from, shard_request request);
+  /// Removes a request of this node from the queue. Returns false if it has already been executed
+  /// or answered.
   bool withdraw(call_id id);
   /// Allows the following calls of advance() to execute another batch of requests.
-  void begin_turn() { executed_ = 0; }
+  void begin_iteration() { executed_ = 0; }
   void advance();
-  /// Whether requests may be waiting only for the next turn.
-  bool turn_is_full() const { return executed_ >= executions_per_turn; }
+  /// Whether this iteration has executed its limit of requests, so that others may be waiting for
+  /// the next one.
+  bool iteration_is_full() const { return executed_ >= executions_per_iteration; }
 
   /// Executes a read if we own the shard and nothing has to be waited for.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
@@ -34,20 +36,21 @@ class server {
   /// The responses to this node's own requests since the last call.
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
   const change_log& changes() const { return changes_; }
-  bool busy() const { return !queue_.empty() || !held_.empty(); }
+  bool busy() const { return !queue_.empty() || !pending_.empty(); }
 
  private:
-  /// A small request can cost as much as a copy of the largest entry, and pings wait meanwhile.
-  static constexpr std::size_t executions_per_turn = 256;
+  /// Limits the requests in one iteration of the event loop. A small request can cost as much as a
+  /// copy of the largest entry, and pings wait meanwhile.
+  static constexpr std::size_t executions_per_iteration = 256;
 
   struct queued_request {
-    session_id from;
+    node_id from;
     instant deadline;
-    request asked;
+    shard_request request;
   };
-  /// A response that shows a write which not all backups have yet.
-  struct held_response {
-    session_id to;
+  /// A response that is held back, because it shows a write which not all backups have yet.
+  struct pending_response {
+    node_id to;
     instant deadline;
     bool waits_for_deadline;
     pending_acks acks;
@@ -56,21 +59,22 @@ class server {
   };
 
   bool serve(const queued_request& next);
-  entry_batch answer_riders(const entry_batch& riders);
-  void release_or_hold(held_response held);
+  entry_batch answer_batched_reads(const entry_batch& batched_reads);
+  void respond_when_replicated(pending_response pending);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
-  void respond(session_id to, response answer);
+  void respond(node_id to, response answer);
 
-  context& shared_;
-  group& group_;
+  machine_context& context_;
+  cache_group& group_;
   replicator& shards_;
   std::deque<queued_request> queue_;
   std::size_t queued_bytes_ = 0;
-  std::vector<held_response> held_;
-  std::map<session_id, std::size_t> replicated_bytes_;  ///< Of `held_`, by the requesting node.
+  std::vector<pending_response> pending_;
+  /// For each requesting node, the bytes of its writes that the backups have not acknowledged.
+  std::map<node_id, std::size_t> replicated_bytes_;
   std::size_t executed_ = 0;
   std::vector<response> own_responses_;
-  change_log changes_{shared_.shard_count()};
+  change_log changes_{context_.shard_count()};
 };
 
 }  // namespace lifering::cache_detail

@@ -11,7 +11,7 @@ namespace lifering {
 namespace cache_detail {
 namespace {
 
-/// The value, errc::not_found, or std::errc::value_too_large.
+/// Converts a loader's answer into the value, errc::not_found, or std::errc::value_too_large.
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
   if (value->size() <= cached_size_max) return {{}, *std::move(value)};
@@ -31,24 +31,24 @@ struct single_result final : async_detail::completion<cache::results> {
   const cache_shell::completion_ptr<result<std::string>> next;
 };
 
-// These two refer to `keys`, so they must be begun within the caller's statement.
+// The next two requests refer to `keys`, so they must be begun within the caller's statement.
 
-async_detail::request<result<std::string>> get_request(cache_shell& shell, look_up& keys,
+async_detail::request<result<std::string>> get_request(cache_shell& shell, local_lookup& keys,
                                                        std::optional<milliseconds> timeout) {
   return [&shell, &keys, timeout](auto done) {
-    shell.wait_for(std::move(keys), timeout, std::make_shared<single_result>(std::move(done)));
+    shell.fetch_missing(std::move(keys), timeout, std::make_shared<single_result>(std::move(done)));
   };
 }
 
-async_detail::request<cache::results> get_many_request(cache_shell& shell, look_up& keys,
+async_detail::request<cache::results> get_many_request(cache_shell& shell, local_lookup& keys,
                                                        std::optional<milliseconds> timeout) {
   return [&shell, &keys, timeout](const auto& done) {
-    shell.wait_for(std::move(keys), timeout, done);
+    shell.fetch_missing(std::move(keys), timeout, done);
   };
 }
 
-look_up look_up_all(cache_shell& shell, const std::vector<std::string>& keys) {
-  look_up found;
+local_lookup look_up_all(cache_shell& shell, const std::vector<std::string>& keys) {
+  local_lookup found;
   found.values.reserve(keys.size());
   for (const std::string& key : keys) {
     result<std::string> value;
@@ -62,9 +62,9 @@ async_detail::request<result<>> refusal(result<> reason) {
   return [reason = std::move(reason)](const auto& done) { done->complete(reason); };
 }
 
-async_detail::request<result<>> change_request(cache_shell& shell, request asked) {
-  return [&shell, asked = std::move(asked)](auto done) mutable {
-    shell.change(std::move(asked), std::move(done));
+async_detail::request<result<>> change_request(cache_shell& shell, shard_request request) {
+  return [&shell, request = std::move(request)](auto done) mutable {
+    shell.submit_change(std::move(request), std::move(done));
   };
 }
 
@@ -90,9 +90,9 @@ pending_call get_and_call(cache_shell& shell, std::string_view key,
   const base::callback_thread_ptr& thread = shell.node().callbacks();
   if (result<std::string> found; shell.try_hit(key, found))
     return base::answer_now(thread, done, std::move(found));
-  look_up keys;
+  local_lookup keys;
   shell.look_up_key(key, keys);
-  if (shell.ends_at_once(keys, timeout))
+  if (shell.completes_at_once(keys, timeout))
     return base::answer_now(thread, done, std::move(keys.values.front()));
   return base::answer_later(thread, done, get_request(shell, keys, timeout));
 }
@@ -101,8 +101,8 @@ pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string
                                std::optional<milliseconds> timeout,
                                callback<cache::results>& done) {
   const base::callback_thread_ptr& thread = shell.node().callbacks();
-  look_up found = look_up_all(shell, keys);
-  if (shell.ends_at_once(found, timeout))
+  local_lookup found = look_up_all(shell, keys);
+  if (shell.completes_at_once(found, timeout))
     return base::answer_now(thread, done, std::move(found.values));
   return base::answer_later(thread, done, get_many_request(shell, found, timeout),
                             cache::results(keys.size(), base::canceled<result<std::string>>()));
@@ -191,9 +191,9 @@ cache::~cache() {
 result<std::string> cache::get(std::string_view key, std::optional<milliseconds> timeout) {
   result<std::string> outcome;
   if (!shell_->try_hit(key, outcome)) {
-    look_up keys;
+    local_lookup keys;
     shell_->look_up_key(key, keys);
-    outcome = shell_->ends_at_once(keys, timeout)
+    outcome = shell_->completes_at_once(keys, timeout)
                   ? std::move(keys.values.front())
                   : base::wait_for_result(get_request(*shell_, keys, timeout));
   }
@@ -210,8 +210,8 @@ pending_call cache::get(std::string_view key, std::optional<milliseconds> timeou
 }
 
 cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
-  look_up found = look_up_all(*shell_, keys);
-  if (shell_->ends_at_once(found, timeout)) return std::move(found.values);
+  local_lookup found = look_up_all(*shell_, keys);
+  if (shell_->completes_at_once(found, timeout)) return std::move(found.values);
   return base::wait_for_result(get_many_request(*shell_, found, timeout));
 }
 

@@ -12,28 +12,29 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// How long a large copy that nobody reads is kept for revalidation, if there is room.
+/// How long a large near cache entry is kept after its expiry, so that the owner need not send an
+/// unchanged value again.
 constexpr duration revalidation_time = std::chrono::minutes{10};
 
 [[maybe_unused]] constexpr std::size_t large_value_size = 128 << 10;
 [[maybe_unused]] constexpr std::size_t trim_after_bytes = std::size_t{32} << 20;
-[[maybe_unused]] constexpr duration trim_after_calm = milliseconds{300};
+[[maybe_unused]] constexpr duration trim_delay = milliseconds{300};
 
 }  // namespace
 
-/// A get() or get_many() with missing keys. Each of them has a place among the host's callers until
+/// A get() or get_many() with missing keys. Each missing key counts towards `requests_max` until
 /// the call ends or is canceled.
 struct cache_shell::waiting_call {
-  look_up keys;
+  local_lookup keys;
   completion_ptr<cache::results> done;
-  std::atomic<std::size_t> places = keys.missing.size();
+  std::atomic<std::size_t> counted_keys = keys.missing.size();
   std::size_t unanswered = keys.missing.size();
-  flights::caller_id first = 0;
+  single_flight::caller_id first_caller = 0;
 };
 
 cache_host::cache_host(cluster& members, const cache_node_options& given)
     : entries(given.memory, given.shard_bits),
-      near(given.memory / 8, given.shard_bits),
+      near_cache(given.memory / 8, given.shard_bits),
       shell(members, entries, given, entry_source::loader) {}
 
 load_state::~load_state() {
@@ -42,7 +43,7 @@ load_state::~load_state() {
 }
 
 void load_state::end(result<std::string> outcome, std::optional<milliseconds> expiry) {
-  if (!ended.exchange(true)) cache->on_loaded(ordered, std::move(outcome), expiry);
+  if (!ended.exchange(true)) cache->on_loaded(queued, std::move(outcome), expiry);
 }
 
 cache_shell::cache_shell(cache_host& host, const std::string& name, load_function loader,
@@ -52,7 +53,7 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
       settings_(given),
       batches_(batches),
       loader_(std::move(loader)),
-      flights_(given, node().settings().requests_max, random_number() >> 1, *this) {
+      single_flight_(given, node().settings().requests_max, random_number() >> 1, *this) {
   base::unique_lock lock(host_.mutex);
   if (!host_.prefixes.insert(prefix_).second) {
     throw_if(problem{errc::name_in_use, "there is a cache named '" + name +
@@ -65,11 +66,11 @@ cache_shell::cache_shell(cache_host& host, const std::string& name, load_functio
 void cache_shell::stop() {
   if (host_.process.is_forked_child()) return base::leak_on_purpose(shared_from_this());
   extension(node().member()).detach(*this);
-  post_and_wait([this] { flights_.stop(); });
+  post_and_wait([this] { single_flight_.stop(); });
   pool_.finish(0, std::chrono::years{10});
   loader_ = nullptr;
   post_and_wait([this] {
-    flights_.abandon_loads();
+    single_flight_.abandon_loads();
     timer_.reset();
     trim_timer_.reset();
     const base::unique_lock lock(mutex_);
@@ -100,12 +101,12 @@ void cache_shell::post_and_wait(const std::function<void()>& input) {
 
 void cache_shell::feed(const std::function<void()>& input) {
   is_feeding_ = true;
-  flights_.set_time(host_.entries.time());
+  single_flight_.set_time(host_.entries.time());
   input();
-  flights_.advance();
+  single_flight_.advance();
   is_feeding_ = false;
 
-  const instant next = flights_.next_deadline();
+  const instant next = single_flight_.next_deadline();
   if (!timer_ || next >= timer_at_) return;
   timer_at_ = next;
   timer_->expires_after(next - clock_now());
@@ -124,46 +125,45 @@ result<> cache_shell::check_key(std::string_view key) const {
 
 // This also opens the key's shard for try_hit().
 std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key,
-                                                                look_up& into) {
-  if (const auto response = node().try_read(key, cache_store::look_up(0))) {
+                                                                local_lookup& into) {
+  if (const auto response = node().try_read(key, cache_store::lookup(0))) {
     const record own = record::decode(*response, {});
     if (own.wants_refresh({})) into.to_refresh.push_back(key);
     return own.is_servable({}) ? std::optional(own.to_result()) : std::nullopt;
   }
   const base::unique_lock lock(host_.mutex);
-  const record copy = host_.near.find_record(shard_of(key), key);
-  if (!copy.is_servable(host_.near.time())) return std::nullopt;
-  host_.near.gate().open(shard_of(key), forever);
+  const record copy = host_.near_cache.find_record(shard_of(key), key);
+  if (!copy.is_servable(host_.near_cache.time())) return std::nullopt;
+  host_.near_cache.gate().open(shard_of(key), forever);
   return copy.to_result();
 }
 
-void cache_shell::look_up_key(std::string_view key, look_up& into) {
+void cache_shell::look_up_key(std::string_view key, local_lookup& into) {
   result<std::string>& value = into.values.emplace_back(result<std::string>{check_key(key), {}});
   if (!value) return;
   std::string stored = stored_key(key);
   if (auto found = find_under_lock(stored, into)) {
-    ++hits_.here();
+    ++hits_.local();
     value = *std::move(found);
   } else {
     into.missing.push_back({into.values.size() - 1, std::move(stored)});
   }
 }
 
-bool cache_shell::ends_at_once(look_up& keys, std::optional<milliseconds> timeout) {
+bool cache_shell::completes_at_once(local_lookup& keys, std::optional<milliseconds> timeout) {
   if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
     keys.values[each.position] = {{errc::timed_out, "the key is not in this member's memory"}, {}};
-  wait_for({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
+  fetch_missing({{}, std::move(keys.missing), std::move(keys.to_refresh)}, timeout, nullptr);
   return true;
 }
 
-void cache_shell::wait_for(look_up keys, std::optional<milliseconds> timeout,
-                           const completion_ptr<cache::results>& done) {
+void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
+                                const completion_ptr<cache::results>& done) {
   const std::size_t limit = node().settings().requests_max;
-  const std::size_t places_left =
-      limit - std::min(limit, host_.callers.fetch_add(keys.missing.size()));
-  for (; keys.missing.size() > places_left; keys.missing.pop_back()) {
+  const std::size_t room = limit - std::min(limit, host_.callers.fetch_add(keys.missing.size()));
+  for (; keys.missing.size() > room; keys.missing.pop_back()) {
     --host_.callers;
     if (!done) continue;
     ++misses_;
@@ -183,7 +183,7 @@ void cache_shell::wait_for(look_up keys, std::optional<milliseconds> timeout,
       std::clamp<milliseconds>(timeout.value_or(settings_.load_timeout), {}, std::chrono::hours{1});
   if (post([this, call, began, allowed] { begin(call, began, began + allowed); })) return;
   // The cache is being destroyed, and one of its last callbacks has made this call.
-  host_.callers -= call->places.exchange(0);
+  host_.callers -= call->counted_keys.exchange(0);
   for (const auto& each : call->keys.missing)
     call->keys.values[each.position] = {{errc::stopped, "the cache was destroyed"}, {}};
   if (done) done->complete(std::move(call->keys.values));
@@ -192,34 +192,36 @@ void cache_shell::wait_for(look_up keys, std::optional<milliseconds> timeout,
 void cache_shell::begin(const std::shared_ptr<waiting_call>& call, instant began,
                         instant deadline) {
   if (call->done) {
-    call->first = std::exchange(next_caller_, next_caller_ + call->unanswered);
-    waiting_.emplace(call->first, call);
+    call->first_caller = std::exchange(next_caller_, next_caller_ + call->unanswered);
+    waiting_.emplace(call->first_caller, call);
   } else {
-    host_.callers -= call->places;
+    host_.callers -= call->counted_keys;
   }
-  const flights::batch_id batch = batches_ ? flights_.new_batch() : 0;
-  flights::caller_id id = call->first;
+  const single_flight::batch_id batch = batches_ ? single_flight_.new_batch() : 0;
+  single_flight::caller_id id = call->first_caller;
   for (const auto& each : call->keys.missing)
-    flights_.get(each.stored, began, deadline, call->done ? id++ : 0, batch);
+    single_flight_.get(each.stored, began, deadline, call->done ? id++ : 0, batch);
   for (const std::string& key : call->keys.to_refresh)
-    flights_.refresh(key, batch);
+    single_flight_.refresh(key, batch);
 }
 
-// The places are free at once, so that the next call can have them.
+// The call stops counting towards `requests_max` at once, so that the caller's next call is not
+// refused.
 void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
   {
     const base::unique_lock lock(mutex_);
-    if (takes_input_) host_.callers -= call->places.exchange(0);
+    if (takes_input_) host_.callers -= call->counted_keys.exchange(0);
   }
   post([this, call] {
-    flights::caller_id id = call->first;
+    single_flight::caller_id id = call->first_caller;
     for (const auto& each : call->keys.missing)
-      flights_.cancel(each.stored, id++);
+      single_flight_.cancel(each.stored, id++);
   });
 }
 
-// Near copies need no message: they have expired when this completes.
-void cache_shell::change(request asked, completion_ptr<result<>> done) {
+// The near caches need no invalidation, because this call completes only after their entries have
+// expired.
+void cache_shell::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
     if (!takes_input_) return done->complete({errc::stopped, "the cache was destroyed"});
@@ -232,8 +234,8 @@ void cache_shell::change(request asked, completion_ptr<result<>> done) {
         std::make_shared<asio::steady_timer>(io, duration(self->settings_.near_time) * 17 / 16);
     timer->async_wait([self, timer, done](std::error_code) { self->end_change(done, {}); });
   };
-  asked.waits_for_deadline = true;
-  asked.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(asked), {}, then);
+  request.waits_for_deadline = true;
+  request.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(request), {}, then);
 }
 
 void cache_shell::end_change(const completion_ptr<result<>>& done, const result<>& outcome) {
@@ -244,26 +246,26 @@ void cache_shell::end_change(const completion_ptr<result<>>& done, const result<
 void cache_shell::on_loaded(const load& ended, result<std::string> outcome,
                             std::optional<milliseconds> expiry) {
   post([this, ended, outcome = std::move(outcome), expiry]() mutable {
-    flights_.on_loaded(ended, std::move(outcome), expiry);
+    single_flight_.on_loaded(ended, std::move(outcome), expiry);
   });
 }
 
 template <class Response>
-std::function<void(Response)> cache_shell::feeding(std::function<void(Response)> then) {
+std::function<void(Response)> cache_shell::as_input(std::function<void(Response)> then) {
   return [self = shared_from_this(), then = std::move(then)](Response response) {
     if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-    // The node has refused the request at once, and the flights must not be re-entered.
+    // The node has refused the request at once, and the state machine must not be re-entered.
     asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
   };
 }
 
-void cache_shell::submit(request asked, std::optional<milliseconds> timeout,
-                         flights::continuation then) {
-  node().submit(std::move(asked), timeout, feeding(std::move(then)));
+void cache_shell::submit(shard_request request, std::optional<milliseconds> timeout,
+                         single_flight::continuation then) {
+  node().submit(std::move(request), timeout, as_input(std::move(then)));
 }
 
-void cache_shell::submit_many(read_list reads, flights::multi_continuation then) {
-  node().submit_many(std::move(reads), feeding(std::move(then)));
+void cache_shell::submit_many(read_list reads, single_flight::multi_continuation then) {
+  node().submit_many(std::move(reads), as_input(std::move(then)));
 }
 
 void cache_shell::call_loader(loader_call next) {
@@ -276,7 +278,7 @@ void cache_shell::call_loader(loader_call next) {
   }
   pool_.post([this, id = next.id, loads = std::move(loads)] {
     run_loader(loads);
-    post([this, id] { flights_.on_call_returned(id); });
+    post([this, id] { single_flight_.on_call_returned(id); });
   });
 }
 
@@ -296,27 +298,27 @@ void cache_shell::run_loader(const std::vector<pending_load>& loads) {
   }
 }
 
-void cache_shell::answer(flights::caller_id to, result<std::string> outcome, bool is_hit) {
-  ++(is_hit ? hits_.here() : misses_);
-  count_passed_value(outcome.value.size());
+void cache_shell::answer(single_flight::caller_id to, result<std::string> outcome, bool is_hit) {
+  ++(is_hit ? hits_.local() : misses_);
+  trim_after_large_values(outcome.value.size());
   const auto found = std::prev(waiting_.upper_bound(to));
   waiting_call& call = *found->second;
-  call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first)].position] =
+  call.keys.values[call.keys.missing[static_cast<std::size_t>(to - call.first_caller)].position] =
       std::move(outcome);
   if (--call.unanswered != 0) return;
-  host_.callers -= call.places.exchange(0);
+  host_.callers -= call.counted_keys.exchange(0);
   call.done->complete(std::move(call.keys.values));
   waiting_.erase(found);
 }
 
-// glibc has an arena for each of many threads, and each keeps the space of the large values that
-// were once allocated there. After a burst of them that is several times the cache's memory, unless
-// glibc is told to return it.
-void cache_shell::count_passed_value([[maybe_unused]] std::size_t size) {
+// glibc has an arena for each of many threads, and each arena keeps the space of the large values
+// that were once allocated there. After a burst of large values that is several times the cache's
+// memory, so we tell glibc to return it.
+void cache_shell::trim_after_large_values([[maybe_unused]] std::size_t size) {
 #if defined(__GLIBC__)
   if (size < large_value_size || (untrimmed_bytes_ += size) < trim_after_bytes || !trim_timer_)
     return;
-  trim_timer_->expires_after(trim_after_calm);
+  trim_timer_->expires_after(trim_delay);
   trim_timer_->async_wait([self = shared_from_this()](std::error_code canceled) {
     if (canceled) return;
     self->untrimmed_bytes_ = 0;
@@ -326,24 +328,25 @@ void cache_shell::count_passed_value([[maybe_unused]] std::size_t size) {
 }
 
 load_id cache_shell::near_version(const std::string& key) {
-  if (!has_kept_large_copy_) return 0;
+  if (!has_large_near_entry_) return 0;
   const base::unique_lock lock(host_.mutex);
-  const record copy = host_.near.find_record(shard_of(key), key);
+  const record copy = host_.near_cache.find_record(shard_of(key), key);
   return copy.value.size() >= revalidated_size_min ? copy.version : 0;
 }
 
-std::optional<result<std::string>> cache_shell::near_copy(const std::string& key, load_id version) {
+std::optional<result<std::string>> cache_shell::near_value(const std::string& key,
+                                                           load_id version) {
   const base::unique_lock lock(host_.mutex);
-  const record copy = host_.near.find_record(shard_of(key), key);
+  const record copy = host_.near_cache.find_record(shard_of(key), key);
   return copy.version == version ? std::optional(copy.to_result()) : std::nullopt;
 }
 
-void cache_shell::keep_near(const std::string& key, const record& copy) {
+void cache_shell::store_near_entry(const std::string& key, const record& copy) {
   const bool is_large = copy.value.size() >= revalidated_size_min;
-  has_kept_large_copy_ = has_kept_large_copy_ || is_large;
+  has_large_near_entry_ = has_large_near_entry_ || is_large;
   const base::unique_lock lock(host_.mutex);
-  host_.near.put_record(shard_of(key), key, copy,
-                        copy.served_until + (is_large ? revalidation_time : duration{}));
+  host_.near_cache.put_record(shard_of(key), key, copy,
+                              copy.served_until + (is_large ? revalidation_time : duration{}));
 }
 
 cache_stats cache_shell::stats() const {

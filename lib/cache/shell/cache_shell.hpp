@@ -1,5 +1,6 @@
-// Runs the flights of one cache on its node's thread, between the application's threads and those
-// of the loader. It answers hits itself, and decides nothing else.
+// The I/O driver of one cache's single_flight. It runs that state machine on the cache node's
+// thread, between the application's threads and the loader's threads. It answers hits itself, and
+// decides nothing else.
 //
 // All caches of a cache_node share one store. A stored key is the size of the cache's name in one
 // byte, that name, and the user's key.
@@ -23,7 +24,7 @@
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
 #include "cache/loading/cache_store.hpp"
-#include "cache/loading/flights.hpp"
+#include "cache/loading/single_flight.hpp"
 #include "cache/shell/node_shell.hpp"
 
 namespace lifering::cache_detail {
@@ -37,27 +38,31 @@ struct cache_host {
   std::atomic<std::size_t> callers = 0;
 
   base::mutex mutex;
-  cache_store near;  ///< Copies of other members' values. Only try_hit() needs no lock.
+  /// The near cache, with copies of other members' values. Hold `mutex` for all of its functions
+  /// but try_hit().
+  cache_store near_cache;
   std::set<std::string> prefixes LIFERING_GUARDED_BY(mutex);
 
-  node_shell shell;  ///< It stops first, since its last responses still use all of the above.
+  /// Declared last so that it stops first, since its last responses use the fields above.
+  node_shell shell;
 };
 
-/// What the copies of a pending_load share.
+/// The state that all copies of one pending_load share.
 struct load_state {
   ~load_state();
   void end(result<std::string> outcome, std::optional<milliseconds> expiry = {});
 
   const std::shared_ptr<cache_shell> cache;
-  const load ordered;
-  const std::string key;  ///< Without the cache's name.
+  const load queued;
+  const std::string key;  ///< The user's key, without the cache's name.
   std::atomic<bool> ended = false;
 };
 
-/// The keys of one get() or get_many(), after a look into this member's memory.
-struct look_up {
+/// The keys of one get() or get_many() after the lookup in this member's memory: the values found,
+/// and the keys that are missing or due for a refresh.
+struct local_lookup {
   struct missing_key {
-    std::size_t position;  ///< In `values`.
+    std::size_t position;  ///< The key's index in `values`.
     std::string stored;
   };
 
@@ -66,9 +71,11 @@ struct look_up {
   std::vector<std::string> to_refresh{};
 };
 
-/// Requests and loads keep this object alive. After stop(), loads no longer use the host, since
-/// they may outlive it.
-class cache_shell final : flights::effects, part, public std::enable_shared_from_this<cache_shell> {
+/// Requests and loads keep this object alive. After stop(), loads no longer use the cache_host,
+/// since they may outlive it.
+class cache_shell final : single_flight::effects,
+                          part,
+                          public std::enable_shared_from_this<cache_shell> {
  public:
   using load_function = std::function<void(std::vector<pending_load>)>;
   template <class Result>
@@ -78,38 +85,43 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
               const cache_options& given);
   static cache_shell& of(const cache& any) { return *any.shell_; }
 
-  /// Waits for the node's thread and for the loader.
+  /// Fails all waiting calls, and waits for the node's thread and for the loader.
   void stop();
 
-  // These are safe from any thread.
+  // These functions may be called from any thread.
 
-  /// errc::empty_key or errc::message_too_large, if the key is no valid one.
+  /// Returns errc::empty_key or errc::message_too_large for an invalid key.
   result<> check_key(std::string_view key) const;
   std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
-  /// Answers from this member's memory, without a lock. Declines an invalid key.
+  /// Answers from this member's memory without a lock, or returns false. It also returns false for
+  /// an invalid key.
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
-    // A late tick does no harm to our own entries, since other nodes take over only long after our
-    // lease has ended. But set() relies on near copies to expire on time.
+    // The cheaper clock_bound() suffices for our own entries, since other nodes take them over only
+    // long after our lease has ended. The near cache needs the exact clock, because set() relies on
+    // its entries expiring on time.
     if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
-        !host_.near.try_hit(shard, stored, clock_now, outcome)) {
+        !host_.near_cache.try_hit(shard, stored, clock_now, outcome)) {
       return false;
     }
-    hits_.here().fetch_add(1, std::memory_order_relaxed);
+    hits_.local().fetch_add(1, std::memory_order_relaxed);
     return true;
   }
-  /// Adds a key that try_hit() has declined. This takes locks.
-  void look_up_key(std::string_view key, look_up& into);
-  /// True if the values are final, because none is missing or the timeout is 0. Their loads and
-  /// refreshes have then been begun.
-  bool ends_at_once(look_up& keys, std::optional<milliseconds> timeout);
-  /// Gets the missing values. Without `done`, they are only loaded.
-  void wait_for(look_up keys, std::optional<milliseconds> timeout,
-                const completion_ptr<cache::results>& done);
-  /// Has a write or an erasure executed. An erasure without a key clears the whole cache.
-  void change(request asked, completion_ptr<result<>> done);
+  /// Looks up a key for which try_hit() has returned false, and adds the result to `into`. This
+  /// takes locks.
+  void look_up_key(std::string_view key, local_lookup& into);
+  /// Returns true if the call need not wait, because no key is missing or the timeout is 0. The
+  /// loads and refreshes of its keys have then been begun.
+  bool completes_at_once(local_lookup& keys, std::optional<milliseconds> timeout);
+  /// Fetches the missing values, and completes `done` with all values. Without `done`, they are
+  /// only loaded.
+  void fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
+                     const completion_ptr<cache::results>& done);
+  /// Executes a write or an erasure at the key's owner. An erasure without a key clears the whole
+  /// cache.
+  void submit_change(shard_request request, completion_ptr<result<>> done);
   void on_loaded(const load& ended, result<std::string> outcome,
                  std::optional<milliseconds> expiry);
 
@@ -120,34 +132,36 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
  private:
   struct waiting_call;
 
-  void submit(request asked, std::optional<milliseconds> timeout,
-              flights::continuation then) override;
-  void submit_many(read_list reads, flights::multi_continuation then) override;
+  void submit(shard_request request, std::optional<milliseconds> timeout,
+              single_flight::continuation then) override;
+  void submit_many(read_list reads, single_flight::multi_continuation then) override;
   void call_loader(loader_call next) override;
-  void answer(flights::caller_id to, result<std::string> outcome, bool is_hit) override;
+  void answer(single_flight::caller_id to, result<std::string> outcome, bool is_hit) override;
   void count_failed_load() override { ++load_failures_; }
   load_id near_version(const std::string& key) override;
-  std::optional<result<std::string>> near_copy(const std::string& key, load_id version) override;
-  void keep_near(const std::string& key, const record& copy) override;
+  std::optional<result<std::string>> near_value(const std::string& key, load_id version) override;
+  void store_near_entry(const std::string& key, const record& copy) override;
   std::size_t waiting_callers() override { return host_.callers; }
-  session_id session() override { return node().session(); }
-  bool was_removed(session_id id) override { return node().was_removed(id); }
-  session_id owner_of(const std::string& key) override { return node().owner_of(key); }
+  node_id own_id() override { return node().own_id(); }
+  bool was_removed(node_id id) override { return node().was_removed(id); }
+  node_id owner_of(const std::string& key) override { return node().owner_of(key); }
 
-  /// Has feed() called on the node's thread. False once we have stopped.
+  /// Passes the input to feed() on the node's thread. Returns false once we have stopped.
   bool post(std::function<void()> input);
   void post_and_wait(const std::function<void()>& input);
-  /// Gives the flights the time, and advances them after the input.
+  /// Gives the state machine the time and the input, advances it, and sets the timer for its next
+  /// deadline.
   void feed(const std::function<void()>& input);
-  /// Makes a reply for the node, which calls `then` as an input.
+  /// Wraps `then` in a callback for the cache node, which passes the response to the state machine
+  /// through feed().
   template <class Response>
-  std::function<void(Response)> feeding(std::function<void(Response)> then);
+  std::function<void(Response)> as_input(std::function<void(Response)> then);
   void begin(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
   void cancel(const std::shared_ptr<waiting_call>& call);
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
-  std::optional<result<std::string>> find_under_lock(const std::string& key, look_up& into);
+  std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
   shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
-  void count_passed_value(std::size_t size);
+  void trim_after_large_values(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
   void add_metrics(std::vector<metric>& all) override;
 
@@ -165,19 +179,23 @@ class cache_shell final : flights::effects, part, public std::enable_shared_from
   std::atomic<std::uint64_t> load_failures_ = 0;
   base::mutex mutex_;
   bool takes_input_ LIFERING_GUARDED_BY(mutex_) = true;
-  std::set<completion_ptr<result<>>> changes_ LIFERING_GUARDED_BY(mutex_);  ///< Under way.
+  /// The writes and erasures in progress.
+  std::set<completion_ptr<result<>>> changes_ LIFERING_GUARDED_BY(mutex_);
 
   // Used on the node's thread only.
-  flights flights_;
-  /// By the caller's id of the first missing key. Those of the other keys follow it.
-  std::map<flights::caller_id, std::shared_ptr<waiting_call>> waiting_;
-  flights::caller_id next_caller_ = 1;
-  std::optional<asio::steady_timer> timer_{std::in_place, node().io()};  ///< Empty after stop().
+  single_flight single_flight_;
+  /// The waiting calls, by the caller id of their first missing key. The ids of their other keys
+  /// follow consecutively.
+  std::map<single_flight::caller_id, std::shared_ptr<waiting_call>> waiting_;
+  single_flight::caller_id next_caller_ = 1;
+  /// Wakes the state machine at `timer_at_`. It is empty after stop().
+  std::optional<asio::steady_timer> timer_{std::in_place, node().io()};
   instant timer_at_ = forever;
   bool is_feeding_ = false;
-  bool has_kept_large_copy_ = false;  ///< Until then, near_version() need not look.
-  std::optional<asio::steady_timer> trim_timer_{std::in_place,
-                                                node().io()};  ///< Empty after stop().
+  /// While this is false, near_version() need not search the near cache.
+  bool has_large_near_entry_ = false;
+  /// Starts malloc_trim() after a burst of large values. It is empty after stop().
+  std::optional<asio::steady_timer> trim_timer_{std::in_place, node().io()};
   std::size_t untrimmed_bytes_ = 0;
 
   base::thread_pool pool_{"lifering-loader"};

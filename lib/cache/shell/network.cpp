@@ -9,23 +9,23 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// Short, so that we find a host soon after a partition has healed.
+/// This is short, so that we reconnect soon after a partition has healed.
 constexpr duration connect_timeout = std::chrono::seconds{2};
-/// How long an accepted connection may wait until we believe its peer.
-constexpr duration confirmation_timeout = std::chrono::seconds{20};
+/// How long an accepted connection may stay unauthenticated.
+constexpr duration authentication_timeout = std::chrono::seconds{20};
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
-/// A node has two connections to every other, and most of them carry little. So a connection reads
-/// more at a time only while it is busy, and once its peer is believed.
+/// A node has two connections to every other, and most of them carry little. So a connection's read
+/// buffer grows only while it is busy and authenticated.
 constexpr std::size_t read_size_min = 256;
 constexpr std::size_t read_size_max = 64 << 10;
 constexpr std::size_t idle_buffer_max = 2 << 20;
-/// A connection gives its buffers back when it has sent no large message for this long. Growing
-/// large buffers again and again would fragment the heap.
+/// A connection frees its buffers only when it has sent no large message for this long, since
+/// growing large buffers again and again would fragment the heap.
 constexpr duration shrink_interval = std::chrono::seconds{5};
 
-/// Changes nothing at its receiver, but asks for a receipt.
-message test_message() {
+/// A message that tests a connection. It changes nothing at its receiver, but asks for a receipt.
+message keepalive_message() {
   return {0, ack{}};
 }
 
@@ -37,8 +37,8 @@ std::span<std::uint8_t> as_bytes(std::span<char> text) {
 
 /// One connection with its buffers.
 struct network::link final : net::connection_user, std::enable_shared_from_this<link> {
-  link(network& of, std::unique_ptr<net::connection> made, std::string peer_address, bool dials)
-      : owner(of), stream(std::move(made)), address(std::move(peer_address)), dialed(dials) {}
+  link(network& parent, std::unique_ptr<net::connection> made, std::string peer_address, bool dials)
+      : owner(parent), stream(std::move(made)), address(std::move(peer_address)), dialed(dials) {}
 
   void connected(std::error_code error) override {
     if (closed) return;
@@ -53,10 +53,10 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
 
   void read() {
     if (closed) return;
-    if (filled == 0 && (shrinks || input.size() > idle_buffer_max)) {
+    if (filled == 0 && (should_shrink || input.size() > idle_buffer_max)) {
       input = std::vector<char>();
       read_size = read_size_min;
-      shrinks = false;
+      should_shrink = false;
     }
     input.resize(std::max(input.size(), filled + read_size));
     stream->read_some(as_bytes(input).subspan(filled), shared_from_this());
@@ -72,9 +72,9 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
     owner.close(shared_from_this());
   }
 
-  void send(const message& what) {
-    peer.on_sent(what);
-    frames.send(what);
+  void send(const message& outgoing) {
+    answers.on_sent(outgoing);
+    frames.send(outgoing);
   }
 
   void send_receipt() {
@@ -84,7 +84,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   void write() {
     std::string& bytes = frames.output();
     if (bytes.empty() || !in_flight.empty() || closed) return;
-    if (bytes.size() > read_size_max) has_sent_much = true;
+    if (bytes.size() > read_size_max) has_sent_large = true;
     const std::size_t taken = stream->try_write(as_bytes(bytes));
     if (taken == bytes.size()) return recycle(bytes);
     std::swap(bytes, in_flight);
@@ -104,87 +104,93 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   network& owner;
   const std::unique_ptr<net::connection> stream;
   const std::string address;
-  const bool dialed;  ///< Otherwise it was accepted.
-  framing frames{owner.ours_, dialed};
-  liveness peer;
+  const bool dialed;  ///< True if we have dialed, and false if we have accepted.
+  framing frames{owner.identity_, dialed};
+  liveness answers;
   const instant began = clock_now();
-  /// Until when the peer must be believed.
-  instant deadline = began + (dialed ? connect_timeout : confirmation_timeout);
+  /// The connection is closed unless it is authenticated by then.
+  instant deadline = began + (dialed ? connect_timeout : authentication_timeout);
   bool owes_receipt = false;
   std::vector<char> input;
   std::size_t filled = 0;
   std::size_t read_size = read_size_min;
-  bool shrinks = false;        ///< Begins again with a small buffer when `input` is next empty.
-  std::string in_flight;       ///< What the stream is writing, since it couldn't take it at once.
-  bool has_sent_much = false;  ///< At once, in this `shrink_interval`.
+  bool should_shrink = false;   ///< `input` is replaced by a small buffer when it is next empty.
+  std::string in_flight;        ///< The bytes of the asynchronous write in progress.
+  bool has_sent_large = false;  ///< A large write has occurred in this `shrink_interval`.
   bool closed = false;
 };
 
 network::network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
-                 const credentials& ours, listener& events)
+                 const credentials& identity, listener& events)
     : allow_(member.allow),
-      ours_(ours),
+      identity_(identity),
       events_(events),
-      silence_max_(std::max<duration>(3 * liveness::receipt_interval, ours.settings.lease)),
+      silence_max_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
       strand_(io.get_executor()) {
   const auto accept_failed = [this](std::error_code error) {
-    events_.on_fault("can't accept connections from other nodes: " + error.message());
+    events_.on_error("can't accept connections from other nodes: " + error.message());
   };
-  const net::carrier::settings with{
-      strand_,       pending_, unreported_, nullptr, std::bind_front(&network::on_accepted, this),
-      accept_failed, 0};
+  const net::carrier::settings carrier{strand_,
+                                       pending_,
+                                       unused_counters_,
+                                       nullptr,
+                                       std::bind_front(&network::on_accepted, this),
+                                       accept_failed,
+                                       0};
   const auto custom = member.transport ? member.transport->another_port() : nullptr;
   throw_if(
-      custom ? net::open_transport(custom, bind, with, port_)
+      custom ? net::open_transport(custom, bind, carrier, port_)
              : net::open_sockets(bind,
                                  "cache_node_options::bind (--peers), whose default is the gossip "
                                  "port plus 1000",
-                                 with, port_));
+                                 carrier, port_));
 }
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
-  if (is_retired_) return;
+  if (has_left_) return;
   if (!allow_.allows(from)) return events_.on_turned_away(from);
-  const auto unproven = [](auto& each) { return !each->dialed && !each->frames.is_believed(); };
-  if (std::ranges::count_if(links_, unproven) == handshakes_max)
-    close(*std::ranges::find_if(links_, unproven));
+  const auto is_unauthenticated = [](auto& each) {
+    return !each->dialed && !each->frames.is_authenticated();
+  };
+  if (std::ranges::count_if(links_, is_unauthenticated) == handshakes_max)
+    close(*std::ranges::find_if(links_, is_unauthenticated));
   if (links_.size() >= connections_max) return;
   links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
   links_.back()->read();
 }
 
 void network::maintain(std::set<std::string> addresses,
-                       std::map<session_id, std::uint64_t> fingerprints) {
+                       std::map<node_id, std::uint64_t> commitments) {
   wanted_ = std::move(addresses);
-  fingerprints_ = std::move(fingerprints);
-  confirm_waiting();
-  const instant polled = std::exchange(maintained_at_, clock_now());
+  commitments_ = std::move(commitments);
+  authenticate_waiting();
+  const instant previous_check = std::exchange(maintained_at_, clock_now());
   for (const link_ptr& each : all_links())
-    supervise(each, polled);
+    check_link(each, previous_check);
   dial_missing();
   flush();
 }
 
-// If our own thread is late, an answer may be waiting unread. So deadlines are judged by `polled`,
-// the time of the previous call, after which we have read the streams again.
-void network::supervise(const link_ptr& each, instant polled) {
+// If our own thread is late, an answer may be waiting unread. So deadlines are compared with
+// `previous_check`, after which we have read the streams again.
+void network::check_link(const link_ptr& each, instant previous_check) {
   const auto has_begun = [&](duration interval) {
-    return polled / interval != maintained_at_ / interval;
+    return previous_check / interval != maintained_at_ / interval;
   };
-  if ((each->dialed && !wanted_.contains(each->address)) || !each->frames.key_is_current())
+  if ((each->dialed && !wanted_.contains(each->address)) || !each->frames.encryption_is_current())
     return close(each);
-  if (each->frames.is_believed() ? each->peer.is_silent(maintained_at_, silence_max_)
-                                 : polled > each->deadline) {
+  if (each->frames.is_authenticated() ? each->answers.is_silent(maintained_at_, silence_max_)
+                                      : previous_check > each->deadline) {
     if (each->dialed) {
-      events_.on_fault("the node at " + each->address +
+      events_.on_error("the node at " + each->address +
                        " doesn't answer; it is frozen, cut off, or behind a firewall");
     }
     return close(each);
   }
-  if (each->peer.is_idle()) each->send(test_message());
+  if (each->answers.is_idle()) each->send(keepalive_message());
   if (has_begun(liveness::receipt_interval)) each->send_receipt();
-  if (has_begun(shrink_interval) && !std::exchange(each->has_sent_much, false)) {
-    each->shrinks = true;
+  if (has_begun(shrink_interval) && !std::exchange(each->has_sent_large, false)) {
+    each->should_shrink = true;
     each->frames.release_buffers();
     if (each->in_flight.empty()) each->in_flight.shrink_to_fit();
   }
@@ -196,7 +202,8 @@ void network::dial_missing() {
     if (each->dialed) missing.erase(each->address);
   }
   for (const std::string& address : missing) {
-    std::error_code ignored;  // Such as a lack of descriptors. The next call tries again.
+    // An error, such as a lack of descriptors, is retried by the next call.
+    std::error_code ignored;
     const auto target = endpoint::parse(address);
     auto stream = target ? port_->make_connection(*target, ignored) : nullptr;
     if (!stream) continue;
@@ -207,86 +214,91 @@ void network::dial_missing() {
 
 void network::on_read(const link_ptr& from, std::size_t size) {
   const bool in_handshake = from->frames.peer() == 0;
-  if (size >= from->read_size && from->frames.is_believed())
+  if (size >= from->read_size && from->frames.is_authenticated())
     from->read_size = std::min(4 * from->read_size, read_size_max);
   from->filled += size;
-  consume(from);
+  decode_input(from);
   if (from->closed) return;
 
-  const session_id peer = from->frames.peer();
+  const node_id peer = from->frames.peer();
   const bool has_shaken_hands = in_handshake && peer != 0;
   if (has_shaken_hands && !from->dialed) {
     dial_missing();  // A node that has just started needs our answers.
-    return confirm(from);
+    return authenticate(from);
   }
   if (has_shaken_hands) {
-    if (!outgoing_.emplace(peer, from).second) return close(from);  // Two addresses, one node.
+    // The same node has answered at two addresses.
+    if (!outgoing_.emplace(peer, from).second) return close(from);
     events_.on_connected(peer);
   }
   if (peer != 0) exchange_receipts(*from);
   if (!received_.empty()) events_.on_messages(peer, received_);
   from->read();
-  if (has_shaken_hands) confirm_waiting();
+  if (has_shaken_hands) authenticate_waiting();
 }
 
-// Leaves the messages in `received_`. Closes the connection after a fault.
-void network::consume(const link_ptr& from) {
+// Decodes the connection's input into `received_`. Closes the connection after an error.
+void network::decode_input(const link_ptr& from) {
   const bool in_handshake = from->frames.peer() == 0;
   received_.clear();
   const std::size_t used = from->frames.consume({from->input.data(), from->filled}, received_);
   from->filled -= used;
   if (used != 0) std::memmove(from->input.data(), from->input.data() + used, from->filled);
   if (in_handshake) from->write();
-  const std::string& fault = from->frames.fault();
-  if (fault.empty()) return;
+  const std::string& error = from->frames.error();
+  if (error.empty()) return;
   if (from->dialed && from->frames.met_incompatible_group())
-    events_.on_incompatible_group("can't join the node at " + from->address + ": " + fault,
+    events_.on_incompatible_group("can't join the node at " + from->address + ": " + error,
                                   from->frames.peer_has_group());
-  events_.on_fault("closed a connection with " + from->address + ": " + fault);
+  events_.on_error("closed a connection with " + from->address + ": " + error);
   close(from);
 }
 
 void network::exchange_receipts(link& from) {
   // On an accepted connection, a receipt may be waiting behind entries. So any byte counts there.
   const bool any_byte_counts = !from.dialed || !from.frames.peer_sends_receipts();
-  if (from.frames.take_receipt() || any_byte_counts) from.peer.on_answer();
+  if (from.frames.take_receipt() || any_byte_counts) from.answers.on_answer();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
-  // Most receipts wait for maintain(), which a retired node doesn't call. That for a ping shares a
-  // packet with TCP's acknowledgement if it is sent at once.
+  // Most receipts wait for maintain(), which is no longer called after a leave. A ping's receipt is
+  // sent at once, so that it shares a packet with TCP's acknowledgement.
   const bool has_heartbeat = std::ranges::any_of(received_, &message::is_heartbeat);
-  if (has_heartbeat || is_retired_) from.send_receipt();
-  if (is_retired_) from.write();
-  // Heartbeats take this way if the peer lacks our connection. It may have closed that, unheard.
-  if (has_heartbeat && !from.dialed) send(from.frames.peer(), test_message());
+  if (has_heartbeat || has_left_) from.send_receipt();
+  if (has_left_) from.write();
+  // A peer sends heartbeats on the connection that it has dialed only if it lacks ours. It may have
+  // closed ours without our noticing, so test that connection.
+  if (has_heartbeat && !from.dialed) send(from.frames.peer(), keepalive_message());
 }
 
-// For an accepted connection that waits after its handshake: resumes it if its peer is genuine.
-void network::confirm(const link_ptr& waiting) {
-  const session_id peer = waiting->frames.peer();
+// Resumes reading an accepted connection after its handshake, if a known commitment authenticates
+// its peer.
+void network::authenticate(const link_ptr& waiting) {
+  const node_id peer = waiting->frames.peer();
   if (const link_ptr* dialed = find_or_null(outgoing_, peer))
-    waiting->frames.confirm((*dialed)->frames.fingerprint());
-  if (const auto* known = find_or_null(fingerprints_, peer)) waiting->frames.confirm(*known);
-  if (!waiting->frames.is_believed()) return;
-  // The earlier connection has most likely been given up, and we would never hear of that.
+    waiting->frames.authenticate((*dialed)->frames.commitment());
+  if (const auto* known = find_or_null(commitments_, peer)) waiting->frames.authenticate(*known);
+  if (!waiting->frames.is_authenticated()) return;
+  // The peer has probably abandoned its earlier connection, which we notice only by sending on it.
   if (const link_ptr earlier = std::exchange(incoming_[peer], waiting))
-    earlier->send(test_message());
+    earlier->send(keepalive_message());
   on_read(waiting, 0);
 }
 
-void network::confirm_waiting() {
+void network::authenticate_waiting() {
   for (const link_ptr& each : all_links()) {
-    if (!each->closed && each->frames.peer() != 0 && !each->frames.is_believed()) confirm(each);
+    if (!each->closed && each->frames.peer() != 0 && !each->frames.is_authenticated())
+      authenticate(each);
   }
 }
 
-void network::send(session_id to, const message& what) {
-  const auto& links = what.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
-  if (const auto found = links.find(to); found != links.end()) found->second->send(what);
+void network::send(node_id to, const message& outgoing) {
+  const auto& links = outgoing.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
+  if (const auto found = links.find(to); found != links.end()) found->second->send(outgoing);
 }
 
-void network::send_back(session_id to, const message& what) {
-  if (const auto found = incoming_.find(to); found != incoming_.end()) found->second->send(what);
+void network::send_back(node_id to, const message& outgoing) {
+  if (const auto found = incoming_.find(to); found != incoming_.end())
+    found->second->send(outgoing);
 }
 
 void network::flush() {
@@ -306,27 +318,29 @@ void network::close(link_ptr ending) {
 
 void network::close_connections() {
   for (const auto& [id, each] : std::exchange(outgoing_, {})) {
-    if (each->in_flight.empty()) each->stream->end_sending();  // So our last message arrives.
+    // A half-close lets our last message arrive.
+    if (each->in_flight.empty()) each->stream->end_sending();
   }
   while (!links_.empty())
     close(links_.front());
 }
 
-void network::retire() {
+void network::keep_only_dialed() {
   pending_.post([this] {
-    is_retired_ = true;
+    has_left_ = true;
     for (const link_ptr& each : all_links())
       each->dialed && each->frames.peer() != 0 ? each->send_receipt() : close(each);
     flush();
   });
 }
 
-// A transport reports the end of a write only in a later turn, even if it took the bytes at once.
-void network::stop(int turns_for_writes) {
-  pending_.post([this, turns_for_writes] {
+// A transport reports the end of a write only in a later loop iteration, even if it took the bytes
+// at once. So wait a few iterations for the last writes.
+void network::stop(int iterations_left) {
+  pending_.post([this, iterations_left] {
     const auto is_writing = [](const link_ptr& each) { return !each->in_flight.empty(); };
-    if (turns_for_writes > 0 && std::ranges::any_of(links_, is_writing))
-      return stop(turns_for_writes - 1);
+    if (iterations_left > 0 && std::ranges::any_of(links_, is_writing))
+      return stop(iterations_left - 1);
     close_connections();
     port_->close();
   });

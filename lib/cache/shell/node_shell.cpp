@@ -2,9 +2,7 @@
 
 #include <algorithm>
 #include <asio/post.hpp>
-#include <future>
 #include <lifering/cluster/monitor.hpp>
-#include <map>
 #include <set>
 
 #include "base/text.hpp"
@@ -19,8 +17,9 @@ using namespace std::chrono_literals;
 /// The work of maintenance grows with the number of nodes, so a large group does it less often.
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
-constexpr duration fault_log_interval = 10s;
-constexpr duration port_check_pause = 5s;  ///< After a member has been found alive.
+constexpr duration error_log_interval = 10s;
+/// The pause before a member that was found alive is checked again.
+constexpr duration port_check_pause = 5s;
 constexpr int default_port_offset = 1000;
 
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
@@ -40,7 +39,7 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
   return at;
 }
 
-/// After an error, `body` is an explanation or empty.
+/// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.
 result<std::string> result_of(outcome ended, std::string body) {
   const auto failure = [&](std::error_code code, const char* explanation) {
     return result<std::string>{{code, body.empty() ? explanation : std::move(body)}, {}};
@@ -51,7 +50,7 @@ result<std::string> result_of(outcome ended, std::string body) {
     case outcome::moved:
     case outcome::unavailable:
       return failure(errc::unreachable,
-                     "the shard's holders, or a majority of the nodes, don't answer");
+                     "the shard's replicas, or a majority of the nodes, don't answer");
     case outcome::busy:
       return failure(errc::busy, "too many requests are waiting; try again later");
     case outcome::threw:
@@ -65,7 +64,7 @@ result<std::string> result_of(outcome ended, std::string body) {
   return failure(errc::timed_out, "no answer came in time; the request may still be executed");
 }
 
-result<std::string> has_stopped() {
+result<std::string> stopped_error() {
   return {{errc::stopped, "the node has stopped"}, {}};
 }
 
@@ -77,15 +76,15 @@ void deliver(auto& completions) {
 
 /// Clears the shards in turn, a few at a time so that `requests_max` isn't used up. The last chain
 /// of requests to end destroys the object, which reports the result.
-class clearing {
+class clear_job {
  public:
   static constexpr std::size_t chains_max = 32;
 
-  clearing(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
+  clear_job(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
       : shell_(shell), prefix_(std::move(prefix)), done_(std::move(done)) {}
-  ~clearing() { done_(outcome_); }
+  ~clear_job() { done_(outcome_); }
 
-  static void proceed(const std::shared_ptr<clearing>& self, const result<>& last) {
+  static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
     base::unique_lock lock(self->mutex_);
     if (!last) self->outcome_ = last;
     if (!self->outcome_ || self->next_ >> self->shell_.settings().shard_bits != 0) return;
@@ -114,40 +113,43 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
     : cluster_(members),
       store_(entries),
       source_(source),
-      ours_{monitor(members).settings().cluster, std::move(given),
-            monitor(members).settings().keys},
-      bound_(bind_address(members, ours_.settings)),
-      network_(io_, monitor(members).settings(), bound_, ours_, *this) {
+      identity_{monitor(members).settings().cluster, std::move(given),
+                monitor(members).settings().keys},
+      bound_(bind_address(members, identity_.settings)),
+      network_(io_, monitor(members).settings(), bound_, identity_, *this) {
   bound_ = network_.address();
   gossip_.own_address = own_address();
-  const auto stated = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
-  if (stated.error == errc::too_many_claims) stated.or_throw();
+  const auto declared =
+      extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
+  if (declared.error == errc::too_many_claims) declared.or_throw();
   cluster_.update({.services = {{settings().name, gossip_.own_address}}});
   const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                           : base::signal_mask::of_library();
   {
-    const base::unique_lock lock(mutex_);  // The first turn waits, so that its report counts.
-    start_session({});
+    // The first iteration must wait until we are attached, or its report would be ignored.
+    const base::unique_lock lock(mutex_);
+    start_machine({});
     thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
     asio::post(io_, [this] { network_.start(); });
-    schedule_turn();
+    schedule_iteration();
     extension(cluster_).attach(*this, settings().name);
   }
   listener_ = cluster_.on_event([this](const event&) {
     const base::unique_lock lock(mutex_);
     cluster_changed_ = true;
-    schedule_turn();
+    schedule_iteration();
   });
 }
 
-// A node that has only given its shards away would still be missed by its group when it ends.
-void node_shell::on_leave(std::chrono::milliseconds /*patience*/) {
+// The node leaves its group too. If it only gave its shards away, the group would take its end for
+// a failure.
+void node_shell::on_leave(std::chrono::milliseconds /*timeout*/) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;
-  // At once, so that cluster::leave() doesn't go by a report from before.
+  // Reset the report at once, so that cluster::leave() doesn't rely on an earlier one.
   extension(cluster_).report(*this, service_report{});
-  schedule_turn();
+  schedule_iteration();
 }
 
 node_shell::~node_shell() {
@@ -157,7 +159,7 @@ node_shell::~node_shell() {
 }
 
 void node_shell::when_balanced(std::chrono::milliseconds timeout, reply done) {
-  when(goal::balanced, timeout, std::move(done));
+  call_when_reached(goal::balanced, timeout, std::move(done));
 }
 
 result<> node_shell::wait_balanced(std::chrono::milliseconds timeout) {
@@ -175,7 +177,7 @@ void node_shell::stop() {
     {
       const base::unique_lock lock(mutex_);
       asked_to_stop_ = stopping_ = true;
-      schedule_turn();
+      schedule_iteration();
     }
     until_stop_.reset();
     thread_.join();
@@ -183,7 +185,8 @@ void node_shell::stop() {
   });
 }
 
-/// For callers that must not throw. An address that is too long for our record is only logged.
+/// Publishes our address in the member's record, and doesn't throw. An address that doesn't fit is
+/// only logged.
 void node_shell::publish_address(const std::string& address) const try {
   cluster_.update({.services = {{settings().name, address}}});
 } catch (const std::system_error& error) {
@@ -197,69 +200,71 @@ std::string node_shell::own_address() const {
   return at.to_string();
 }
 
-void node_shell::start_session(inheritance before) {
-  // Nodes of version 5 take the smallest id for the oldest, and their own ids lack the highest bit.
-  // With that bit, both versions agree on who lends the lease and who breaks a tie.
-  ours_.session = random_number() | session_id{1} << 63;
-  ours_.secret = random_number();
-  ours_.has_group = false;
-  participant self{.id = ours_.session,
+void node_shell::start_machine(rejoin_state carried_over) {
+  // Nodes of protocol version 5 take the smallest id for the oldest node, and their own ids lack
+  // the highest bit. With that bit set, both versions agree on the lease delegate and on who breaks
+  // a tie.
+  identity_.id = random_number() | node_id{1} << 63;
+  identity_.secret = random_number();
+  identity_.has_group = false;
+  node_record self{.id = identity_.id,
                    .name = monitor(cluster_).settings().name,
                    .zone = monitor(cluster_).settings().zone,
                    .address = gossip_.own_address,
-                   .fingerprint = fingerprint_of(ours_.secret)};
-  machine_.emplace(context{settings(), store_, *this, counters_, clock_now(), source_},
-                   std::move(self), std::move(before));
+                   .commitment = commitment_to(identity_.secret)};
+  machine_.emplace(machine_context{settings(), store_, *this, counters_, clock_now(), source_},
+                   std::move(self), std::move(carried_over));
   machine_->observe(gossip_);
   next_maintenance_ = {};
 }
 
 void node_shell::note_use() {
-  // Founding must not overlook a join that has just returned.
+  // Read the cluster again, so that a bootstrap doesn't overlook a join that has just returned.
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
-void node_shell::submit(request asked, std::optional<std::chrono::milliseconds> timeout,
+void node_shell::submit(shard_request request, std::optional<std::chrono::milliseconds> timeout,
                         reply done) {
-  if (!asked.key.empty()) asked.shard = shard_of(asked.key, settings());
+  if (!request.key.empty()) request.shard = shard_of(request.key, settings());
   const auto allowed = std::clamp(timeout.value_or(settings().request_timeout), 1ms, 3'600'000ms);
-  asked.timeout_ms = static_cast<std::uint32_t>(allowed.count());
+  request.timeout_ms = static_cast<std::uint32_t>(allowed.count());
 
   base::unique_lock lock(mutex_);
-  if (auto refused = refusal(asked.kind)) {
+  if (auto refused = refusal(request.kind)) {
     ++counters_.failed;
     lock.unlock();
     return done(*std::move(refused));
   }
   note_use();
-  inbox_.emplace_back(std::move(asked), std::move(done));
-  schedule_turn();
+  inbox_.emplace_back(std::move(request), std::move(done));
+  schedule_iteration();
 }
 
 void node_shell::submit_many(read_list reads, multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
-  if (const auto refused = forwarder_ ? has_stopped() : refusal(operation::read)) {
+  if (const auto refused = forwarder_ ? stopped_error() : refusal(operation::read)) {
     counters_.failed += reads.size();
     lock.unlock();
     return done(read_results(reads.size(), *refused));
   }
   note_use();
   multi_inbox_.emplace_back(std::move(reads), std::move(done));
-  schedule_turn();
+  schedule_iteration();
 }
 
 void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
-  const auto job = std::make_shared<clearing>(*this, std::move(prefix), std::move(done));
-  for (std::size_t i = 0; i < std::min(clearing::chains_max, settings().requests_max); ++i)
-    clearing::proceed(job, {});
+  const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
+  for (std::size_t i = 0; i < std::min(clear_job::chains_max, settings().requests_max); ++i)
+    clear_job::proceed(job, {});
 }
 
 /// The error for a new request, if we can't take one.
 std::optional<result<std::string>> node_shell::refusal(operation kind) const {
-  // Others would wait for a load whose token we hold, and we may exit at any moment.
+  // After a leave we take no load lock, because other members would wait for our load, and we may
+  // exit at any moment.
   const bool forwards = forwarder_ && kind != operation::fill;
-  if (!forwards && (!machine_ || machine_->is_closed())) return has_stopped();
+  if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
   if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
   return result_of(outcome::busy, {});
 }
@@ -273,8 +278,9 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
   machine_->set_time(now);
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
-  if (store_.gate().has(shard) && machine_->replicated(shard)) {
-    // Readers come back here several times in each lease, so that the group sees it is in use.
+  if (store_.gate().covers(shard) && machine_->replicated(shard)) {
+    // The gate opens only for a fraction of the lease. So readers return here regularly, and the
+    // group sees that the lease is in use.
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
     store_.gate().open(shard, std::min(until, machine_->readable_until()));
   }
@@ -286,53 +292,54 @@ void node_shell::limit_readers() {
   store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
 }
 
-session_id node_shell::owner_of(std::string_view key) {
+node_id node_shell::owner_of(std::string_view key) {
   const base::unique_lock lock(mutex_);
   return machine_ ? machine_->owner_of(shard_of(key, settings())) : 0;
 }
 
-session_id node_shell::session() {
+node_id node_shell::own_id() {
   const base::unique_lock lock(mutex_);
-  return machine_ && !machine_->is_closed() ? machine_->members().self() : 0;
+  return machine_ && !machine_->is_closed() ? machine_->group().self() : 0;
 }
 
-bool node_shell::was_removed(session_id id) {
+bool node_shell::was_removed(node_id id) {
   const base::unique_lock lock(mutex_);
-  return machine_ && machine_->members().was_removed(id);
+  return machine_ && machine_->group().was_removed(id);
 }
 
-void node_shell::when(goal wanted, std::chrono::milliseconds timeout, reply done) {
+void node_shell::call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done) {
   constexpr std::chrono::milliseconds forever = std::chrono::years{100};
   base::unique_lock lock(mutex_);
   if (!machine_) {
     lock.unlock();
-    return done(has_stopped());
+    return done(stopped_error());
   }
   waiters_.push_back(
       {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
   note_use();
   asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
   cluster_changed_ = true;  // The caller may have changed our weight just now.
-  schedule_turn();
+  schedule_iteration();
 }
 
 result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   const auto ended = std::make_shared<std::promise<result<>>>();
-  when(wanted, timeout, [ended](const result<>& outcome) { ended->set_value(outcome); });
+  call_when_reached(wanted, timeout,
+                    [ended](const result<>& outcome) { ended->set_value(outcome); });
   return ended->get_future().get();
 }
 
 std::optional<std::string> node_shell::owner(std::string_view key) {
   const base::unique_lock lock(mutex_);
   if (!machine_ || key.empty()) return std::nullopt;
-  const session_id id = machine_->owner_of(shard_of(key, settings()));
-  const participant* found = machine_->members().current().find(id);
+  const node_id id = machine_->owner_of(shard_of(key, settings()));
+  const node_record* found = machine_->group().current().find(id);
   return found != nullptr ? std::optional(found->name) : std::nullopt;
 }
 
 cache_node_stats node_shell::stats() {
   const base::unique_lock lock(mutex_);
-  cache_node_stats state = machine_ ? machine_->describe() : counters_;
+  cache_node_stats state = machine_ ? machine_->stats() : counters_;
   const memory_store::usage used = store_.used();
   state.entries = used.entries;
   state.bytes = used.bytes;
@@ -362,30 +369,30 @@ void node_shell::feed(auto input) {
   machine_->set_time(clock_now());
   input(*machine_);
   limit_readers();
-  schedule_turn();
+  schedule_iteration();
 }
 
-void node_shell::on_connected(session_id to) {
+void node_shell::on_connected(node_id to) {
   port_checks_.clear();  // If this node crashes, no earlier result may delay its check.
-  feed([&](machine& node) { node.members().connected(to); });
+  feed([&](machine& node) { node.group().connected(to); });
 }
 
-void node_shell::on_disconnected(session_id to) {
-  feed([&](machine& node) { node.members().disconnected(to); });
+void node_shell::on_disconnected(node_id to) {
+  feed([&](machine& node) { node.group().disconnected(to); });
   const base::unique_lock lock(mutex_);
   if (!forwarder_) return;
   forwarder_->set_time(clock_now());
   forwarder_->disconnected(to);
-  schedule_turn();
+  schedule_iteration();
 }
 
 void node_shell::on_refused(const std::string& address, instant dialed) {
-  feed([&](machine& node) { node.members().refused(address, dialed); });
+  feed([&](machine& node) { node.group().refused(address, dialed); });
 }
 
-// Behind a proxy, a dead process and an unreachable one look alike. But datagrams pass a proxy by,
-// so if the member's host says that its gossip port is closed too, we take that for a refusal. The
-// address is dialed again and again, and each attempt looks at the latest result.
+// Behind a proxy, a dead process and an unreachable one look alike. But datagrams bypass a proxy,
+// so if the member's host says that its gossip port is closed too, we treat the connection as
+// refused. The address is dialed repeatedly, and each attempt uses the latest result of that check.
 void node_shell::on_unanswered(const std::string& address, instant dialed) {
   if (const port_check* last = find_or_null(port_checks_, address)) {
     if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
@@ -413,15 +420,15 @@ void node_shell::on_turned_away(const endpoint& source) {
   turned_away_ = "connections from " + address.substr(0, address.rfind(':')) +
                  " are turned away by the allow list (--allow); if that is a sidecar, take the " +
                  "members' ports out of the mesh";
-  turned_away_until_ = clock_now() + fault_log_interval;
-  on_fault(turned_away_);
+  turned_away_until_ = clock_now() + error_log_interval;
+  on_error(turned_away_);
 }
 
 void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
-  feed([&](machine& node) { node.members().met_incompatible_group(difference, is_certain); });
+  feed([&](machine& node) { node.group().met_incompatible_group(difference, is_certain); });
 }
 
-void node_shell::on_messages(session_id from, std::vector<message>& messages) {
+void node_shell::on_messages(node_id from, std::vector<message>& messages) {
   const base::unique_lock lock(mutex_);
   const instant now = clock_now();
   if (machine_) machine_->set_time(now);
@@ -435,12 +442,12 @@ void node_shell::on_messages(session_id from, std::vector<message>& messages) {
     }
   }
   limit_readers();
-  schedule_turn();
+  schedule_iteration();
 }
 
-void node_shell::on_fault(const std::string& explanation) {
-  if (clock_now() < next_fault_log_) return;
-  next_fault_log_ = clock_now() + fault_log_interval;
+void node_shell::on_error(const std::string& explanation) {
+  if (clock_now() < next_error_log_) return;
+  next_error_log_ = clock_now() + error_log_interval;
   warn(explanation);
 }
 
@@ -450,19 +457,20 @@ void node_shell::warn(const std::string& explanation) const {
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
 }
 
-// A turn runs the machine once and writes what it sends. Inputs that arrive before a scheduled turn
-// has run are handled together, so their messages share packets.
-void node_shell::schedule_turn() {
-  if (std::exchange(turn_scheduled_, true)) return;
+// An iteration runs the state machine once, and writes the messages that it sends. Inputs that
+// arrive before a scheduled iteration has run are handled together, so their messages share
+// packets.
+void node_shell::schedule_iteration() {
+  if (std::exchange(is_scheduled_, true)) return;
   const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
-  const bool gathers = has_requests && io_.get_executor().running_in_this_thread();
-  if (!gathers) return asio::post(io_, [this] { turn(); });
+  const bool polls_first = has_requests && io_.get_executor().running_in_this_thread();
+  if (!polls_first) return asio::post(io_, [this] { run_iteration(); });
   // The application serves clients on our thread. Posting twice lets the context poll their sockets
   // once more, which about doubles the requests in a packet, and delays none if no client is ready.
-  asio::post(io_, [this] { asio::post(io_, [this] { turn(); }); });
+  asio::post(io_, [this] { asio::post(io_, [this] { run_iteration(); }); });
 }
 
-void node_shell::turn() {
+void node_shell::run_iteration() {
   const instant now = clock_now();
   if (must_observe(now)) observe_cluster();
   const instant deadline = advance();
@@ -479,12 +487,13 @@ bool node_shell::must_observe(instant now) {
                       (used_ && machine_->wants_gossip()));
 }
 
-// Runs the machine and the forwarder, as far as they exist, and returns their next deadline.
+// Runs the state machine and the forwarder, if they exist, and returns their next deadline.
 instant node_shell::advance() {
   const base::unique_lock lock(mutex_);
-  turn_scheduled_ = false;
-  if (machine_ && cluster_changed_) {  // Founding must not rest on an outdated look at gossip.
-    schedule_turn();
+  is_scheduled_ = false;
+  // A bootstrap must not be based on outdated gossip.
+  if (machine_ && cluster_changed_) {
+    schedule_iteration();
     return instant::max();
   }
   const instant now = clock_now();
@@ -501,50 +510,55 @@ instant node_shell::advance() {
   return next;
 }
 
-// Tells the network whom we need, and the member how we are.
+// Tells the network which connections we need, and reports the node's condition to the cluster.
 void node_shell::maintain() {
   std::set<std::string> addresses;
-  std::map<session_id, std::uint64_t> fingerprints;
+  std::map<node_id, std::uint64_t> commitments;
   {
     const base::unique_lock lock(mutex_);
-    const view& current = machine_->members().current();
-    ours_.has_group = current.origin != 0;
-    addresses = machine_->members().addresses();
-    for (const participant& each : current.members)
-      fingerprints.emplace(each.id, each.fingerprint);
-    if (!cluster_changed_) report_to_cluster();  // A leave may have begun since we have looked.
+    const view& current = machine_->group().current();
+    identity_.has_group = current.group_id != 0;
+    addresses = machine_->group().addresses();
+    for (const node_record& each : current.members)
+      commitments.emplace(each.id, each.commitment);
+    // After a change, such as a leave, the report would be outdated.
+    if (!cluster_changed_) report_to_cluster();
   }
   next_maintenance_ = clock_now() + std::max(maintenance_interval,
                                              maintenance_interval_per_node * std::ssize(addresses));
   std::erase_if(port_checks_, [&](const auto& each) { return !addresses.contains(each.first); });
-  network_.maintain(std::move(addresses), std::move(fingerprints));
+  network_.maintain(std::move(addresses), std::move(commitments));
 }
 
 void node_shell::observe_cluster() {
-  // This comes first: once a seed's answer no longer counts as awaited, members() shows it.
-  gossip_view told{.may_found = extension(cluster_).may_found(),
-                   .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
-                   .own_address = own_address()};
+  // Ask whether we may bootstrap before reading members(). Once a seed's answer is no longer
+  // awaited, members() shows the members that it brought.
+  gossip_view gossip{.may_bootstrap = extension(cluster_).may_found(),
+                     .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
+                     .own_address = own_address()};
   const lifering::member self = cluster_.self();
   const bool running = monitor(cluster_).running();
   phase_ = self.phase;
-  told.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
-  told.claims = {self.claims_on(settings().name)};
-  told.claims.segment_bits = 0;  // It is not sent, because all nodes have the same `shard_bits`.
-  if (!told.claims.segments.empty() && told.claims.segments.back() >> settings().shard_bits != 0)
-    told.claims.segments.clear();  // As the service ring does.
-  if (told.own_address != gossip_.own_address) publish_address(told.own_address);
+  gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
+  gossip.claims = {self.claims_on(settings().name)};
+  // This field is not sent, because all nodes have the same `shard_bits`.
+  gossip.claims.segment_bits = 0;
+  // The service ring also ignores claims beyond its segments.
+  if (!gossip.claims.segments.empty() &&
+      gossip.claims.segments.back() >> settings().shard_bits != 0)
+    gossip.claims.segments.clear();
+  if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
 
   for (const lifering::member& each : cluster_.members()) {
     if (each.name == self.name) continue;
     const auto service = each.services.find(settings().name);
     if (service == each.services.end()) {
-      told.all_advertise = false;
-    } else if (service->second != told.own_address) {
-      told.addresses.insert(service->second);
+      gossip.all_have_address = false;
+    } else if (service->second != gossip.own_address) {
+      gossip.addresses.insert(service->second);
     }
   }
-  gossip_ = std::move(told);
+  gossip_ = std::move(gossip);
   next_maintenance_ = {};
 
   const base::unique_lock lock(mutex_);
@@ -555,32 +569,32 @@ void node_shell::observe_cluster() {
 }
 
 void node_shell::report_to_cluster() {
-  std::optional<condition> now = machine_->report_condition();
-  if (!now) return;
-  if (!now->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
-    next_unresponsive_log_ = clock_now() + fault_log_interval;
-    const std::string names = base::name_list(now->unresponsive);
+  std::optional<node_condition> condition = machine_->report_condition();
+  if (!condition) return;
+  if (!condition->unresponsive.empty() && clock_now() >= next_unresponsive_log_) {
+    next_unresponsive_log_ = clock_now() + error_log_interval;
+    const std::string names = base::name_list(condition->unresponsive);
     warn("our requests get no answer from " + names + ", so we load those keys ourselves");
   }
-  if (clock_now() < turned_away_until_) now->summary += ", " + turned_away_;
+  if (clock_now() < turned_away_until_) condition->summary += ", " + turned_away_;
   extension(cluster_).report(
-      *this, service_report{.available = now->available,
-                            .settled_in = now->settled ? std::optional(phase_) : std::nullopt,
-                            .waiting_for = std::move(now->waiting_for),
-                            .summary = std::move(now->summary),
-                            .degraded = now->degraded});
+      *this, service_report{.available = condition->available,
+                            .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
+                            .waiting_for = std::move(condition->waiting_for),
+                            .summary = std::move(condition->summary),
+                            .degraded = condition->degraded});
 }
 
 void node_shell::rejoin() {
   warn("other nodes have served without us, so we dropped our entries and join anew");
   network_.close_connections();
-  start_session(machine_->end());
+  start_machine(machine_->end());
   if (forwarder_) forwarder_->abort();
   forwarder_.reset();
 }
 
 void node_shell::advance_machine(instant now) {
-  if (machine_->members().must_rejoin()) rejoin();
+  if (machine_->group().must_rejoin()) rejoin();
   machine_->set_time(now);
   if (used_) machine_->note_use();
   if (asked_to_leave_) machine_->leave();
@@ -591,11 +605,11 @@ void node_shell::advance_machine(instant now) {
   }
   multi_inbox_.clear();
   machine_->advance();
-  const std::uint32_t round = machine_->members().current().round;
+  const std::uint32_t round = machine_->group().current().round;
   if (std::exchange(maintained_round_, round) != round) next_maintenance_ = {};
   stopping_ = stopping_ || machine_->has_left();
   check_waiters(now);
-  // The process also finishes its requests after a leave that has run out of time.
+  // The process still finishes its requests after a leave that has timed out.
   if (machine_->is_closed() || (stopping_ && asked_to_leave_)) start_forwarder();
   if (stopping_) end_machine();
   limit_readers();
@@ -603,22 +617,22 @@ void node_shell::advance_machine(instant now) {
 
 void node_shell::start_forwarder() {
   if (forwarder_ || source_ != entry_source::loader) return;
-  const group& known = machine_->members();
-  session_list members;
-  for (const participant& each : known.current().members) {
+  const cache_group& known = machine_->group();
+  node_list members;
+  for (const node_record& each : known.current().members) {
     if (!network_.has_dialed(each.id)) continue;
     members.insert(known.unresponsive(each.id) ? members.end() : members.begin(), each.id);
   }
   forwarder_.emplace(settings(), static_cast<effects&>(*this), std::move(members));
 }
 
-// Once there is a forwarder, the inbox has only requests for that.
+// Submits the inbox's requests. Once there is a forwarder, they all go to the forwarder.
 void node_shell::advance_requests(instant now) {
   if (forwarder_) forwarder_->set_time(now);
-  for (auto& [asked, done] : inbox_) {
-    asked.id = ++last_call_;
-    replies_.emplace(asked.id, std::move(done));
-    forwarder_ ? forwarder_->submit(std::move(asked)) : machine_->submit(std::move(asked));
+  for (auto& [request, done] : inbox_) {
+    request.id = ++last_call_;
+    replies_.emplace(request.id, std::move(done));
+    forwarder_ ? forwarder_->submit(std::move(request)) : machine_->submit(std::move(request));
   }
   inbox_.clear();
   if (forwarder_) forwarder_->advance();
@@ -635,10 +649,10 @@ void node_shell::check_waiters(instant now) {
     if (reached && each.wanted == goal::left && counters_.resets != each.resets) {
       ended = {errc::unreachable, "the node was removed before it could hand its entries over"};
     } else if (!reached && stopping_) {
-      ended = has_stopped();
+      ended = stopped_error();
     } else if (!reached) {
-      ended = {errc::timed_out, "at the timeout the node was " + to_string(machine_->describe())};
-      const std::string_view difference = machine_->members().founder().incompatibility();
+      ended = {errc::timed_out, "at the timeout the node was " + to_string(machine_->stats())};
+      const std::string_view difference = machine_->group().bootstrap().incompatibility();
       if (!difference.empty()) ended.message = difference;
     }
     completions_.emplace_back(std::move(each.done), result<std::string>{std::move(ended), {}});
@@ -649,7 +663,7 @@ void node_shell::end_machine() {
   machine_->end();
   machine_.reset();
   next_maintenance_ = instant::max();
-  forwarder_ ? network_.retire() : network_.stop();
+  forwarder_ ? network_.keep_only_dialed() : network_.stop();
   extension(cluster_).report(*this, std::nullopt);
 }
 
@@ -664,9 +678,9 @@ void node_shell::add_metrics(std::vector<metric>& all) {
   add("shards_moving", false, state.shards_moving,
       "Shards that have yet to move from or to this node.");
   add("shards_moved_entries", true, state.entries_sent,
-      "Entries that this node has sent to new holders.");
+      "Entries that this node has sent to new replicas.");
   add("shards_lost", true, state.shards_lost,
-      "Shards started empty since their holders were gone.");
+      "Shards started empty since their replicas were gone.");
   add("shards_forwarded", true, state.forwarded, "Requests sent to another node.");
   add("shards_failed", true, state.failed, "Requests that ended with an error.");
   add("shards_entries", false, state.entries, "Entries that this node holds as owner or backup.");
@@ -683,7 +697,7 @@ void node_shell::set_timer(instant at) {
     if (error) return;
     timer_at_ = instant::max();
     const base::unique_lock lock(mutex_);
-    schedule_turn();
+    schedule_iteration();
   });
 }
 

@@ -14,10 +14,10 @@ key_hash::key_hash() {
 }
 
 std::size_t key_hash::operator()(std::string_view key) const noexcept {
-  std::array<std::uint8_t, crypto_shorthash_BYTES> hash{};
-  crypto_shorthash(hash.data(), reinterpret_cast<const std::uint8_t*>(key.data()), key.size(),
+  std::array<std::uint8_t, crypto_shorthash_BYTES> digest{};
+  crypto_shorthash(digest.data(), reinterpret_cast<const std::uint8_t*>(key.data()), key.size(),
                    secret_.data());
-  return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(hash));
+  return static_cast<std::size_t>(std::bit_cast<std::uint64_t>(digest));
 }
 
 }  // namespace lifering::cache_detail

@@ -1,4 +1,4 @@
-// The hash functions for keys: a fast one that everybody knows, and one that is secret.
+// The two hash functions for keys: the ring's, which is fast and public, and a secret one.
 #pragma once
 
 #include <algorithm>
@@ -12,15 +12,15 @@
 
 namespace lifering::cache_detail {
 
-/// A key with its token in a ring with the placement `slots`. The key may be given in two parts, so
-/// that a cache need not copy each key behind its name.
+/// A key with its hash, as a ring with the placement `slots` computes it. The key may be given in
+/// two parts, so that a cache need not copy each key behind the cache's name.
 struct hashed_key {
-  explicit hashed_key(std::string_view key) noexcept : rest(key), token(mix32(crc32(key))) {}
+  explicit hashed_key(std::string_view key) noexcept : rest(key), hash(mix32(crc32(key))) {}
   hashed_key(std::string_view first, std::uint32_t crc_of_first, std::string_view second) noexcept
-      : prefix(first), rest(second), token(mix32(crc32_append(crc_of_first, second))) {}
+      : prefix(first), rest(second), hash(mix32(crc32_append(crc_of_first, second))) {}
 
-  /// The leading bits of the token.
-  std::uint32_t shard(unsigned shard_bits) const noexcept { return token >> (32 - shard_bits); }
+  /// The key's shard, which is given by the leading bits of its hash.
+  std::uint32_t shard(unsigned shard_bits) const noexcept { return hash >> (32 - shard_bits); }
   bool operator==(std::string_view key) const noexcept {
     return key.size() == prefix.size() + rest.size() &&
            std::ranges::equal(prefix, key.substr(0, prefix.size())) &&
@@ -29,16 +29,16 @@ struct hashed_key {
 
   std::string_view prefix{};
   std::string_view rest;
-  std::uint32_t token;
+  std::uint32_t hash;
 };
 
 inline shard_id shard_of(std::string_view key, const cache_node_options& settings) noexcept {
   return hashed_key(key).shard(settings.shard_bits);
 }
 
-/// SipHash with a random secret of this object's own. With std::hash, anybody can compute keys that
-/// all fall into one bucket, which makes each lookup linear. The order of a table differs from run
-/// to run, so nothing may depend on it.
+/// SipHash with a random secret that each object chooses for itself. With std::hash, an attacker
+/// could compute keys that all fall into one bucket, which makes each lookup linear. The order of a
+/// hash table thus differs from run to run, so nothing may depend on that order.
 class key_hash {
  public:
   key_hash();

@@ -1,7 +1,5 @@
 #include <algorithm>
 #include <atomic>
-#include <functional>
-#include <utility>
 #include "cache/store/store.hpp"
 
 #include "base/system/clock_and_seed.hpp"
@@ -17,8 +15,8 @@ instant clock_now() noexcept {
 instant clock_bound() noexcept {
   thread_local timespec last_tick{};
   thread_local instant bound{};
-  // This is the only coarse clock that also shows a suspend of the host. That it can be set does no
-  // harm, since we only ask whether it has changed.
+  // CLOCK_REALTIME_COARSE is the only coarse clock that also advances over a suspend of the host.
+  // It can be set, but that does no harm, since we only ask whether it has changed.
   timespec this_tick{};
   ::clock_gettime(CLOCK_REALTIME_COARSE, &this_tick);
   if (this_tick.tv_nsec != last_tick.tv_nsec || this_tick.tv_sec != last_tick.tv_sec) {
@@ -31,58 +29,63 @@ instant clock_bound() noexcept {
 struct memory_store::table {
   using item = lru_table::item;
 
-  /// An item's header, its bucket and heap slot, and the allocator's share.
+  /// The bytes that an entry costs beside its key and value: its header, its bucket, its heap slot
+  /// and the allocator's overhead.
   static constexpr std::size_t overhead = 80;
-  /// What save() puts in front of the value.
+  /// The size of the header that save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
   static constexpr std::size_t refreshes_max = 16384;
-  /// Bounds the time of one eviction after nearly all items have been read through the gate.
+  /// An entry that was read without the lock gets a second chance before eviction. This limits how
+  /// many get one in a row, and so the duration of one eviction.
   static constexpr int second_chances_max = 1024;
 
   /// The key's item, or null. Drops the item if it has expired.
   item* find(shard_id shard, std::string_view key) {
-    item* at = items.find(shard, key);
-    if (at == nullptr || !has_expired(*at)) return at;
-    erase(*at);
+    item* stored = items.find(shard, key);
+    if (stored == nullptr || !has_expired(*stored)) return stored;
+    erase(*stored);
     return nullptr;
   }
 
   clock::time_point now() const { return read_clock ? read_clock() : clock::now(); }
 
-  entry describe(const item& at) const {
-    return {at.value(), at.expires, items.last_use(at), at.was_found};
+  entry to_entry(const item& stored) const {
+    return {stored.value(), stored.expires, items.last_use(stored), stored.was_found};
   }
 
-  bool has_expired(const item& at) const { return at.expires != never && now() >= at.expires; }
+  bool has_expired(const item& stored) const {
+    return stored.expires != never && now() >= stored.expires;
+  }
 
-  /// Readers at the gate must not touch the heap of uses. They only note the second of their read
-  /// in the item, rounded up. This moves the item to its place, and returns whether it was read.
-  bool apply_read(item& at) {
-    if (at.read_in_second == 0) return false;
-    const clock::time_point noted(std::chrono::seconds{at.read_in_second.exchange(0)});
-    items.set_last_use(at, std::max(items.last_use(at), std::min(noted, next_use())));
+  /// Lock-free readers must not touch the LRU heap, so they only note the second of their read in
+  /// the item, rounded up. This function applies that note to the heap, and returns whether there
+  /// was one.
+  bool apply_noted_read(item& stored) {
+    if (stored.read_in_second == 0) return false;
+    const clock::time_point noted(std::chrono::seconds{stored.read_in_second.exchange(0)});
+    items.set_last_use(stored, std::max(items.last_use(stored), std::min(noted, next_use_time())));
     return true;
   }
 
   item* least_recently_used() {
     for (int i = 0; i < second_chances_max; ++i) {
-      if (!apply_read(*items.least_recently_used())) break;
+      if (!apply_noted_read(*items.least_recently_used())) break;
     }
     return items.least_recently_used();
   }
 
-  bool needs_refresh(const item& at) const {
-    return has_backups && static_cast<std::uint16_t>(current_generation - at.generation) >= 2;
+  bool needs_refresh(const item& stored) const {
+    return has_backups && static_cast<std::uint16_t>(current_generation - stored.generation) >= 2;
   }
 
-  /// The time, but never the same twice, so that the order of uses is exact.
-  clock::time_point next_use() {
+  /// Returns the current time, but never the same value twice, so that the LRU order is exact.
+  clock::time_point next_use_time() {
     return latest_use = std::max(now(), latest_use + clock::duration{1});
   }
 
-  /// The generation advances each time that an eighth of the memory has been written. An item holds
-  /// the generation in which its backups last saw it. They fill at about our rate, so after two
-  /// generations it has gone up to a quarter of its way to eviction there.
+  /// Advances the generation each time that an eighth of the memory has been written. Each item has
+  /// the generation in which it was last sent to the backups. Their stores fill at about our rate,
+  /// so after two generations the item has moved up to a quarter of the way to its eviction there.
   void count_written(std::size_t size) {
     const std::size_t generation_size = bytes_max / 8 + 1;
     written_in_generation += size;
@@ -98,9 +101,10 @@ struct memory_store::table {
     const std::size_t size = key.size() + value.size() + overhead;
     const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
     if (fits) {
-      // A write that has looked at the entry first needs no refresh: it goes to the backups anyway.
+      // A write that has just read the entry has queued a refresh. Drop that refresh, since the
+      // write goes to the backups anyway.
       if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
-      // Inserted first, since `key` and `value` may point into the entries that make room.
+      // Insert before evicting, since `key` and `value` may point into the evicted entries.
       items.insert(shard, key, value, used, expires).generation = current_generation.load();
       count_written(size);
       bytes += size;
@@ -138,7 +142,7 @@ struct memory_store::table {
   read_gate* gate = nullptr;
   std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
   std::atomic<std::uint16_t> current_generation = 0;
-  std::atomic<bool> has_backups = false;  ///< Somebody calls keys_to_refresh().
+  std::atomic<bool> has_backups = false;  ///< Set by the first call of keys_to_refresh().
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;
@@ -161,30 +165,30 @@ void memory_store::set_limit(std::size_t bytes_max) {
 }
 
 std::optional<memory_store::entry> memory_store::find(shard_id shard, std::string_view key) {
-  table::item* at = table_->find(shard, key);
-  if (at == nullptr) return std::nullopt;
-  const entry found = table_->describe(*at);
-  at->was_found = true;
-  table_->items.set_last_use(*at, table_->next_use());
-  if (table_->needs_refresh(*at) && table_->refreshes.size() < table::refreshes_max) {
-    at->generation = table_->current_generation.load();
+  table::item* stored = table_->find(shard, key);
+  if (stored == nullptr) return std::nullopt;
+  const entry found = table_->to_entry(*stored);
+  stored->was_found = true;
+  table_->items.set_last_use(*stored, table_->next_use_time());
+  if (table_->needs_refresh(*stored) && table_->refreshes.size() < table::refreshes_max) {
+    stored->generation = table_->current_generation.load();
     table_->refreshes.emplace_back(shard, key);
   }
   return found;
 }
 
 std::optional<memory_store::entry> memory_store::peek(shard_id shard, std::string_view key) {
-  const table::item* at = table_->find(shard, key);
-  return at != nullptr ? std::optional(table_->describe(*at)) : std::nullopt;
+  const table::item* stored = table_->find(shard, key);
+  return stored != nullptr ? std::optional(table_->to_entry(*stored)) : std::nullopt;
 }
 
 bool memory_store::put(shard_id shard, std::string_view key, std::string_view value,
                        clock::time_point expires) {
-  return table_->put(shard, key, value, table_->next_use(), expires);
+  return table_->put(shard, key, value, table_->next_use_time(), expires);
 }
 
 void memory_store::erase(shard_id shard, std::string_view key) {
-  if (table::item* at = table_->items.find(shard, key)) table_->erase(*at);
+  if (table::item* stored = table_->items.find(shard, key)) table_->erase(*stored);
 }
 
 memory_store::usage memory_store::used() const noexcept {
@@ -194,21 +198,21 @@ memory_store::usage memory_store::used() const noexcept {
 // The format is two numbers of microseconds, and then the value. The first is the remaining
 // lifetime, or 0 if the entry doesn't expire. The second is the time since its last use.
 std::optional<std::string> memory_store::save(shard_id shard, std::string_view key) {
-  table::item* at = table_->find(shard, key);
-  if (at == nullptr) return std::nullopt;
-  table_->apply_read(*at);
-  const auto now = table_->next_use();
+  table::item* stored = table_->find(shard, key);
+  if (stored == nullptr) return std::nullopt;
+  table_->apply_noted_read(*stored);
+  const auto now = table_->next_use_time();
   duration left{};
-  if (at->expires != never) {
-    left = std::chrono::floor<duration>(at->expires - now);
+  if (stored->expires != never) {
+    left = std::chrono::floor<duration>(stored->expires - now);
     if (left.count() <= 0) return std::nullopt;
   }
-  const auto age = std::chrono::floor<duration>(now - table_->items.last_use(*at));
+  const auto age = std::chrono::floor<duration>(now - table_->items.last_use(*stored));
   std::string saved;
-  saved.reserve(table::saved_header_size + at->value().size());
+  saved.reserve(table::saved_header_size + stored->value().size());
   append_number(saved, static_cast<std::uint64_t>(left.count()));
   append_number(saved, static_cast<std::uint64_t>(age.count()));
-  saved += at->value();
+  saved += stored->value();
   return saved;
 }
 
@@ -221,7 +225,7 @@ void memory_store::restore(shard_id shard, std::string_view key,
   };
   const duration left = take_time();
   const duration age = take_time();
-  const auto now = table_->next_use();
+  const auto now = table_->next_use_time();
   table_->put(shard, key, *saved, now - age, left.count() == 0 ? never : now + left);
 }
 
@@ -247,13 +251,15 @@ void memory_store::clear(shard_id shard, std::string_view prefix) {
 
 memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_key& key,
                                                  clock::time_point now) {
-  table::item* at = table_->items.find(shard, key);
-  if (at == nullptr || now >= at->expires || table_->needs_refresh(*at)) return {};
-  // Written once a second at most, so that the item stays in the caches of all processors.
+  table::item* stored = table_->items.find(shard, key);
+  if (stored == nullptr || now >= stored->expires || table_->needs_refresh(*stored)) return {};
+  // The note is written at most once a second, so that the item stays in the caches of all
+  // processors.
   const auto second =
       static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
-  if (at->read_in_second != second) at->read_in_second.store(second, std::memory_order_relaxed);
-  return {at->value(), at->expires};
+  if (stored->read_in_second != second)
+    stored->read_in_second.store(second, std::memory_order_relaxed);
+  return {stored->value(), stored->expires};
 }
 
 memory_store::clock::time_point memory_store::now() const {

@@ -1,11 +1,11 @@
 // Lets any number of threads read the entries of a shard without taking the node's lock.
 //
-// A shard is either open or closed. The holder of the lock closes it before it changes the shard's
-// entries or gives the shard away, and thereby waits for the readers that are inside. A reader that
-// finds the shard closed takes the lock instead, and opens the shard again if that is safe.
+// A shard is either open or closed. The thread that holds the lock closes a shard before it changes
+// the shard's entries or hands the shard over, and closing waits for the current readers. A reader
+// that finds its shard closed takes the lock instead, and reopens the shard if that is safe.
 //
-// A reader announces its shard in a slot of its own processor, as with a hazard pointer. So readers
-// write to no common cache line, and a write keeps only the readers of one shard out.
+// A reader announces its shard in a slot that belongs to its processor, as with a hazard pointer.
+// So readers share no cache line, and a write blocks only the readers of one shard.
 #pragma once
 
 #include <sched.h>
@@ -22,51 +22,54 @@
 
 namespace lifering::cache_detail {
 
-/// The kernel's timer ticks at least 100 times a second. This allows for a tick that comes late.
+/// How far clock_bound() may be ahead. The kernel's timer ticks at least every 10 ms, and this
+/// allows for one late tick.
 inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
-/// A time that is at most `clock_bound_excess` after clock_now(), and not before it unless the
-/// kernel's tick is more than 10 ms late. It costs a quarter as much, because each thread reads the
-/// precise clock only once in each tick.
+/// An upper bound of clock_now(), which is at most `clock_bound_excess` ahead of it. The bound
+/// fails only if the kernel's tick is more than 10 ms late. It costs a quarter as much as
+/// clock_now(), because each thread reads the precise clock only once in each tick.
 instant clock_bound() noexcept;
 
 /// One value for each processor, each in a cache line of its own.
 template <class Value>
 class per_processor {
  public:
-  struct alignas(64) line {
+  struct alignas(64) cache_line {
     Value value{};
   };
 
-  /// Another thread may get the same value, since threads move and share processors.
-  Value& here() { return lines_[static_cast<unsigned>(::sched_getcpu()) & mask_].value; }
-  const std::vector<line>& lines() const { return lines_; }
+  /// The value of the calling thread's processor. Another thread may get the same value, since
+  /// threads migrate and share processors.
+  Value& local() { return lines_[static_cast<unsigned>(::sched_getcpu()) & mask_].value; }
+  const std::vector<cache_line>& lines() const { return lines_; }
 
  private:
   const std::size_t mask_ = std::bit_ceil(std::thread::hardware_concurrency()) - 1;
-  std::vector<line> lines_ = std::vector<line>(mask_ + 1);
+  std::vector<cache_line> lines_ = std::vector<cache_line>(mask_ + 1);
 };
 
 class read_gate {
  public:
-  using slot = std::atomic<shard_id>;  ///< 0, or the reader's shard plus 1.
-  struct leave {
+  /// 0 if the slot is free, and otherwise the reader's shard plus 1.
+  using slot = std::atomic<shard_id>;
+  struct slot_releaser {
     void operator()(slot* taken) const { taken->store(0, std::memory_order_release); }
   };
-  /// While a pass exists, its shard is neither changed nor given away.
-  using pass = std::unique_ptr<slot, leave>;
+  /// A reader's permission. While it exists, its shard is neither changed nor handed over.
+  using pass = std::unique_ptr<slot, slot_releaser>;
 
   explicit read_gate(std::size_t shards) : open_(shards) {}
-  bool has(shard_id shard) const { return shard < open_.size(); }
+  bool covers(shard_id shard) const { return shard < open_.size(); }
 
   // For readers, on any thread. These functions never wait.
 
   /// Returns null if the shard is closed.
   pass enter(shard_id shard) {
     if (!open_[shard].load(std::memory_order_relaxed)) return nullptr;
-    for (slot& each : slots_.here()) {
-      // We announce and then check, while close() does the opposite. All four steps are
-      // sequentially consistent, so at least one side sees the other.
-      if (shard_id none = 0; each.compare_exchange_strong(none, shard + 1)) {
+    for (slot& each : slots_.local()) {
+      // A reader announces itself and then checks that the shard is open, while close() does the
+      // opposite. All four steps are sequentially consistent, so at least one side sees the other.
+      if (shard_id free_slot = 0; each.compare_exchange_strong(free_slot, shard + 1)) {
         pass taken(&each);
         if (!open_[shard]) taken.reset();
         return taken;
@@ -76,22 +79,23 @@ class read_gate {
   }
   bool is_valid_at(instant now) const { return now < until_.load(); }
 
-  // For the holder of the lock.
+  // For the thread that holds the node's lock.
 
   /// Opens one shard, and makes all open shards readable up to `until`.
   void open(shard_id shard, instant until) {
     until_ = until;
     open_[shard] = true;
   }
+  /// Ends all lock-free reading at `until`, unless it ends earlier already.
   void limit(instant until) {
     if (until < until_.load()) until_ = until;
   }
   void close(shard_id shard) {
-    if (!has(shard) || !open_[shard]) return;
+    if (!covers(shard) || !open_[shard]) return;
     open_[shard] = false;
     for (const auto& line : slots_.lines()) {
       for (const slot& each : line.value) {
-        // A reader stays for one look-up and one copy, unless it has lost its processor.
+        // A reader stays only for one lookup and one copy, unless it has been preempted.
         for (unsigned spins = 0; each == shard + 1; ++spins) {
           if (spins > 1000) std::this_thread::sleep_for(std::chrono::microseconds{20});
         }

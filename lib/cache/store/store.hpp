@@ -1,4 +1,5 @@
-// What a node keeps its entries in. The embedded cache and lifering-cache each have such a store.
+// The in-memory store of a cache node's entries, and the basic types of lib/cache. The embedded
+// cache and lifering-cache each derive a store from it.
 #pragma once
 
 #include <chrono>
@@ -20,7 +21,7 @@ namespace lifering::cache_detail {
 using duration = std::chrono::microseconds;
 using instant = duration;  ///< Since an arbitrary origin, on this host's monotonic clock.
 
-/// The one clock of leases and of expiry. It also counts the time in which the host was suspended.
+/// The clock for leases and for expiry. It also counts the time in which the host was suspended.
 instant clock_now() noexcept;
 
 /// The number of a shard. Keys are hashed into 2^`cache_node_options::shard_bits` shards, and all
@@ -35,11 +36,12 @@ inline constexpr std::size_t value_size_max = std::size_t{16} << 20;
 /// the store's own data.
 inline constexpr std::size_t saved_size_max = value_size_max + 4096;
 
-/// Fixed-width numbers, little-endian. take_number() reads missing bytes as 0.
+/// Appends a number as 8 bytes, little-endian.
 inline void append_number(std::string& out, std::uint64_t value) {
   base::append_little_endian(out, value, sizeof value);
 }
 
+/// Removes such a number from the front of `bytes`, and returns it. Missing bytes are read as 0.
 inline std::uint64_t take_number(std::string_view& bytes) {
   const std::string_view taken = bytes.substr(0, sizeof(std::uint64_t));
   bytes.remove_prefix(taken.size());
@@ -141,10 +143,10 @@ class memory_store {
   /// backups, this is called at least four times in each `cache_node_options::lease`.
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
 
-  /// Each change closes its shard at the gate first.
+  /// The gate for lock-free readers. Each change of an entry first closes the entry's shard there.
   read_gate& gate() { return *gate_; }
-  /// Like find(), for a thread that has passed the gate. The value is empty if find() has to be
-  /// asked.
+  /// Like find(), for a thread that holds a pass of the gate instead of the lock. An empty value
+  /// means that the caller must take the lock and call find().
   entry find_as_reader(shard_id shard, const hashed_key& key, clock::time_point now);
 
   /// The time by which entries expire. A simulation replaces the clock.

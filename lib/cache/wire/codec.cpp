@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <array>
-#include <concepts>
 #include <lifering/ring.hpp>
 #include <lifering/ring/weight.hpp>
 #include <limits>
@@ -16,7 +15,8 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t list_size_max = 1 << 16;
-constexpr std::uint64_t age_max = std::uint64_t{1} << 60;  ///< Far from an overflow.
+/// Keeps sums of ages from overflowing.
+constexpr std::uint64_t group_age_max = std::uint64_t{1} << 60;
 constexpr std::size_t room_after_value = 1024;
 
 struct writer {
@@ -29,8 +29,8 @@ struct writer {
   }
   void put(std::string_view text) {
     put_varint(text.size());
-    // Otherwise the few bytes after a large value would double the buffer. Once glibc has freed
-    // such a block, each thread's arena keeps up to twice its size.
+    // Reserve room for what follows a large value, or those few bytes would double the buffer. Once
+    // glibc has freed such a block, each thread's arena keeps up to twice its size.
     if (text.size() > out.capacity()) out.reserve(out.size() + text.size() + room_after_value);
     out += text;
   }
@@ -66,7 +66,7 @@ struct writer {
 struct reader {
   std::string_view& in;
   unsigned shard_bits = 0;
-  bool good = true;
+  bool is_valid = true;
 
   std::uint64_t get_varint(std::uint64_t max) {
     std::uint64_t value = 0;
@@ -77,14 +77,14 @@ struct reader {
       if (value > max) break;
       if (byte < 0x80) return value;
     }
-    good = false;
+    is_valid = false;
     return 0;
   }
   std::string_view get_bytes(std::size_t size_max) {
     const auto size = static_cast<std::size_t>(get_varint(size_max));
     const std::string_view text = in.substr(0, size);
     in.remove_prefix(text.size());
-    good = good && text.size() == size;
+    is_valid = is_valid && text.size() == size;
     return text;
   }
   void get(std::string& text) { text = get_bytes(in.size()); }
@@ -97,9 +97,9 @@ struct reader {
     std::string_view rest = get_bytes(in.size());
     batch.bytes = rest;
     reader entries{rest};
-    for (std::size_t left = list_size_max; left > 0 && entries.good && !rest.empty(); --left)
+    for (std::size_t left = list_size_max; left > 0 && entries.is_valid && !rest.empty(); --left)
       entries.get_entry();
-    good = good && entries.good && rest.empty();
+    is_valid = is_valid && entries.is_valid && rest.empty();
   }
   template <class... Types>
   void get(std::variant<Types...>& body) {
@@ -107,12 +107,12 @@ struct reader {
     ((index-- == 0 ? get(body.template emplace<Types>()) : void()), ...);
   }
   void get(decltype(ring_claims::pins)& pins) {
-    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+    for (auto left = get_varint(list_size_max); left > 0 && is_valid; --left)
       get(pins[std::string(get_bytes(pinned_key_max))]);
   }
   template <class T>
   void get(std::vector<T>& list) {
-    for (auto left = get_varint(list_size_max); left > 0 && good; --left)
+    for (auto left = get_varint(list_size_max); left > 0 && is_valid; --left)
       get(list.emplace_back());
   }
   template <class T>
@@ -120,9 +120,9 @@ struct reader {
     if constexpr (std::is_class_v<T>) {
       std::apply([this](auto&... field) { (this->get(field), ...); }, T::fields(value));
       if constexpr (requires { value.shard; }) {
-        good = good && value.shard >> shard_bits == 0;
+        is_valid = is_valid && value.shard >> shard_bits == 0;
       }
-      good = good && valid(value);
+      is_valid = is_valid && valid(value);
     } else if constexpr (std::is_enum_v<T>) {
       value = static_cast<T>(get_varint(static_cast<std::uint64_t>(T::last)));
     } else {
@@ -131,41 +131,43 @@ struct reader {
   }
 
   static bool valid(const auto&) { return true; }
-  bool valid(const node_claims& m) const {
-    const ring_node node{.name = "peer", .claims = m};
+  bool valid(const node_claims& decoded) const {
+    const ring_node node{.name = "peer", .claims = decoded};
     return !placement_options::slots(shard_bits).validate({&node, 1});
   }
-  static bool valid(const participant& m) {
-    return m.id != 0 && !m.name.empty() && m.name.size() <= 255 && m.zone.size() <= 64 &&
-           m.address.size() <= 255 && m.replicas >= 1 && m.replicas <= 8 &&
-           m.later_fields.size() <= 1024 && weight::from_thousandths(m.weight);
+  static bool valid(const node_record& decoded) {
+    return decoded.id != 0 && !decoded.name.empty() && decoded.name.size() <= 255 &&
+           decoded.zone.size() <= 64 && decoded.address.size() <= 255 && decoded.replicas >= 1 &&
+           decoded.replicas <= 8 && decoded.later_fields.size() <= 1024 &&
+           weight::from_thousandths(decoded.weight);
   }
-  static bool valid(const view& m) {
+  static bool valid(const view& decoded) {
     const auto unordered = [](auto& left, auto& right) { return left.id >= right.id; };
-    return m.members.size() <= nodes_max && m.round < INT32_MAX &&
-           std::ranges::adjacent_find(m.members, unordered) == m.members.end();
+    return decoded.members.size() <= nodes_max && decoded.round < INT32_MAX &&
+           std::ranges::adjacent_find(decoded.members, unordered) == decoded.members.end();
   }
-  static bool valid(const report& m) {
-    return (m.is_partial() || !m.current.members.empty()) && m.tombstones.size() <= tombstones_max;
+  static bool valid(const report& decoded) {
+    return (decoded.is_partial() || !decoded.current.members.empty()) &&
+           decoded.tombstones.size() <= tombstones_max;
   }
-  static bool valid(const assignment& m) {
-    return m.holders.size() <= nodes_max && m.term < INT64_MAX;
+  static bool valid(const assignment& decoded) {
+    return decoded.replicas.size() <= nodes_max && decoded.term < INT64_MAX;
   }
-  static bool valid(const pong& m) { return m.sent_at < INT64_MAX; }
-  static bool valid(const request& m) {
-    return m.key.size() <= key_size_max && m.body.size() <= value_size_max &&
-           (!m.key.empty() || m.kind == operation::clear);
+  static bool valid(const pong& decoded) { return decoded.sent_at < INT64_MAX; }
+  static bool valid(const shard_request& decoded) {
+    return decoded.key.size() <= key_size_max && decoded.body.size() <= value_size_max &&
+           (!decoded.key.empty() || decoded.kind == operation::clear);
   }
-  static bool valid(const response& m) { return m.body.size() <= value_size_max; }
+  static bool valid(const response& decoded) { return decoded.body.size() <= value_size_max; }
 };
 
 }  // namespace
 
-void encode(const message& what, std::string& out) {
+void encode(const message& outgoing, std::string& out) {
   writer sink{out};
-  sink.put(what);
+  sink.put(outgoing);
   std::string later_fields;
-  if (const auto* sent = std::get_if<report>(&what.body); sent && sent->group_age != duration{})
+  if (const auto* sent = std::get_if<report>(&outgoing.body); sent && sent->group_age != duration{})
     append_number(later_fields, static_cast<std::uint64_t>(sent->group_age.count()));
   sink.put(later_fields);
 }
@@ -175,9 +177,9 @@ std::optional<message> decode(std::string_view& bytes, const cache_node_options&
   message result;
   source.get(result);
   std::string_view later_fields = source.get_bytes(bytes.size());
-  if (auto* theirs = std::get_if<report>(&result.body))
-    theirs->group_age = duration(take_number(later_fields) % age_max);
-  if (!source.good) return std::nullopt;
+  if (auto* received = std::get_if<report>(&result.body))
+    received->group_age = duration(take_number(later_fields) % group_age_max);
+  if (!source.is_valid) return std::nullopt;
   return result;
 }
 
@@ -190,9 +192,9 @@ std::uint64_t digest_of(std::string_view bytes) {
   return take_number(first);
 }
 
-std::uint64_t digest_of(const view& whole) {
+std::uint64_t digest_of(const view& complete) {
   std::string bytes;
-  writer{bytes}.put(whole);
+  writer{bytes}.put(complete);
   return digest_of(bytes) | 1;
 }
 
@@ -208,7 +210,7 @@ std::vector<entry_batch::entry> entry_batch::unpack() const {
   std::string_view rest = bytes;
   for (reader source{rest}; !rest.empty();) {
     const entry next = source.get_entry();
-    if (!source.good) break;
+    if (!source.is_valid) break;
     all.push_back(next);
   }
   return all;

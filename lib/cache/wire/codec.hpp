@@ -1,6 +1,6 @@
-// Messages as bytes. Integers are LEB128; strings and lists have their length in front, optional
-// values a flag, and a payload the index of its type. Each message ends with a string that holds
-// the fields of later versions, which a reader skips.
+// Encodes and decodes the messages between cache nodes. Integers are LEB128. Strings and lists are
+// preceded by their length, optional values by a flag, and a payload by the index of its type. Each
+// message ends with a string for the fields of later versions, which a reader skips.
 #pragma once
 
 #include <optional>
@@ -11,15 +11,16 @@
 
 namespace lifering::cache_detail {
 
-void encode(const message& what, std::string& out);
+void encode(const message& outgoing, std::string& out);
 
-/// Takes one message off the front. Nothing if it is malformed or has a value out of range.
+/// Removes one message from the front of `bytes`. Returns nothing if the message is malformed or
+/// has a value out of range.
 std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings);
 
 /// The first 8 bytes of BLAKE2b-128.
 std::uint64_t digest_of(std::string_view bytes);
-/// That of the view's encoding, with the lowest bit set so that it is never 0. Nodes whose views
-/// have equal digests take them for equal.
-std::uint64_t digest_of(const view& whole);
+/// The digest of the view's encoding, with the lowest bit set so that it is never 0. Nodes treat
+/// views with equal digests as equal.
+std::uint64_t digest_of(const view& complete);
 
 }  // namespace lifering::cache_detail

@@ -30,7 +30,7 @@ std::uint64_t random_number() {
   return value;
 }
 
-std::uint64_t fingerprint_of(std::uint64_t secret) {
+std::uint64_t commitment_to(std::uint64_t secret) {
   std::string bytes;
   append_number(bytes, secret);
   return digest_of(bytes);
@@ -44,9 +44,9 @@ std::array<std::uint8_t, 12> framing::direction::next_nonce() {
   return nonce;
 }
 
-framing::framing(const credentials& ours, bool dials) : ours_(ours), dials_(dials) {
+framing::framing(const credentials& identity, bool dials) : identity_(identity), dials_(dials) {
   if (!dials) return;
-  key_id_ = primary_key();
+  encryption_key_id_ = primary_key_id();
   send_greeting();
 }
 
@@ -55,17 +55,17 @@ framing::~framing() {
     sodium_memzero(each->key.data(), each->key.size());
 }
 
-std::string framing::primary_key() const {
-  if (!ours_.keys || ours_.keys->mode() == encryption_mode::off) return {};
-  const auto ids = ours_.keys->ids();
+std::string framing::primary_key_id() const {
+  if (!identity_.keys || identity_.keys->mode() == encryption_mode::off) return {};
+  const auto ids = identity_.keys->ids();
   return ids.empty() ? std::string() : ids.front();
 }
 
-bool framing::key_is_current() const {
-  if (dials_) return key_id_ == primary_key();
-  if (!ours_.keys || !greeted_) return key_id_.empty();
-  if (key_id_.empty()) return ours_.keys->mode() != encryption_mode::require;
-  return std::ranges::count(ours_.keys->ids(), key_id_) != 0;
+bool framing::encryption_is_current() const {
+  if (dials_) return encryption_key_id_ == primary_key_id();
+  if (!identity_.keys || !greeted_) return encryption_key_id_.empty();
+  if (encryption_key_id_.empty()) return identity_.keys->mode() != encryption_mode::require;
+  return std::ranges::count(identity_.keys->ids(), encryption_key_id_) != 0;
 }
 
 void framing::send_greeting() {
@@ -73,24 +73,25 @@ void framing::send_greeting() {
   greeting_ += {static_cast<char>(protocol_version), static_cast<char>(oldest_reader)};
   while (greeting_.size() < greeting_size)
     append_number(greeting_, random_number());
-  greeting_ += key_id_;
+  greeting_ += encryption_key_id_;
   send_frame(greeting_);
 }
 
-void framing::on_greeting(std::string_view theirs) {
-  if (!theirs.starts_with(protocol_name) || theirs.size() < greeting_size) {
-    fault_ = "it speaks another protocol";
+void framing::on_greeting(std::string_view peer_greeting) {
+  if (!peer_greeting.starts_with(protocol_name) || peer_greeting.size() < greeting_size) {
+    error_ = "it speaks another protocol";
     return;
   }
   greeted_ = true;
   if (!dials_) {
-    key_id_ = theirs.substr(greeting_size);
+    encryption_key_id_ = peer_greeting.substr(greeting_size);
     send_greeting();
   }
-  peer_version_ = static_cast<std::uint8_t>(theirs[protocol_name.size()]);
-  const auto needed = static_cast<std::uint8_t>(theirs[protocol_name.size() + 1]);
-  if (peer_version_ < oldest_version || needed > protocol_version) {
-    fault_ = "it speaks version " + std::to_string(peer_version_) +
+  peer_version_ = static_cast<std::uint8_t>(peer_greeting[protocol_name.size()]);
+  const auto peer_oldest_reader =
+      static_cast<std::uint8_t>(peer_greeting[protocol_name.size() + 1]);
+  if (peer_version_ < oldest_version || peer_oldest_reader > protocol_version) {
+    error_ = "it speaks version " + std::to_string(peer_version_) +
              " of the nodes' protocol, and we speak version " + std::to_string(protocol_version) +
              "; upgrade through each release in between";
     met_incompatible_group_ = true;
@@ -99,46 +100,47 @@ void framing::on_greeting(std::string_view theirs) {
   const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
                           direction& into) {
     const auto purpose = std::string(sender).append(receiver).append(from_dialer ? ">" : "<");
-    return static_cast<bool>(ours_.keys->derive(key_id_, purpose, into.key));
+    return static_cast<bool>(identity_.keys->derive(encryption_key_id_, purpose, into.key));
   };
-  encrypted_ = !key_id_.empty();
-  if (!key_is_current() || (encrypted_ && !(derive(greeting_, theirs, dials_, sending_) &&
-                                            derive(theirs, greeting_, !dials_, receiving_)))) {
-    fault_ = encrypted_ ? "it encrypts with a key that we don't hold"
+  encrypted_ = !encryption_key_id_.empty();
+  if (!encryption_is_current() ||
+      (encrypted_ && !(derive(greeting_, peer_greeting, dials_, sending_) &&
+                       derive(peer_greeting, greeting_, !dials_, receiving_)))) {
+    error_ = encrypted_ ? "it encrypts with a key that we don't hold"
                         : "it doesn't encrypt, as we require";
     return;
   }
   send_hello();
 }
 
-// A later version may append fields.
+// A later version may append fields to the hello.
 void framing::send_hello() {
   std::string hello;
-  append_number(hello, ours_.session);
-  append_number(hello, dials_ ? ours_.secret : fingerprint_of(ours_.secret));
-  append_number(hello, ours_.has_group ? 1 : 0);
-  append_number(hello, ours_.settings.shard_bits);
-  append_number(hello, service().size());
-  send_frame(hello + service());
+  append_number(hello, identity_.id);
+  append_number(hello, dials_ ? identity_.secret : commitment_to(identity_.secret));
+  append_number(hello, identity_.has_group ? 1 : 0);
+  append_number(hello, identity_.settings.shard_bits);
+  append_number(hello, service_name().size());
+  send_frame(hello + service_name());
 }
 
-void framing::on_hello(std::string_view theirs) {
-  const session_id id = take_number(theirs);
-  const std::uint64_t proof = take_number(theirs);
-  peer_has_group_ = take_number(theirs) != 0;
-  const std::uint64_t shard_bits = take_number(theirs);
-  const auto name_size = static_cast<std::size_t>(take_number(theirs));
-  if (const std::string_view name = theirs.substr(0, name_size); name != service()) {
-    fault_ = "it runs " + base::quoted(name) + ", but we run " + base::quoted(service());
-  } else if (shard_bits != ours_.settings.shard_bits) {
-    fault_ = "its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
-             std::to_string(ours_.settings.shard_bits) + "; give all nodes the same";
+void framing::on_hello(std::string_view hello) {
+  const node_id id = take_number(hello);
+  const std::uint64_t proof = take_number(hello);
+  peer_has_group_ = take_number(hello) != 0;
+  const std::uint64_t shard_bits = take_number(hello);
+  const auto name_size = static_cast<std::size_t>(take_number(hello));
+  if (const std::string_view name = hello.substr(0, name_size); name != service_name()) {
+    error_ = "it runs " + base::quoted(name) + ", but we run " + base::quoted(service_name());
+  } else if (shard_bits != identity_.settings.shard_bits) {
+    error_ = "its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
+             std::to_string(identity_.settings.shard_bits) + "; give all nodes the same";
     met_incompatible_group_ = peer_has_group_;
-  } else if (id == 0 || id == ours_.session) {
-    fault_ = "it is this very node";
+  } else if (id == 0 || id == identity_.id) {
+    error_ = "it is this node itself";
   } else {
     peer_ = id;
-    fingerprint_ = dials_ ? proof : fingerprint_of(proof);
+    commitment_ = dials_ ? proof : commitment_to(proof);
   }
 }
 
@@ -150,7 +152,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     if (crypto_aead_chacha20poly1305_ietf_decrypt(bytes, nullptr, nullptr, bytes, frame.size(),
                                                   nullptr, 0, receiving_.next_nonce().data(),
                                                   receiving_.key.data()) != 0) {
-      fault_ = "a frame failed authentication";
+      error_ = "a frame failed authentication";
       return;
     }
     body.remove_suffix(tag_size);
@@ -158,10 +160,11 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
   if (peer_ == 0) return on_hello(body);
   has_receipt_ = has_receipt_ || body.empty();
   for (const std::size_t size = body.size(); !body.empty();) {
-    const bool overlong = size - body.size() >= frame_target;  // Bounds the messages of a frame.
-    auto next = decode(body, ours_.settings);
+    // A sender ends a frame at `frame_target`. Enforcing that bounds the messages in one frame.
+    const bool overlong = size - body.size() >= frame_target;
+    auto next = decode(body, identity_.settings);
     if (!next || overlong) {
-      fault_ = "it sent a malformed frame";
+      error_ = "it sent a malformed frame";
       return;
     }
     messages.push_back(std::move(*next));
@@ -170,13 +173,14 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
 
 std::size_t framing::consume(std::span<char> input, std::vector<message>& messages) {
   std::size_t used = 0;
-  while (fault_.empty() && (peer_ == 0 || is_believed()) && input.size() - used >= length_size) {
+  while (error_.empty() && (peer_ == 0 || is_authenticated()) &&
+         input.size() - used >= length_size) {
     std::string_view rest(input.data() + used, input.size() - used);
     const std::uint64_t length = take_number(rest);
     if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) {
-      fault_ = "it speaks another protocol";
+      error_ = "it speaks another protocol";
     }
-    if (!fault_.empty() || length > rest.size()) break;
+    if (!error_.empty() || length > rest.size()) break;
     const auto frame = input.subspan(used + length_size, static_cast<std::size_t>(length));
     on_frame(frame, messages);
     used += length_size + frame.size();
@@ -196,9 +200,9 @@ void framing::send_frame(std::string_view body) {
                                             sending_.next_nonce().data(), sending_.key.data());
 }
 
-void framing::send(const message& what) {
+void framing::send(const message& outgoing) {
   LIFERING_CHECK(peer_ != 0);
-  encode(what, batch_);
+  encode(outgoing, batch_);
   if (batch_.size() >= frame_target) output();
 }
 

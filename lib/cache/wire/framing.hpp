@@ -1,15 +1,18 @@
-// The byte stream of one connection: handshake, frames and encryption. Knows no socket.
+// The byte stream of one connection between cache nodes: handshake, frames and encryption. It uses
+// no socket.
 //
 // A frame is a length of 8 bytes and a body. Each side first sends a greeting (protocol name,
-// versions, random nonce, id of a key or none), the dialer first; then a hello (session id, proof,
-// settings). With a key, all frames after the greetings are encrypted by ChaCha20-Poly1305, with
-// the frame's number as nonce and a key for each direction that is derived from the cluster's key
-// and both greetings. So no frame can be replayed, reordered or reflected.
+// versions, random nonce, optional id of an encryption key), the dialer first. Then each sends a
+// hello (node id, proof, settings). With an encryption key, all frames after the greetings are
+// encrypted by ChaCha20-Poly1305. The nonce is the frame's number, and each direction has a key
+// that is derived from the cluster's encryption key and both greetings. So no frame can be
+// replayed, reordered or reflected.
 //
-// Whoever answers at an address that gossip has announced is believed. But anybody can dial us and
-// claim any session id. So each session has a secret, which it tells only to those whom it dials,
-// while those who dial it get only the secret's fingerprint. An accepted connection carries no
-// message until its secret matches the fingerprint that we got by dialing, or from the view.
+// A node that answers at an address which gossip has announced is trusted. But anybody can dial us
+// and claim any node id. So each node has a secret, which it sends only on connections that it
+// dials. On connections that it accepts, it sends only a *commitment*, the hash of the secret. An
+// accepted connection is *authenticated*, and its messages are read, once its secret matches the
+// commitment that we got by dialing that node or from the view.
 #pragma once
 
 #include <array>
@@ -25,7 +28,7 @@
 
 namespace lifering::cache_detail {
 
-/// From the system's generator.
+/// Returns a random number from the operating system's secure generator.
 std::uint64_t random_number();
 
 /// The version that this build speaks, the oldest that it reads, and the oldest that can read it.
@@ -34,58 +37,63 @@ inline constexpr std::uint8_t protocol_version = 6;
 inline constexpr std::uint8_t oldest_version = 5;
 inline constexpr std::uint8_t oldest_reader = 5;
 
-std::uint64_t fingerprint_of(std::uint64_t secret);
+/// The hash by which others can recognize a node's secret without knowing it.
+std::uint64_t commitment_to(std::uint64_t secret);
 
+/// What this node presents in a handshake.
 struct credentials {
   std::string cluster;
   cache_node_options settings;
   std::shared_ptr<const keyring> keys;  ///< May be null.
-  session_id session = 0;
+  node_id id = 0;
   std::uint64_t secret = 0;
   bool has_group = false;
 };
 
 class framing {
  public:
-  framing(const credentials& ours, bool dials);
+  framing(const credentials& identity, bool dials);
   ~framing();
 
-  /// Consumes the whole frames at the front of `input`, which it overwrites, and returns their
-  /// size. It stops after the handshake until the peer is believed.
+  /// Consumes the complete frames at the front of `input`, which it overwrites, and returns their
+  /// size. After the handshake it consumes nothing until the peer is authenticated.
   std::size_t consume(std::span<char> input, std::vector<message>& messages);
-  void send(const message& what);
+  void send(const message& outgoing);
   /// A receipt is a frame without messages; see liveness.hpp.
   void send_receipt() { send_frame({}); }
   /// Whether a receipt has arrived since the last call.
   bool take_receipt() { return std::exchange(has_receipt_, false); }
-  /// Nodes of version 5 send none.
+  /// Peers of protocol version 5 send no receipts.
   bool peer_sends_receipts() const { return peer_version_ >= 6; }
   /// The bytes to write. The caller erases what it has written.
   std::string& output();
-  /// Frees the memory for output, if there is none to write.
+  /// Frees the output buffers if they are empty.
   void release_buffers();
 
-  /// 0 until the handshake is complete.
-  session_id peer() const { return peer_; }
-  /// That of the peer's secret, once the handshake is complete.
-  std::uint64_t fingerprint() const { return fingerprint_; }
-  /// Whether the peer's messages are read. That is so at once if we have dialed.
-  bool is_believed() const { return peer_ != 0 && (dials_ || confirmed_); }
-  /// Believes the peer from now on if this fingerprint, which is known to be its session's, fits.
-  void confirm(std::uint64_t known) {
-    confirmed_ = confirmed_ || (peer_ != 0 && known == fingerprint_);
+  /// The peer's node id, or 0 until the handshake is complete.
+  node_id peer() const { return peer_; }
+  /// The commitment to the peer's secret, once the handshake is complete.
+  std::uint64_t commitment() const { return commitment_; }
+  /// Whether the peer's messages are read. A peer that we have dialed is authenticated by the
+  /// handshake alone.
+  bool is_authenticated() const { return peer_ != 0 && (dials_ || is_verified_); }
+  /// Authenticates the peer if its secret matches `known`, a trusted commitment for its node id.
+  void authenticate(std::uint64_t known) {
+    is_verified_ = is_verified_ || (peer_ != 0 && known == commitment_);
   }
-  /// Whether the fault is a node of our service that differs in its version or in a setting, and
-  /// that may have a group.
+  /// Whether the error is that the peer has another version or setting, and may belong to a running
+  /// cache group.
   bool met_incompatible_group() const { return met_incompatible_group_; }
-  /// Whether it has said that it has one. A node of another version can't.
+  /// Whether the peer's hello says that it belongs to a cache group. It is false if the peer's
+  /// version is incompatible, since no hello is read then.
   bool peer_has_group() const { return peer_has_group_; }
-  /// Unless empty, the reason why the connection must be closed.
-  const std::string& fault() const { return fault_; }
-  /// Whether the keyring still allows this connection's key, or its lack of one.
-  bool key_is_current() const;
+  /// The reason why the connection must be closed, or an empty string.
+  const std::string& error() const { return error_; }
+  /// Whether the keyring still allows this connection's encryption key, or its lack of one.
+  bool encryption_is_current() const;
 
  private:
+  /// The encryption state of one direction of the connection.
   struct direction {
     std::array<std::uint8_t, 32> key{};
     std::uint64_t frames = 0;
@@ -93,32 +101,32 @@ class framing {
   };
 
   void send_greeting();
-  void on_greeting(std::string_view theirs);
+  void on_greeting(std::string_view peer_greeting);
   void send_hello();
-  void on_hello(std::string_view theirs);
+  void on_hello(std::string_view hello);
   void on_frame(std::span<char> frame, std::vector<message>& messages);
   void send_frame(std::string_view body);
-  std::string primary_key() const;
-  std::string service() const { return ours_.cluster + "/" + ours_.settings.name; }
+  std::string primary_key_id() const;
+  std::string service_name() const { return identity_.cluster + "/" + identity_.settings.name; }
 
-  const credentials& ours_;
+  const credentials& identity_;
   const bool dials_;
-  std::string key_id_;
+  std::string encryption_key_id_;
   std::string greeting_;
   bool greeted_ = false;
   std::uint8_t peer_version_ = 0;
   bool encrypted_ = false;
   direction sending_;
   direction receiving_;
-  session_id peer_ = 0;
-  std::uint64_t fingerprint_ = 0;
-  bool confirmed_ = false;
+  node_id peer_ = 0;
+  std::uint64_t commitment_ = 0;
+  bool is_verified_ = false;
   bool has_receipt_ = false;
   bool peer_has_group_ = false;
   bool met_incompatible_group_ = false;
   std::string batch_;  ///< Messages for the next frame.
   std::string output_;
-  std::string fault_;
+  std::string error_;
 };
 
 }  // namespace lifering::cache_detail

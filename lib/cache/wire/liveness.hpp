@@ -1,9 +1,10 @@
 // Decides whether the peer is still at the other end of a connection.
 //
-// TCP can't tell us: a proxy, such as the sidecar of a service mesh, accepts connections and
-// acknowledges bytes for a peer that has died or is cut off. So a node that has read a message, or
-// a part of one, says so by a *receipt* on the same connection. A connection whose messages get no
-// receipt is closed and dialed anew. One that is only slow keeps getting receipts.
+// TCP can't tell us that, because a proxy, such as the sidecar of a service mesh, accepts
+// connections and acknowledges bytes for a peer that has died or is cut off. So a node that has
+// read a message, or a part of one, confirms it with a *receipt* on the same connection. A
+// connection whose messages get no receipt is closed and dialed again. A connection that is only
+// slow keeps getting receipts.
 #pragma once
 
 #include <optional>
@@ -15,34 +16,36 @@ namespace lifering::cache_detail {
 
 class liveness {
  public:
-  /// One receipt stands for all that was read in this time.
+  /// A node sends one receipt for everything that it has read in this interval.
   static constexpr duration receipt_interval = std::chrono::seconds{1};
-  /// After this long without an answer, an idle connection is tested. That only clears away the
-  /// connections of vanished hosts, and is rare because a node has two to every other.
+  /// An idle connection is tested after this long without an answer. The test only removes
+  /// connections to vanished hosts. It is rare, because a node has two connections to every other.
   static constexpr duration idle_max = std::chrono::seconds{200};
 
-  /// A pong is an answer itself, and is not worth a further packet.
-  static bool needs_receipt(const message& what) {
-    return !std::holds_alternative<pong>(what.body);
+  /// A pong needs no receipt, because it is an answer itself.
+  static bool needs_receipt(const message& outgoing) {
+    return !std::holds_alternative<pong>(outgoing.body);
   }
 
-  // These read no clock, since they are called for each message.
-  void on_sent(const message& what) { awaits_answer_ = awaits_answer_ || needs_receipt(what); }
+  // These two functions are called for each message, so they don't read the clock.
+  void on_sent(const message& outgoing) {
+    awaits_answer_ = awaits_answer_ || needs_receipt(outgoing);
+  }
   void on_answer() {
     awaits_answer_ = false;
     awaited_since_.reset();
     answered_at_.reset();
   }
 
-  /// Whether the peer has owed us an answer for `limit`. Call it regularly: a time counts from the
-  /// first call after its event.
+  /// Whether a message has been without an answer for `limit`. Call it regularly, because the wait
+  /// is measured from the first call after the message was sent.
   bool is_silent(instant now, duration limit) {
     if (!answered_at_) answered_at_ = now;
     if (awaits_answer_ && !awaited_since_) awaited_since_ = now;
-    // If our own thread is late, an answer may be waiting unread. So we judge by the time of the
+    // If our own thread is late, an answer may be waiting unread. So compare with the time of the
     // previous call, after which the connection has been read again.
-    const instant polled = std::exchange(checked_at_, now);
-    return awaited_since_ && polled >= *awaited_since_ + limit;
+    const instant previous_check = std::exchange(checked_at_, now);
+    return awaited_since_ && previous_check >= *awaited_since_ + limit;
   }
   /// Whether some message should be sent to test the connection.
   bool is_idle() const {

@@ -32,7 +32,7 @@ struct two_ends {
       deliver(std::exchange(dialer.output(), {}), acceptor);
       deliver(std::exchange(acceptor.output(), {}), dialer);
     }
-    acceptor.confirm(fingerprint_of(first.secret));
+    acceptor.authenticate(commitment_to(first.secret));
   }
 
   static std::vector<message> deliver(std::string bytes, framing& to) {
@@ -72,53 +72,53 @@ TEST_CASE(
     receiver = &outsider;
   }
   CHECK(ends.deliver(frame, *receiver).empty());
-  CHECK(receiver->fault() == "a frame failed authentication");
+  CHECK(receiver->error() == "a frame failed authentication");
 }
 
 TEST_CASE("a connection needs matching keys and settings") {
   CHECK(two_ends(nullptr, nullptr).acceptor.peer() == 1);
   CHECK(two_ends(nullptr, keyring_of('a', encryption_mode::accept)).acceptor.peer() == 1);
   CHECK(two_ends(keyring_of('a'), keyring_of('a', encryption_mode::off)).dialer.peer() == 2);
-  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.fault() == "it doesn't encrypt, as we require");
+  CHECK(two_ends(nullptr, keyring_of('a')).acceptor.error() == "it doesn't encrypt, as we require");
   CHECK(two_ends(keyring_of('a'), nullptr).dialer.peer() == 0);
   CHECK(two_ends(keyring_of('a'), keyring_of('b')).acceptor.peer() == 0);
   CHECK(
       two_ends(nullptr, nullptr, {.replicas = 2, .lease = std::chrono::seconds{3}}).dialer.peer() ==
       2);
   const two_ends other_bits(nullptr, nullptr, {.shard_bits = 12});
-  CHECK(other_bits.dialer.fault() ==
+  CHECK(other_bits.dialer.error() ==
         "its shard_bits is 12, and ours is 10; give all nodes the same");
   CHECK(other_bits.dialer.met_incompatible_group());
   CHECK(!other_bits.acceptor.met_incompatible_group());
 }
 
-TEST_CASE("an accepted connection is read only if it proves the secret of its session") {
+TEST_CASE("an accepted connection is read only if it proves the secret of its node") {
   two_ends genuine(nullptr, nullptr);
-  // All that a stranger can learn by dialing the session is its id and its fingerprint.
-  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(fingerprint_of(11), std::uint64_t{11})};
+  // All that a stranger can learn by dialing the node is its id and its commitment.
+  const credentials stolen{"shop", {}, nullptr, 1, GENERATE(commitment_to(11), std::uint64_t{11})};
   framing dialer(stolen, true);
   framing acceptor(genuine.second, false);
   two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
   two_ends::deliver(std::exchange(acceptor.output(), {}), dialer);
   two_ends::deliver(std::exchange(dialer.output(), {}), acceptor);
   REQUIRE(acceptor.peer() == 1);
-  CHECK(dialer.fingerprint() == fingerprint_of(22));
+  CHECK(dialer.commitment() == commitment_to(22));
   dialer.send({0, ping{}});
   CHECK(two_ends::deliver(dialer.output(), acceptor).empty());
-  acceptor.confirm(fingerprint_of(11));
+  acceptor.authenticate(commitment_to(11));
   CHECK(two_ends::deliver(dialer.output(), acceptor).size() == (stolen.secret == 11 ? 1 : 0));
 }
 
-TEST_CASE("a connection doesn't outlive its key") {
+TEST_CASE("a connection doesn't outlive its encryption key") {
   const auto keys = keyring_of('a');
   const two_ends ends(keys, keys);
   keys->add(std::string(64, 'b'));
-  CHECK(ends.dialer.key_is_current());
+  CHECK(ends.dialer.encryption_is_current());
   keys->use(keys->ids()[1]);
-  CHECK(!ends.dialer.key_is_current());
-  CHECK(ends.acceptor.key_is_current());
+  CHECK(!ends.dialer.encryption_is_current());
+  CHECK(ends.acceptor.encryption_is_current());
   keys->remove(keys->ids()[1]);
-  CHECK(!ends.acceptor.key_is_current());
+  CHECK(!ends.acceptor.encryption_is_current());
 }
 
 std::string from_hex(std::string_view digits) {
@@ -136,18 +136,18 @@ std::string framed(std::string_view body) {
 
 /// One message of each kind, in which no field has its default.
 std::vector<message> every_message() {
-  participant member{7, "a", "zone", "10.0.0.1:8946", 1000, 2, true};
+  node_record member{7, "a", "zone", "10.0.0.1:8946", 1000, 2, true};
   member.claims.pins = {{"tenant", 3}};
   member.votes = true;
   member.replicas = 2;
   member.lease_ms = 1500;
-  member.fingerprint = 99;
+  member.commitment = 99;
   member.later_fields = "later";
   const assignment held{5, 6, {7, 8}};
   return {{0, report{{7, 1, 4, {member}},
                      {{9, 3, removal_state::ended, 1000}},
                      {held},
-                     lease_state::rested,
+                     lease_state::idle,
                      true,
                      true,
                      true,
@@ -159,7 +159,7 @@ std::vector<message> every_message() {
           {1, held},
           {2, begin_copy{held}},
           {3, update{5, 6, true, {"\1k\1\1v"}, 1, true}},
-          {4, request{1, operation::fill, 2, 3, 4, "k", "vv", true, {"\1l\1\1s"}}},
+          {4, shard_request{1, operation::fill, 2, 3, 4, "k", "vv", true, {"\1l\1\1s"}}},
           {5, response{1, outcome::moved, "body", {"\1l\1\1w"}}},
           {0, relayed{7, 8, "bytes"}}};
 }
@@ -193,7 +193,7 @@ TEST_CASE("a connection is silent when a message has waited for its receipt for 
   SECTION("it doesn't come") {
     CHECK(peer.is_silent(90s, 3s));
   }
-  SECTION("it comes, and then the connection is tested after a long rest") {
+  SECTION("it comes, and then the connection is tested after a long idle time") {
     peer.on_answer();
     CHECK(!peer.is_silent(100s, 3s));
     CHECK((!peer.is_silent(299s, 3s) && !peer.is_idle()));
@@ -221,7 +221,7 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   SECTION("from one that we can't") {
     greeting[15] = greeting[16] = 7;
     two_ends::deliver(framed(greeting), acceptor);
-    CHECK_THAT(acceptor.fault(), Catch::Matchers::StartsWith("it speaks version 7 of"));
+    CHECK_THAT(acceptor.error(), Catch::Matchers::StartsWith("it speaks version 7 of"));
     CHECK(acceptor.met_incompatible_group());
     CHECK(!acceptor.output().empty());  // It learns our version too.
     return;
@@ -229,7 +229,7 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   two_ends::deliver(framed(greeting) + framed(hello), acceptor);
   CHECK(acceptor.peer() == 7);
   CHECK(acceptor.peer_sends_receipts() == (greeting[15] != 5));
-  acceptor.confirm(0xdaff4b8ff487795fU);
+  acceptor.authenticate(0xdaff4b8ff487795fU);
   std::string again;
   for (const message& each : two_ends::deliver(framed(messages), acceptor))
     encode(each, again);
@@ -275,27 +275,27 @@ TEST_CASE("a batch tells erased entries from empty ones, and yields no entry tha
   }
 }
 
-TEST_CASE("damaged messages are rejected, or leave the machine able to answer") {
+TEST_CASE("damaged messages are rejected, or leave the state machine able to answer") {
   struct counting final : effects {
-    void send(session_id, const message&) override {}
+    void send(node_id, const message&) override {}
     void complete(call_id, outcome, std::string) override { ++completed; }
     void complete_many(call_id, std::vector<response>) override { ++completed; }
     int completed = 0;
   } out;
   const cache_node_options settings{.replicas = 2, .shard_bits = 2};
-  const participant self{1, "a", "", "a", 1000};
+  const node_record self{1, "a", "", "a", 1000};
   const view both{1, 0, 3, {self, {2, "b", "", "b", 1000}}};
   const std::vector<message> dialogue{
       {0, report{both, {{3, 1, removal_state::fenced}}, {{0, 1, {1, 2}}, {1, 1, {2, 1, 3}}}}},
       {0, report{.current = {1, 0, 3}, .digest = digest_of(both)}},
       {0, pong{1}},
       {0, ack{9}},
-      {1, request{1, operation::write, 0, 1, 100, "k", "v"}},
+      {1, shard_request{1, operation::write, 0, 1, 100, "k", "v"}},
       {2, update{1, 1, true, {"\1k\1\1v"}, 1}},
       {3, begin_copy{{2, 1, {2}}}},
       {4, assignment{1, 2, {1, 2}}},
       {5, response{1, outcome::moved}},
-      {6, request{2, operation::read, 0, 1, 100, "k", "", false, {"\1l\1\1v"}}},
+      {6, shard_request{2, operation::read, 0, 1, 100, "k", "", false, {"\1l\1\1v"}}},
       {7, response{multi_reads::first_request_id, outcome::done, "v", {"\1k\1\1v"}}},
       {0, ack{99}}};
   base::rng random(1);
@@ -304,7 +304,7 @@ TEST_CASE("damaged messages are rejected, or leave the machine able to answer") 
     lifering_test::register_store entries;
     cache_node_stats counters;
     machine node({settings, entries, out, counters}, self);
-    node.members().connected(2);
+    node.group().connected(2);
     node.submit({1, operation::read, 1, 0, 100, "k"});
     node.submit_many(2, {{"k", ""}, {"l", ""}, {"m", ""}, {"n", ""}, {"o", ""}});
     for (const message& each : dialogue) {

@@ -1,48 +1,49 @@
-// What reports leave out, between one machine and played peers, and what a large group pays.
+// What reports leave out, between one state machine and scripted peers, and what a large group
+// pays.
 #include "large_cache.hpp"
 #include "support/catch.hpp"
 
 namespace lifering::cache_detail {
 namespace {
 
-/// Session 1 is real. It has settled a view with the sessions 2, 3 and 4.
-struct played_peers final : effects {
-  played_peers() {
-    for (session_id id = 1; id <= 4; ++id)
+/// Node 1 is real. It has settled a view with the nodes 2, 3 and 4.
+struct scripted_peers final : effects {
+  scripted_peers() {
+    for (node_id id = 1; id <= 4; ++id)
       all.members.push_back(record(id));
-    for (const session_id id : {2U, 3U, 4U}) {
+    for (const node_id id : {2U, 3U, 4U}) {
       members.connected(id);
       tell(id, {all});
     }
     REQUIRE(members.settled());
   }
 
-  static participant record(session_id id) {
+  static node_record record(node_id id) {
     const std::string name = std::to_string(id);
     return {.id = id, .name = name, .address = name, .votes = true, .lease_ms = 1000};
   }
   /// The partial report of a peer that has the same view as the real node.
   report agreement() const {
     const view& ours = members.current();
-    return {.current = {ours.origin, ours.branch, ours.round}, .digest = digest_of(ours)};
+    return {.current = {ours.group_id, ours.branch, ours.round}, .digest = digest_of(ours)};
   }
   /// A partial report from the next round.
-  report change(std::vector<participant> changed, std::vector<tombstone> removed = {}) const {
+  report change(std::vector<node_record> changed, std::vector<tombstone> removed = {}) const {
     return {.current = {1, 0, members.current().round + 1, std::move(changed)},
             .tombstones = std::move(removed),
             .digest = 1};
   }
-  void tell(session_id from, report theirs) {
-    node.receive(from, {0, std::move(theirs)});
+  void tell(node_id from, report peer_report) {
+    node.receive(from, {0, std::move(peer_report)});
     node.advance();
   }
-  const report& after_reconnecting(session_id id) {
+  const report& after_reconnecting(node_id id) {
     members.connected(id);
     node.advance();
     return last.at(id);
   }
 
-  void send(session_id to, const message& what) override {
+  void send(node_id to, const message& what) override {
     if (const auto* sent = std::get_if<report>(&what.body)) last[to] = *sent;
     if (const auto* envelope = std::get_if<relayed>(&what.body)) {
       std::string_view bytes = envelope->bytes;
@@ -57,12 +58,12 @@ struct played_peers final : effects {
   lifering_test::register_store entries;
   cache_node_stats counters;
   machine node{{settings, entries, *this, counters}, record(1)};
-  group& members = node.members();
-  std::map<session_id, report> last;  ///< What each peer has been sent.
+  cache_group& members = node.group();
+  std::map<node_id, report> last;  ///< What each peer has been sent.
 };
 
 TEST_CASE("a change is reported until its receiver has shown that it has it") {
-  played_peers peers;
+  scripted_peers peers;
   peers.tell(2, peers.change({peers.record(5)}));
   peers.tell(2, peers.change({peers.record(6)}));
   const std::vector both{peers.record(5), peers.record(6)};
@@ -78,20 +79,20 @@ TEST_CASE("a change is reported until its receiver has shown that it has it") {
 }
 
 TEST_CASE("a view settles only by its own digest, and only with everybody's assignments") {
-  played_peers peers;
+  scripted_peers peers;
   peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
   peers.tell(2, peers.agreement());
-  report theirs = peers.agreement();
+  report peer_report = peers.agreement();
   SECTION("another view in the same round") {
-    ++theirs.digest;
+    ++peer_report.digest;
   }
   SECTION("the view before") {
-    theirs.digest = digest_of(peers.all);
+    peer_report.digest = digest_of(peers.all);
   }
   SECTION("without assignments") {
-    theirs.preliminary = true;
+    peer_report.preliminary = true;
   }
-  peers.tell(3, theirs);
+  peers.tell(3, peer_report);
   peers.tell(2, peers.agreement());
   CHECK(!peers.members.settled());
   peers.tell(3, peers.agreement());
@@ -99,34 +100,34 @@ TEST_CASE("a view settles only by its own digest, and only with everybody's assi
 }
 
 TEST_CASE("a peer that agrees on the members still learns of a removal that it lacks") {
-  played_peers peers;
+  scripted_peers peers;
   const bool is_fenced = GENERATE(false, true);
   peers.tell(2,
              peers.change({}, {{7, 9, is_fenced ? removal_state::fenced : removal_state::silent}}));
   peers.tell(3, peers.agreement());
   CHECK(peers.after_reconnecting(3).removes(7) == !is_fenced);
 
-  report theirs = peers.agreement();
-  SECTION("it has admitted the session") {
-    theirs.current.members = {peers.record(7)};
-    ++theirs.digest;
-    peers.tell(3, theirs);
+  report peer_report = peers.agreement();
+  SECTION("it has admitted the node") {
+    peer_report.current.members = {peers.record(7)};
+    ++peer_report.digest;
+    peers.tell(3, peer_report);
     CHECK(peers.last.at(3).removes(7));
   }
-  SECTION("it still waits for the session's lease") {
-    theirs.tombstones = {{7, 9, removal_state::silent}};
-    peers.tell(3, theirs);
+  SECTION("it still waits for the node's lease") {
+    peer_report.tombstones = {{7, 9, removal_state::silent}};
+    peers.tell(3, peer_report);
     CHECK(peers.after_reconnecting(3).tombstones.at(0).fenced() == is_fenced);
   }
 }
 
 TEST_CASE("a partial report admits no stranger, and decides no split") {
-  played_peers peers;
+  scripted_peers peers;
   peers.members.connected(5);
   peers.tell(5, peers.change({peers.record(5)}));
   CHECK(peers.members.current() == peers.all);
 
-  report rival{.current = {2, 0, 9}, .lease = lease_state::held, .written = true, .digest = 1};
+  report rival{.current = {2, 0, 9}, .lease = lease_state::held, .has_entries = true, .digest = 1};
   peers.tell(2, rival);
   CHECK(!peers.members.must_rejoin());
   CHECK(!peers.last.at(2).is_partial());
@@ -137,7 +138,7 @@ TEST_CASE("a partial report admits no stranger, and decides no split") {
 }
 
 TEST_CASE("a report has the assignments that its receiver may lack, and no others") {
-  played_peers peers;
+  scripted_peers peers;
   const auto shards_in = [](const report& sent) {
     std::set<shard_id> shards;
     for (const assignment& each : sent.assignments)
@@ -145,16 +146,16 @@ TEST_CASE("a report has the assignments that its receiver may lack, and no other
     return shards;
   };
   const auto learn = [&](std::vector<assignment> table) {
-    report theirs = peers.agreement();
-    theirs.assignments = std::move(table);
-    peers.tell(2, theirs);
+    report peer_report = peers.agreement();
+    peer_report.assignments = std::move(table);
+    peers.tell(2, peer_report);
   };
   learn({{0, 1, {1}}, {0, 2, {2}}, {1, 1, {2}}, {2, 1, {4, 2}}, {3, 1, {4}}});
   CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0});
   peers.tell(2, peers.change({}, {{4, 9, removal_state::fenced}}));
   CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{2, 3});
 
-  // Session 2 has settled first, and has taken over. Without shard 2, session 3 might do so too.
+  // Node 2 has settled first, and has taken over. Without shard 2, node 3 might do so too.
   learn({{2, 2, {2}}});
   CHECK(shards_in(peers.after_reconnecting(3)) == std::set<shard_id>{0, 2, 3});
   peers.tell(2, peers.change({}));

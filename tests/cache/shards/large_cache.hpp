@@ -1,5 +1,5 @@
-// Hundreds of the cache's machines with their codec in virtual time, to count what their group
-// costs. They hold no entries, and keep their leases as they would under requests.
+// Hundreds of the cache's state machines with their codec in virtual time, to count what their
+// group costs. They hold no entries, and keep their leases as they would under requests.
 //
 // The simulator beside this file looks at every pair of hosts in every step, which is too slow
 // here. So a message takes exactly one step, and a node updates its gossip and its connections all
@@ -27,17 +27,17 @@ namespace detail = lifering::cache_detail;
 class large_cache {
  public:
   struct node final : detail::effects {
-    void send(detail::session_id to, const detail::message& what) override {
+    void send(detail::node_id to, const detail::message& what) override {
       std::string bytes;
       encode(what, bytes);
       bytes_sent += bytes.size();
       node& receiver = world->node_of(to);
-      if (receiver.runs(to)) receiver.arriving.emplace_back(session(), std::move(bytes));
+      if (receiver.runs(to)) receiver.arriving.emplace_back(own_id(), std::move(bytes));
     }
     void complete(detail::call_id, detail::outcome, std::string) override {}
     void complete_many(detail::call_id, std::vector<detail::response>) override {}
-    detail::session_id session() const { return machine->members().self(); }
-    bool runs(detail::session_id id) const { return machine && session() == id; }
+    detail::node_id own_id() const { return machine->group().self(); }
+    bool runs(detail::node_id id) const { return machine && own_id() == id; }
 
     large_cache* world = nullptr;
     std::size_t index = 0;
@@ -48,9 +48,9 @@ class large_cache {
     bool frozen = false;
     bool listed = true;  ///< By the others' gossip.
     std::size_t bytes_sent = 0;
-    std::vector<detail::session_id> connections;  ///< Sorted.
-    std::vector<std::pair<detail::session_id, std::string>> arriving, arrived;
-    std::optional<detail::instant> looks_at;
+    std::vector<detail::node_id> connections;  ///< Sorted.
+    std::vector<std::pair<detail::node_id, std::string>> arriving, arrived;
+    std::optional<detail::instant> gossip_due_at;
   };
 
   large_cache(std::uint64_t seed, lifering::cache_node_options given)
@@ -63,26 +63,26 @@ class large_cache {
     made.index = nodes.size() - 1;
     made.address = "10.0." + std::to_string(made.index / 250) + '.' +
                    std::to_string(made.index % 250) + ":8946";
-    new_session(made, {});
+    new_machine(made, {});
     made.machine->note_use();
     return made;
   }
 
   void leave(node& leaver) {
     leaver.machine->leave();
-    leaver.looks_at = now;
+    leaver.gossip_due_at = now;
   }
 
   void crash(node& victim) {
     victim.machine.reset();
     victim.arriving = {};
-    spread_news();
+    schedule_gossip();
   }
 
   /// A frozen node also loses its connections, with all that was on its way to it.
   void set_listed(node& subject, bool listed) {
     subject.listed = listed;
-    spread_news();
+    schedule_gossip();
   }
 
   /// Throws std::logic_error if two nodes serve one shard.
@@ -115,71 +115,72 @@ class large_cache {
  private:
   static constexpr detail::duration step_time = std::chrono::milliseconds{5};
   static constexpr std::uint64_t gossip_steps = 40;
-  static constexpr detail::session_id first_session = 0x1234'5678'9abc'0000;  // As long as any.
+  static constexpr detail::node_id first_node_id = 0x1234'5678'9abc'0000;  // As long as any.
 
-  node& node_of(detail::session_id id) { return nodes[hosts_[id - first_session]]; }
+  node& node_of(detail::node_id id) { return nodes[hosts_[id - first_node_id]]; }
 
-  void new_session(node& at, detail::inheritance before) {
-    const detail::participant self{.id = first_session + hosts_.size(),
+  void new_machine(node& at, detail::rejoin_state before) {
+    const detail::node_record self{.id = first_node_id + hosts_.size(),
                                    .name = "shop-7d9f8b6c54-" + std::to_string(10'000 + at.index),
                                    .address = at.address,
-                                   .fingerprint = random.next()};
+                                   .commitment = random.next()};
     hosts_.push_back(at.index);
-    at.machine.emplace(detail::context{settings, at.entries, at, at.counters, now}, self,
+    at.machine.emplace(detail::machine_context{settings, at.entries, at, at.counters, now}, self,
                        std::move(before));
     at.connections.clear();
     at.arriving.clear();
-    spread_news();
+    schedule_gossip();
   }
 
-  void spread_news() {
+  void schedule_gossip() {
     for (node& each : nodes) {
-      if (!each.looks_at) each.looks_at = now + step_time * random.below(gossip_steps);
+      if (!each.gossip_due_at) each.gossip_due_at = now + step_time * random.below(gossip_steps);
     }
   }
 
-  void look_around(node& at) {
-    detail::group& members = at.machine->members();
-    detail::gossip_view told{.may_found = true, .own_address = at.address, .weight = 1000};
-    std::vector<detail::session_id> present;
+  void update_gossip_and_connections(node& at) {
+    detail::cache_group& members = at.machine->group();
+    detail::gossip_view gossip_state{
+        .may_bootstrap = true, .own_address = at.address, .weight = 1000};
+    std::vector<detail::node_id> present;
     for (const node& other : nodes) {
       if (&other == &at || !other.machine || !other.listed) continue;
-      told.addresses.insert(other.address);
-      present.push_back(other.session());
+      gossip_state.addresses.insert(other.address);
+      present.push_back(other.own_id());
     }
     std::ranges::sort(present);
-    for (const detail::session_id id : present) {
+    for (const detail::node_id id : present) {
       if (!std::ranges::binary_search(at.connections, id)) members.connected(id);
     }
-    for (const detail::session_id id : at.connections) {
+    for (const detail::node_id id : at.connections) {
       if (std::ranges::binary_search(present, id)) continue;
       members.disconnected(id);
-      std::erase_if(node_of(id).arriving, [&](auto& each) { return each.first == at.session(); });
+      std::erase_if(node_of(id).arriving, [&](auto& each) { return each.first == at.own_id(); });
     }
-    for (const detail::participant& each : members.current().members) {
+    for (const detail::node_record& each : members.current().members) {
       if (!node_of(each.id).machine) members.refused(each.address, now);
     }
     at.connections = std::move(present);
-    at.machine->observe(std::move(told));
+    at.machine->observe(std::move(gossip_state));
   }
 
   void run(node& at) {
     detail::machine& machine = *at.machine;
     machine.set_time(now);
     if (at.frozen) return;
-    const bool looks = at.looks_at && now >= *at.looks_at;
+    const bool looks = at.gossip_due_at && now >= *at.gossip_due_at;
     if (!looks && at.arrived.empty() && now < machine.next_deadline()) return;
     if (looks) {
-      at.looks_at.reset();
-      look_around(at);
+      at.gossip_due_at.reset();
+      update_gossip_and_connections(at);
     }
     for (const auto& [sender, bytes] : std::exchange(at.arrived, {})) {
       std::string_view rest = bytes;
       machine.receive(sender, detail::decode(rest, settings).value());
     }
-    machine.members().need_lease();
+    machine.group().need_lease();
     machine.advance();
-    if (machine.members().must_rejoin()) return new_session(at, machine.end());
+    if (machine.group().must_rejoin()) return new_machine(at, machine.end());
     if (!machine.has_left()) return;
     machine.end();
     crash(at);
@@ -188,7 +189,7 @@ class large_cache {
   void check_single_owner() const {
     std::vector<bool> served(std::size_t{1} << settings.shard_bits);
     for (const node& each : nodes) {
-      if (!each.machine || !each.machine->members().has_lease()) continue;
+      if (!each.machine || !each.machine->group().has_lease()) continue;
       for (detail::shard_id shard = 0; shard < served.size(); ++shard) {
         if (!each.machine->owns(shard)) continue;
         if (served[shard]) throw std::logic_error("two nodes serve one shard");
@@ -202,13 +203,13 @@ class large_cache {
     const auto count = static_cast<std::size_t>(std::ranges::count_if(nodes, takes_part));
     return std::ranges::all_of(nodes, [&](const node& each) {
       if (!takes_part(each)) return true;
-      if (each.looks_at || !each.machine->members().settled()) return false;
-      const lifering::cache_node_stats state = each.machine->describe();
+      if (each.gossip_due_at || !each.machine->group().settled()) return false;
+      const lifering::cache_node_stats state = each.machine->stats();
       return state.balanced && state.serving && state.nodes == count;
     });
   }
 
-  std::vector<std::size_t> hosts_;  ///< The index of each session's node.
+  std::vector<std::size_t> hosts_;  ///< The index of each node's node.
 };
 
 }  // namespace lifering_test

@@ -9,15 +9,15 @@
 namespace lifering_test {
 
 namespace detail = lifering::cache_detail;
-inline constexpr std::chrono::seconds patience{60};
+inline constexpr std::chrono::seconds long_wait{60};
 
-inline lifering::cache_node_options generous(unsigned replicas = 1) {
+inline lifering::cache_node_options long_timeouts(unsigned replicas = 1) {
   return {.replicas = replicas,
           .shard_bits = 5,
-          .request_timeout = patience,
-          .peer_timeout = patience,
-          .lease = patience / 2,
-          .partition_timeout = 2 * patience};
+          .request_timeout = long_wait,
+          .peer_timeout = long_wait,
+          .lease = long_wait / 2,
+          .partition_timeout = 2 * long_wait};
 }
 
 /// Calls `begin` with a reply, and waits for that.
@@ -54,7 +54,7 @@ struct joined_member : lifering::cluster {
                  .level = lifering::log_level::off}) {
     start();
     if (seed != nullptr)
-      join({lifering::monitor(*seed).local_address().to_string()}, patience).or_throw();
+      join({lifering::monitor(*seed).local_address().to_string()}, long_wait).or_throw();
   }
 };
 

@@ -45,7 +45,7 @@ TEST_CASE("keys that were chosen to share a bucket are spread, and found in one 
   std::vector<std::string> keys;
   for (int i = 0; keys.size() < 64; ++i) {
     const std::string key = "key " + std::to_string(i);
-    if (hashed_key(key).token % 256 != 0) continue;
+    if (hashed_key(key).hash % 256 != 0) continue;
     attacked.insert(0, keys.emplace_back(key), "", {}, lru_table::time_point::max());
     for (const std::string_view each : keys) {
       const lru_table::item* found = attacked.find(0, each);

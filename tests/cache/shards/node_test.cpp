@@ -27,11 +27,12 @@ namespace {
 using lifering::errc;
 
 struct service {
-  service(std::string name, const service* seed, lifering::cache_node_options settings = generous(),
+  service(std::string name, const service* seed,
+          lifering::cache_node_options settings = long_timeouts(),
           std::shared_ptr<lifering::keyring> keys = {})
       : member(std::move(name), seed != nullptr ? &seed->member : nullptr, std::move(keys)),
         node(member, entries, std::move(settings)) {
-    REQUIRE(node.wait_balanced(patience));
+    REQUIRE(node.wait_balanced(long_wait));
   }
 
   joined_member member;
@@ -66,7 +67,7 @@ struct recorder {
 };
 
 TEST_CASE("requests are linearizable while members join, drain, leave and rotate their key") {
-  const auto settings = generous(GENERATE(1U, 2U));
+  const auto settings = long_timeouts(GENERATE(1U, 2U));
   const auto keys = std::make_shared<lifering::keyring>();
   keys->add(std::string(64, 'a'));
   keys->add(std::string(64, 'b'));
@@ -82,10 +83,10 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
   keys->use(keys->ids()[1]);
   keys->remove(keys->ids()[1]);
   a.member.drain();
-  REQUIRE(a.node.wait_balanced(patience));
+  REQUIRE(a.node.wait_balanced(long_wait));
   CHECK(a.entries.used().entries == 0);
   a.member.serve();
-  CHECK(c.node.leave(patience));
+  CHECK(c.node.leave(long_wait));
   REQUIRE(eventually([&, before = record.clock.load()] { return record.clock > before + 4096; }));
 
   record.clients.clear();
@@ -97,7 +98,7 @@ TEST_CASE("requests are linearizable while members join, drain, leave and rotate
 TEST_CASE("a read of many keys gives each key its own result, in the order of the keys") {
   service a("a", nullptr);
   service b("b", &a);
-  REQUIRE(a.node.wait_balanced(patience));
+  REQUIRE(a.node.wait_balanced(long_wait));
   std::vector<std::pair<std::string, std::string>> reads;
   for (int i = 0; i < 60; ++i) {
     reads.emplace_back(std::to_string(i % 50), i % 7 == 0 ? "throw" : "");
@@ -113,13 +114,13 @@ TEST_CASE("a read of many keys gives each key its own result, in the order of th
     CHECK(results[i].value == (request.empty() ? "of " + key : ""));
     CHECK((results[i].error == std::errc::io_error) == !request.empty());
   }
-  REQUIRE(b.node.leave(patience));
+  REQUIRE(b.node.leave(long_wait));
   CHECK(read_all(b.node).back().error == errc::stopped);
 }
 
 TEST_CASE("a backup takes over from a member that stops, even the largest entry") {
-  service a("a", nullptr, generous(2));
-  service b("b", &a, generous(2));
+  service a("a", nullptr, long_timeouts(2));
+  service b("b", &a, long_timeouts(2));
   std::string key = "k";
   while (b.node.owner(key) != "b")
     key += 'k';
@@ -135,7 +136,7 @@ TEST_CASE("a backup takes over from a member that stops, even the largest entry"
 }
 
 TEST_CASE("with as many shards as segments, the cluster's ring names the same owners") {
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.shard_bits = 10;
   service a("a", nullptr, settings);
   service b("b", &a, settings);
@@ -144,7 +145,7 @@ TEST_CASE("with as many shards as segments, the cluster's ring names the same ow
 }
 
 TEST_CASE("the service's ring names the nodes' owners, and a pin on it moves a shard") {
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.shard_bits = GENERATE(3U, 11U);
   service a("a", nullptr, settings);
   service b("b", &a, settings);
@@ -159,11 +160,11 @@ TEST_CASE("the service's ring names the nodes' owners, and a pin on it moves a s
   write_key(a.node, "tenant", "state").or_throw();
   const lifering::routing pins(a.member, settings.name);
   for (const std::string target : {"a", "b", "a"}) {
-    pins.pin("tenant", target, patience).or_throw();
+    pins.pin("tenant", target, long_wait).or_throw();
     REQUIRE(eventually([&] { return a.node.owner("tenant") == target && ring_and_nodes_agree(); }));
     CHECK(read_key(b.node, "tenant", "").or_throw() == "state");
   }
-  pins.dedicate("a", true, patience).or_throw();
+  pins.dedicate("a", true, long_wait).or_throw();
   REQUIRE(eventually([&] { return a.node.stats().shards_owned == 1 && ring_and_nodes_agree(); }));
 }
 
@@ -174,14 +175,15 @@ TEST_CASE("when two groups meet, a single node drops its entries and erases what
   write_key(alone.node, "key", "smaller").or_throw();
   write_key(a.node, "key", "larger").or_throw();
   write_key(a.node, "other", "larger").or_throw();
-  alone.member.join({lifering::monitor(a.member).local_address().to_string()}, patience).or_throw();
+  alone.member.join({lifering::monitor(a.member).local_address().to_string()}, long_wait)
+      .or_throw();
   REQUIRE(eventually([&] { return alone.node.stats().resets == 1; }));
-  REQUIRE(alone.node.wait_balanced(patience));
+  REQUIRE(alone.node.wait_balanced(long_wait));
   CHECK(read_key(a.node, "key", "").or_throw().empty());
   CHECK(read_key(alone.node, "other", "").or_throw() == "larger");
 }
 
-TEST_CASE("no group is founded while a seed is there but slow") {
+TEST_CASE("no group is bootstrapped while a seed is there but slow") {
   asio::io_context io;
   asio::ip::tcp::acceptor slow_seed(io, {asio::ip::address_v4::loopback(), 0});
   joined_member member("new", nullptr);
@@ -194,12 +196,12 @@ TEST_CASE("no group is founded while a seed is there but slow") {
     });
   }));
   register_store entries;
-  detail::node_shell node(member, entries, generous());
+  detail::node_shell node(member, entries, long_timeouts());
   CHECK(node.wait_balanced(std::chrono::milliseconds{300}).error == errc::timed_out);
 
   slow_seed.close();
   connection.close();
-  CHECK(node.wait_balanced(patience));
+  CHECK(node.wait_balanced(long_wait));
 }
 
 TEST_CASE("by default a node listens on the gossip port plus 1000") {
@@ -229,7 +231,7 @@ std::string framed(const std::string& body) {
 
 /// A program that is no member, and speaks the nodes' protocol.
 struct stranger {
-  /// Dials the node, and reads its hello, which begins with its session id and its fingerprint.
+  /// Dials the node, and reads its hello, which begins with its node id and its commitment.
   explicit stranger(const service& at) {
     const auto address = lifering::endpoint::parse(at.member.self().services["cache"]).value();
     socket.connect({asio::ip::address_v4::loopback(), address.port});
@@ -251,7 +253,7 @@ struct stranger {
   std::string hello;
 };
 
-TEST_CASE("a stranger with a member's session id is neither believed nor buffered") {
+TEST_CASE("a stranger with a member's node id is neither authenticated nor buffered") {
   service a("a", nullptr);
   service b("b", &a);
   stranger impostor(a);
@@ -298,7 +300,7 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
                             .level = lifering::log_level::off});
   member.start();
   register_store entries;
-  auto settings = generous();
+  auto settings = long_timeouts();
   settings.bind = "[::]:0";
   const detail::node_shell node(member, entries, settings);
   const auto answered_by = [](std::uint16_t port, const std::string& request) {
@@ -316,9 +318,9 @@ TEST_CASE("the allow list means the same on the port of gossip and on that of sh
 
 // A node has two connections to every other, so a large cache multiplies whatever each one keeps.
 TEST_CASE("connections give back the memory that a large message has needed") {
-  service a("a", nullptr, generous(2));
-  service b("b", &a, generous(2));
-  REQUIRE(a.node.wait_balanced(patience));
+  service a("a", nullptr, long_timeouts(2));
+  service b("b", &a, long_timeouts(2));
+  REQUIRE(a.node.wait_balanced(long_wait));
   const auto heap = [] { return mallinfo2().uordblks + mallinfo2().hblkhd; };
   const std::size_t before = heap();
   REQUIRE(write_key(a.node, "key", std::string(1'000'000, 'v')));
@@ -334,9 +336,9 @@ TEST_CASE("a node reports what is wrong with options and requests") {
   const auto failed = write_key(a.node, "key", "throw");
   CHECK(failed.error == std::errc::io_error);
   CHECK(failed.message == "the store threw an exception");
-  CHECK(a.node.leave(patience));
+  CHECK(a.node.leave(long_wait));
   CHECK(write_key(a.node, "key", "").error == errc::stopped);
-  CHECK(a.node.wait_balanced(patience).error == errc::stopped);
+  CHECK(a.node.wait_balanced(long_wait).error == errc::stopped);
 }
 
 TEST_CASE("the options and the state of a node can be printed") {

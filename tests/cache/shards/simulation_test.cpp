@@ -45,8 +45,8 @@ void plan_a_move(shard_simulator& world) {
   host.weight = static_cast<std::uint32_t>(1000 * world.random.below(4));
 }
 
-/// Sometimes stops the requests for so long that the nodes of a large group rest. They resume at
-/// some time after the next fault.
+/// Sometimes stops the requests for so long that the nodes of a large group become idle. They
+/// resume at some time after the next fault.
 void maybe_idle(shard_simulator& world) {
   if (shard_simulator::small_group_max == host_count || !world.workload ||
       world.random.chance(1, 2))
@@ -94,7 +94,7 @@ void one_fault_at_a_time(std::uint64_t seed) {
   world.verify(loss::forbidden);
 }
 
-void cause_anything(shard_simulator& world) {
+void cause_random_event(shard_simulator& world) {
   auto& host = world.hosts[world.random.below(host_count)];
   switch (world.random.below(10)) {
     case 0:
@@ -117,11 +117,11 @@ void cause_anything(shard_simulator& world) {
   }
 }
 
-void chaos_then_calm(shard_simulator& world) {
+void run_faults_then_heal(shard_simulator& world) {
   world.breaks_per_thousand = 5;
   for (int i = 0; i < 16; ++i) {
     if (i % 8 == 0) maybe_idle(world);
-    cause_anything(world);
+    cause_random_event(world);
     pause_up_to(world, 1200);
   }
   world.heal();
@@ -136,9 +136,9 @@ void many_faults_at_once(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 5);
   world.workload = true;
   world.indirect_probes = seed % 5 < 3;
-  chaos_then_calm(world);
+  run_faults_then_heal(world);
   // If a whole majority has died, the rest carries on with older entries after partition_timeout.
-  if (world.hosts[0].node->members().current().branch == 0) world.verify(loss::allowed);
+  if (world.hosts[0].node->group().current().branch == 0) world.verify(loss::allowed);
 }
 
 void split_brains(std::uint64_t seed) {
@@ -150,7 +150,7 @@ void split_brains(std::uint64_t seed) {
   world.hosts[5].has_seeds = false;
   world.start(5);
   world.hosts[5].node->note_use();
-  chaos_then_calm(world);
+  run_faults_then_heal(world);
   world.allow_two_owners = false;
   world.workload = true;
   world.run_for(300ms);
@@ -193,7 +193,7 @@ void outage(std::uint64_t seed) {
   world.verify(loses ? loss::allowed : loss::forbidden);
 }
 
-/// New hosts found a group of their own while the old ones are too busy to answer.
+/// New hosts bootstrap a group of their own while the old ones are too busy to answer.
 void scale_out(std::uint64_t seed) {
   const std::size_t old = 1 + seed % 3;
   shard_simulator world(seed, simulated(1 + seed % 2), old);
@@ -215,7 +215,7 @@ void scale_out(std::uint64_t seed) {
 }
 
 /// One host pauses for longer than the peer timeout, but gossip doesn't give it up.
-void hiccup(std::uint64_t seed) {
+void short_pause(std::uint64_t seed) {
   shard_simulator world(seed, varied(seed, 1), 2 + seed % 4);
   world.run_for(2s);  // Until gossip has announced everybody.
   world.gossip_works = false;
@@ -260,7 +260,7 @@ void closed_port(std::uint64_t seed) {
   closed.firewalled = true;
   world.run_for(20 * world.settings.lease);
   const std::size_t healthy = (closed.index + 1) % 5;
-  require(world.hosts[healthy].node->describe().nodes == 4, "the node is not removed");
+  require(world.hosts[healthy].node->stats().nodes == 4, "the node is not removed");
   const auto& write = world.submit(healthy, "key", "value");
   world.run_for(500ms);
   require(write.result == outcome::done, "the others don't serve");
@@ -315,7 +315,7 @@ void frozen_majority(std::uint64_t seed) {
   for (std::size_t i = 0; i < 3; ++i)
     world.hosts[(seed + i) % 5].frozen = true;
   world.run_for(5s);
-  require(world.hosts[(seed + 3) % 5].node->describe().serving, "the minority doesn't serve");
+  require(world.hosts[(seed + 3) % 5].node->stats().serving, "the minority doesn't serve");
   world.heal();
   world.partition(std::uint64_t{1} << (seed + 3) % 5 | std::uint64_t{1} << (seed + 4) % 5);
   world.run_for(150ms);
@@ -339,7 +339,7 @@ void await(shard_simulator& world, detail::duration limit, auto holds, const cha
 bool first_hosts_serve_all(shard_simulator& world, std::size_t count) {
   std::size_t owned = 0;
   for (std::size_t i = 0; i < count; ++i) {
-    const lifering::cache_node_stats state = world.hosts[i].node->describe();
+    const lifering::cache_node_stats state = world.hosts[i].node->stats();
     if (state.serving) owned += state.shards_owned;
   }
   return owned == std::size_t{1} << world.settings.shard_bits;
@@ -356,7 +356,7 @@ void vanish(shard_simulator& world, std::size_t index) {
 void crash_loop(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 5);
   world.workload = true;
-  const detail::session_id dead = world.hosts[3].node->members().self();
+  const detail::node_id dead = world.hosts[3].node->group().self();
   for (int turn = 0; turn < 14; ++turn) {
     if (turn == 4) vanish(world, 3);
     world.crash(4);
@@ -364,7 +364,7 @@ void crash_loop(std::uint64_t seed) {
     world.start(4);
     world.run_for(world.settings.lease);
   }
-  for (const detail::assignment& each : world.hosts[0].node->table())
+  for (const detail::assignment& each : world.hosts[0].node->assignments())
     require(each.owner() != dead, "the dead host's shards have not been taken over");
   require(world.hosts[0].counters.resets == 0, "a healthy node was removed");
   world.verify(loss::allowed);
@@ -389,8 +389,8 @@ void crashing_scale_out(std::uint64_t seed) {
   }
   world.start(2);  // It is admitted once it stays up.
   await(
-      world, 10 * world.settings.lease, [&] { return world.hosts[0].node->describe().nodes == 3; },
-      "the mended host is not admitted");
+      world, 10 * world.settings.lease, [&] { return world.hosts[0].node->stats().nodes == 3; },
+      "the repaired host is not admitted");
   world.verify(loss::allowed);
 }
 
@@ -404,11 +404,11 @@ void few_links(std::uint64_t seed) {
   world.run_for(14 * world.settings.lease);
   vanish(world, 4);
   const auto all_served = [&] {
-    return std::ranges::all_of(world.hosts[1].node->table(),
+    return std::ranges::all_of(world.hosts[1].node->assignments(),
                                [&](const detail::assignment& each) {
-                                 return world.hosts[1].node->members().contains(each.owner());
+                                 return world.hosts[1].node->group().contains(each.owner());
                                }) &&
-           world.hosts[1].node->members().settled() && world.hosts[1].node->describe().nodes < 6;
+           world.hosts[1].node->group().settled() && world.hosts[1].node->stats().nodes < 6;
   };
   await(world, 12 * world.settings.lease, all_served, "the others don't serve all shards");
   world.heal();
@@ -466,10 +466,11 @@ void rolling_options(std::uint64_t seed) {
   }
   world.verify(loss::allowed);
   // Only now has every node heard of the last assignment of a shard that it doesn't hold.
-  require(world.hosts[0].node->table()[0].holders.size() == replicas, "replicas has not changed");
+  require(world.hosts[0].node->assignments()[0].replicas.size() == replicas,
+          "replicas has not changed");
 }
 
-/// A separately founded group changes ten keys and fills ten others, and then loses.
+/// A separately bootstrapped group changes ten keys and fills ten others, and then loses.
 void loser_erases_changes(std::uint64_t seed) {
   shard_simulator world(seed, simulated(1 + seed % 2), 3);
   fill(world);
@@ -508,17 +509,15 @@ void removal_during_a_lease(std::uint64_t seed) {
   world.gossip_works = false;  // Host 2 goes on listing host 0, and so doesn't remove it in turn.
   world.cut(0, 2);
   world.hosts[0].gossip.addresses.erase("2");
-  const auto knows = [&](std::size_t index) {
-    return world.hosts[index].node->describe().nodes == 2;
-  };
+  const auto knows = [&](std::size_t index) { return world.hosts[index].node->stats().nodes == 2; };
   await(
       world, 3 * settings.lease, [&] { return knows(0); }, "the host is not removed");
   // Host 1 hears of the removal just after it has renewed the lease.
   world.hosts[0].cut_towards[1] = true;
-  const detail::instant before = world.hosts[2].node->members().lease_until();
+  const detail::instant before = world.hosts[2].node->group().lease_until();
   await(
       world, 3 * settings.lease,
-      [&] { return knows(1) || world.hosts[2].node->members().lease_until() > before; },
+      [&] { return knows(1) || world.hosts[2].node->group().lease_until() > before; },
       "the lease is not renewed");
   world.hosts[0].cut_towards[1] = false;
   world.cut(1, 2);
@@ -536,7 +535,7 @@ TEST_CASE("one bad node never stops the others") {
   sweep(1059, 1, {few_links});  // The bad node's gossip gives up three of its four peers at once.
 }
 
-TEST_CASE("newcomers found no group while they haven't heard from the members") {
+TEST_CASE("newcomers bootstrap no group while they haven't heard from the members") {
   sweep(0, 2, {late_links});
 }
 
@@ -544,7 +543,8 @@ TEST_CASE("a rollout can change replicas and the lease") {
   sweep(0, 2, {rolling_options});
 }
 
-TEST_CASE("a separately founded group that loses erases the keys that it changed, and no others") {
+TEST_CASE(
+    "a separately bootstrapped group that loses erases the keys that it changed, and no others") {
   sweep(0, 2, {loser_erases_changes});
 }
 
@@ -560,7 +560,7 @@ TEST_CASE("a node that has just started needs only a majority") {
   vanish(world, 2);
   for (int i = 0; i < 8; ++i) {
     world.run_for(100ms);
-    CHECK(world.hosts[0].node->members().has_lease());
+    CHECK(world.hosts[0].node->group().has_lease());
   }
 }
 
@@ -572,22 +572,22 @@ TEST_CASE("with a loader the last survivor stays available, and starts afresh at
   vanish(world, 1);
   const detail::machine& survivor = *world.hosts[2].node;
   world.run_for(world.settings.partition_timeout - 100ms);
-  CHECK(!survivor.describe().serving);
+  CHECK(!survivor.stats().serving);
   CHECK(survivor.report_condition().value().available);
   CHECK(survivor.report_condition().value().settled);
   CHECK(survivor.report_condition().value().degraded);
   world.run_for(1s);
   CHECK(!survivor.report_condition().value().degraded);
-  CHECK(survivor.describe().shards_owned == 8);
-  CHECK(survivor.describe().serving);
+  CHECK(survivor.stats().shards_owned == 8);
+  CHECK(survivor.stats().serving);
   CHECK(world.hosts[2].entries.used().entries == 0);
 }
 
-TEST_CASE("a node founds nothing beside a group that differs in a setting, and says why") {
+TEST_CASE("a node bootstraps nothing beside a group that differs in a setting, and says why") {
   shard_simulator world(1, simulated(1), 0);
   world.start(0);
   for (int i = 0; i < 30; ++i) {
-    world.hosts[0].node->members().founder().saw_incompatible_group("shard_bits differs");
+    world.hosts[0].node->group().bootstrap().saw_incompatible_group("shard_bits differs");
     const auto& write = world.submit(0, "key", "value");
     world.run_for(500ms);
     CHECK(write.result == outcome::unavailable);
@@ -595,7 +595,7 @@ TEST_CASE("a node founds nothing beside a group that differs in a setting, and s
         world.hosts[0].node->report_condition().value().summary.starts_with("shard_bits differs"));
   }
   world.run_for(5 * world.settings.lease);  // That group has gone.
-  CHECK(world.hosts[0].node->describe().serving);
+  CHECK(world.hosts[0].node->stats().serving);
 }
 
 TEST_CASE("of two groups that differ in a setting, only one with most of the nodes goes on") {
@@ -603,10 +603,10 @@ TEST_CASE("of two groups that differ in a setting, only one with most of the nod
   detail::machine& node = *world.hosts[0].node;
   const bool is_outnumbered = GENERATE(false, true);
   if (is_outnumbered) node.observe({.addresses = {"4", "5"}, .own_address = "0", .weight = 1000});
-  node.members().met_incompatible_group("the version differs", false);
-  CHECK(!node.members().must_rejoin());
-  node.members().met_incompatible_group("shard_bits differs", true);
-  CHECK(node.members().must_rejoin() == is_outnumbered);
+  node.group().met_incompatible_group("the version differs", false);
+  CHECK(!node.group().must_rejoin());
+  node.group().met_incompatible_group("shard_bits differs", true);
+  CHECK(node.group().must_rejoin() == is_outnumbered);
 }
 
 TEST_CASE("the log of changes names whole shards only for the rounds that it has forgotten") {
@@ -614,8 +614,8 @@ TEST_CASE("the log of changes names whole shards only for the rounds that it has
   for (int i = 0; i < 100'000; ++i)
     log.add(1, i == 0 ? 2 : 3, std::to_string(i));
   log.add(2, 3, "late");
-  CHECK(log.after(0) == detail::key_log{{2, ""}, {3, ""}});
-  CHECK(log.after(1) == detail::key_log{{3, "late"}});
+  CHECK(log.after(0) == detail::key_set{{2, ""}, {3, ""}});
+  CHECK(log.after(1) == detail::key_set{{3, "late"}});
   CHECK(log.after(2).empty());
 }
 
@@ -636,7 +636,7 @@ TEST_CASE("an empty group never wins against one that has entries") {
 }
 
 TEST_CASE("writes wait out a short pause") {
-  sweep(0, 6, {hiccup});
+  sweep(0, 6, {short_pause});
 }
 
 TEST_CASE("a third node bridges a broken link") {
@@ -670,18 +670,18 @@ TEST_CASE("a leaving node without connections goes soon, but only if its entries
   world.verify(loss::forbidden);
 }
 
-// The simulator's session ids are random, so these two would fail for some seeds if ids decided.
+// The simulator's node ids are random, so these two would fail for some seeds if ids decided.
 TEST_CASE("of two nodes that are cut apart, the one that was there first serves") {
   shard_simulator world(GENERATE(range(1U, 9U)), simulated(2), 1);
   world.start(1);
   world.run_until_balanced();
   world.cut(0, 1);
   world.run_for(3 * world.settings.lease);
-  CHECK(world.hosts[0].node->members().has_lease());
-  CHECK(!world.hosts[1].node->members().has_lease());
+  CHECK(world.hosts[0].node->group().has_lease());
+  CHECK(!world.hosts[1].node->group().has_lease());
 }
 
-TEST_CASE("of two equal groups that were founded separately, the older one wins") {
+TEST_CASE("of two equal groups that were bootstrapped separately, the older one wins") {
   shard_simulator world(GENERATE(range(1U, 9U)), simulated(1), 1);
   world.allow_two_owners = true;
   fill(world);
@@ -710,7 +710,8 @@ TEST_CASE("a majority that wakes from a long freeze doesn't serve what others ha
 
 TEST_CASE("outages, pauses and broken links do no harm in hundreds of further runs", "[long]") {
   sweep(6, 30,
-        {outage, scale_out, hiccup, broken_link, closed_port, both_sides_write, frozen_majority});
+        {outage, scale_out, short_pause, broken_link, closed_port, both_sides_write,
+         frozen_majority});
 }
 
 /// The pings that each host sends in ten lease periods.
@@ -732,40 +733,40 @@ TEST_CASE("an idle node of a large group sends one ping in a lease period, and s
   world.run_for(3s);
   CHECK(count_pings(world).back() <= 10);
   for (auto& host : world.hosts)
-    CHECK((!host.node->members().has_lease() && host.node->describe().serving));
+    CHECK((!host.node->group().has_lease() && host.node->stats().serving));
 
   SECTION("at once") {}
-  SECTION("if the lender has frozen") {
+  SECTION("if the lease delegate has frozen") {
     world.gossip_works = false;
     std::ranges::min_element(world.hosts, {}, [](auto& host) {
-      return host.node->members().self();
+      return host.node->group().self();
     })->frozen = true;
   }
-  auto& owner = *std::ranges::find_if(world.hosts, [](auto& host) {
-    return !host.frozen && host.node->describe().shards_owned != 0;
-  });
+  auto& owner = *std::ranges::find_if(
+      world.hosts, [](auto& host) { return !host.frozen && host.node->stats().shards_owned != 0; });
   std::string key = "k";
   while (world.owner_of(key) != owner.index)
     key += 'k';
   const auto& read = world.submit(owner.index, key);
   while (!read.result) {
     world.run_for(5ms);
-    CHECK(owner.node->describe().serving);
+    CHECK(owner.node->stats().serving);
   }
   CHECK(read.result == outcome::done);
 }
 
-TEST_CASE("a resting node notices that it is cut off") {
+TEST_CASE("an idle node notices that it is cut off") {
   const large_group_rules rules;
   shard_simulator world(1, simulated(2), host_count);
   world.run_for(3s);
   world.gossip_works = false;
   world.partition(0b1);
   world.run_for(4 * world.settings.lease);
-  CHECK(!world.hosts[0].node->describe().serving);
+  CHECK(!world.hosts[0].node->stats().serving);
 }
 
-TEST_CASE("in a large group only the lender pings all, and leases in use outlast its failure") {
+TEST_CASE(
+    "in a large group only the lease delegate pings all, and leases in use outlast its failure") {
   const large_group_rules rules;
   auto settings = simulated(2);
   settings.lease = 1s;
@@ -774,13 +775,13 @@ TEST_CASE("in a large group only the lender pings all, and leases in use outlast
   world.run_for(2s);
   CHECK(count_pings(world)[host_count - 2] <= 10 * (4 + 1));
 
-  auto& lender = *std::ranges::min_element(world.hosts, {},
-                                           [](auto& host) { return host.node->members().self(); });
-  lender.frozen = true;
+  auto& delegate = *std::ranges::min_element(world.hosts, {},
+                                             [](auto& host) { return host.node->group().self(); });
+  delegate.frozen = true;
   for (int i = 0; i < 600; ++i) {
     world.run_for(5ms);
     for (auto& host : world.hosts)
-      REQUIRE((host.frozen || host.node->members().has_lease()));
+      REQUIRE((host.frozen || host.node->group().has_lease()));
   }
 }
 
@@ -790,9 +791,9 @@ TEST_CASE("a node that gossip reaches but its peers don't is removed after ten l
   world.gossip_works = false;
   world.partition(0b1000);
   world.run_for(9 * world.settings.lease);
-  CHECK(world.hosts[0].node->describe().nodes == 4);
+  CHECK(world.hosts[0].node->stats().nodes == 4);
   world.run_for(2 * world.settings.lease);
-  CHECK(world.hosts[0].node->describe().nodes == 3);
+  CHECK(world.hosts[0].node->stats().nodes == 3);
 }
 
 TEST_CASE("a group that has died doesn't win against its empty successor") {
@@ -817,11 +818,11 @@ TEST_CASE("a group that has died doesn't win against its empty successor") {
 
 TEST_CASE("a node that gossip hasn't announced is not listened to") {
   shard_simulator world(1, simulated(1), 4);
-  const detail::view before = world.hosts[0].node->members().current();
+  const detail::view before = world.hosts[0].node->group().current();
 
   detail::report forged{.current = before, .lease = detail::lease_state::held};
   SECTION("as another group") {
-    forged.current.origin = 1;
+    forged.current.group_id = 1;
     forged.current.members.push_back({.id = 1'000'000, .name = "intruder"});
   }
   SECTION("as a part of ours") {
@@ -832,7 +833,7 @@ TEST_CASE("a node that gossip hasn't announced is not listened to") {
     world.hosts[i].node->receive(1'000'000, {0, forged});
   world.run_for(100ms);
   for (std::size_t i = 0; i < 4; ++i)
-    CHECK(world.hosts[i].node->members().current() == before);
+    CHECK(world.hosts[i].node->group().current() == before);
 }
 
 TEST_CASE("a firewalled node keeps no healthy one from starting") {
@@ -842,7 +843,7 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
   world.start(3);
   world.run_for(500ms);
   world.hosts[3].node->note_use();
-  auto patience = 2s;
+  auto long_wait = 2s;
   SECTION("in a running group") {
     world.crash(1);
     world.start(1);
@@ -854,13 +855,13 @@ TEST_CASE("a firewalled node keeps no healthy one from starting") {
       world.start(i);
     world.run_for(1s);
     world.hosts[0].node->note_use();
-    patience = 11s;
+    long_wait = 11s;
   }
-  world.run_for(patience);
-  const lifering::cache_node_stats healthy = world.hosts[1].node->describe();
+  world.run_for(long_wait);
+  const lifering::cache_node_stats healthy = world.hosts[1].node->stats();
   CHECK(healthy.nodes == 3);
-  CHECK((healthy.serving && healthy.balanced && world.hosts[1].node->members().knows_all()));
-  CHECK(!world.hosts[3].node->describe().serving);
+  CHECK((healthy.serving && healthy.balanced && world.hosts[1].node->group().includes_all_nodes()));
+  CHECK(!world.hosts[3].node->stats().serving);
 }
 
 TEST_CASE("a node without a group fails reads at once, after one peer timeout") {
@@ -972,7 +973,7 @@ TEST_CASE("a frozen owner costs one peer timeout, and its backup answers reads")
   CHECK(std::ranges::any_of(world.hosts, [](auto& at) { return at.counters.backup_reads == 2; }));
   CHECK(!write.result);
 
-  world.gossip_works = true;  // The owner is removed, and its heir executes the write.
+  world.gossip_works = true;  // The owner is removed, and its successor executes the write.
   world.run_for(1s);
   CHECK(write.seen.saw == "value");
 }
@@ -1006,7 +1007,7 @@ TEST_CASE("either of two nodes takes over at once when the other crashes, and co
   world.submit(0, "key", "value");
   world.run_for(100ms);
   const std::size_t victim = GENERATE(0U, 1U);
-  const std::size_t owned = world.hosts[victim].node->describe().shards_owned;
+  const std::size_t owned = world.hosts[victim].node->stats().shards_owned;
   world.crash(victim);
   world.run_for(1s);
   CHECK(world.owner_of("key") != host_count);
@@ -1021,7 +1022,7 @@ TEST_CASE("a name that has crashed twice waits for its admission, until it has l
     world.run_for(500ms);
     world.start(2);
     world.run_for(3 * world.settings.lease);
-    return world.hosts[0].node->members().current().members.size() == 3;
+    return world.hosts[0].node->group().current().members.size() == 3;
   };
   CHECK(is_admitted_soon_after_a_restart());
   CHECK_FALSE(is_admitted_soon_after_a_restart());
@@ -1201,10 +1202,10 @@ TEST_CASE("large writes that wait for a frozen backup don't hold up writes to ot
   settings.shard_bits = 6;
   shard_simulator world(1, settings, 4);
   const auto key_with_backup = [&](std::size_t backup) {
-    const detail::session_list wanted{world.hosts[0].node->members().self(),
-                                      world.hosts[backup].node->members().self()};
+    const detail::node_list wanted{world.hosts[0].node->group().self(),
+                                   world.hosts[backup].node->group().self()};
     std::string key = "k";
-    while (world.hosts[0].node->table()[detail::shard_of(key, settings)].holders != wanted)
+    while (world.hosts[0].node->assignments()[detail::shard_of(key, settings)].replicas != wanted)
       key += 'k';
     return key;
   };
@@ -1239,7 +1240,7 @@ TEST_CASE("a cold owner gets entries at the configured rate, however many send t
   world.run_for(200ms);
   world.start(3);
   world.run_for(2s);
-  const lifering::cache_node_stats cold = world.hosts[3].node->describe();
+  const lifering::cache_node_stats cold = world.hosts[3].node->stats();
   CHECK(cold.entries_received > 150);
   CHECK(cold.entries_received <= 200);
   CHECK(cold.shards_moving > 0);

@@ -25,10 +25,10 @@ bool runs(const shard_simulator::host& at) {
   return at.node && !at.frozen;
 }
 
-void check_left_out(const detail::report& sent, const detail::group& sender,
-                    const detail::group& receiver) {
-  for (const detail::participant& each : sender.current().members) {
-    const detail::participant* known = receiver.current().find(each.id);
+void check_left_out(const detail::report& sent, const detail::cache_group& sender,
+                    const detail::cache_group& receiver) {
+  for (const detail::node_record& each : sender.current().members) {
+    const detail::node_record* known = receiver.current().find(each.id);
     ensure(sent.current.find(each.id) != nullptr || sent.removes(each.id) ||
                receiver.was_removed(each.id) ||
                (known != nullptr && known->version >= each.version),
@@ -38,14 +38,14 @@ void check_left_out(const detail::report& sent, const detail::group& sender,
 
 }  // namespace
 
-void shard_simulator::host::send(detail::session_id to, const detail::message& what) {
+void shard_simulator::host::send(detail::node_id to, const detail::message& what) {
   if (std::holds_alternative<detail::ping>(what.body)) ++pings_sent;
   for (connection& link : world->connections_) {
-    if (link.open && link.sender == session_of(*this) && link.receiver == to) {
+    if (link.open && link.sender == node_id_of(*this) && link.receiver == to) {
       host& receiver = world->hosts[link.to];
       if (const auto* sent = std::get_if<detail::report>(&what.body);
-          sent != nullptr && session_of(receiver) == to)
-        check_left_out(*sent, node->members(), receiver.node->members());
+          sent != nullptr && node_id_of(receiver) == to)
+        check_left_out(*sent, node->group(), receiver.node->group());
       link.receiver_answers.on_sent(what);
       return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
     }
@@ -109,15 +109,16 @@ void shard_simulator::start(std::size_t index) {
   at.started = now;
   for (detail::shard_id id = 0; id >> settings.shard_bits == 0; ++id)
     at.store->clear(id);
-  new_session(at, {});
+  new_machine(at, {});
 }
 
-void shard_simulator::new_session(host& at, detail::inheritance before) {
+void shard_simulator::new_machine(host& at, detail::rejoin_state before) {
   const std::string name = std::to_string(at.index);
   at.has_joined = false;
   at.node.emplace(
-      detail::context{at.settings, *at.store, at, at.counters, at.clock(), source, small_group_max},
-      detail::participant{random.below(10) * 1000 + ++sessions_, name, "", name},
+      detail::machine_context{at.settings, *at.store, at, at.counters, at.clock(), source,
+                              small_group_max},
+      detail::node_record{random.below(10) * 1000 + ++last_node_number_, name, "", name},
       std::move(before));
 }
 
@@ -180,13 +181,14 @@ void shard_simulator::submit_many(std::size_t index, const std::vector<std::stri
   at.has_input = true;
 }
 
-void shard_simulator::submit_with(std::size_t index, detail::request asked, response_handler done) {
+void shard_simulator::submit_with(std::size_t index, detail::shard_request request,
+                                  response_handler done) {
   host& at = hosts[index];
-  asked.id = next_unrecorded_id_++;
-  if (!asked.key.empty()) asked.shard = detail::shard_of(asked.key, settings);
-  at.handlers.emplace(asked.id, std::move(done));
+  request.id = next_unrecorded_id_++;
+  if (!request.key.empty()) request.shard = detail::shard_of(request.key, settings);
+  at.handlers.emplace(request.id, std::move(done));
   at.node->set_time(at.clock());
-  at.node->submit(std::move(asked));
+  at.node->submit(std::move(request));
   at.has_input = true;
 }
 
@@ -218,8 +220,8 @@ void shard_simulator::submit_random() {
 
 std::size_t shard_simulator::owner_of(std::string_view key) {
   for (host& each : hosts) {
-    if (each.node && each.node->members().can_serve() &&
-        each.node->table()[detail::shard_of(key, settings)].owner() == session_of(each))
+    if (each.node && each.node->group().can_serve() &&
+        each.node->assignments()[detail::shard_of(key, settings)].owner() == node_id_of(each))
       return each.index;
   }
   return host_count;
@@ -229,8 +231,8 @@ void shard_simulator::carry(connection& link) {
   host& from = hosts[link.from];
   host& to = hosts[link.to];
   const bool passes = !from.cut_towards[link.to] && !to.firewalled;
-  const bool receiver_gone = session_of(to) != link.receiver;
-  if (session_of(from) != link.sender) link.open = false;
+  const bool receiver_gone = node_id_of(to) != link.receiver;
+  if (node_id_of(from) != link.sender) link.open = false;
   if (link.owes_receipt && passes && !to.frozen && !to.cut_towards[link.from]) {
     link.owes_receipt = false;
     link.receiver_answers.on_answer();
@@ -241,7 +243,7 @@ void shard_simulator::carry(connection& link) {
        random.chance(receiver_gone && passes ? 500 : breaks_per_thousand, 1000))) {
     link.open = false;
     link.in_flight.resize(random.below(link.in_flight.size() + 1));
-    from.node->members().disconnected(link.receiver);
+    from.node->group().disconnected(link.receiver);
     from.has_input = true;
   }
   if (receiver_gone) link.in_flight = link.pings = {};
@@ -296,14 +298,15 @@ void shard_simulator::gossip(host& from, host& to) {
   }
 }
 
-void shard_simulator::tell_gossip(host& at) {
+void shard_simulator::deliver_gossip(host& at) {
   const auto has_answered_or_refused = [&](const host& seed) {
     const bool is_cut = at.cut_towards[seed.index] || seed.cut_towards[at.index];
     return &seed == &at || at.gossip.addresses.contains(std::to_string(seed.index)) ||
            (!seed.node && !is_cut);
   };
-  at.gossip.may_found = at.gossip.may_found || !at.has_seeds || now >= at.started + seed_timeout ||
-                        std::ranges::all_of(hosts, has_answered_or_refused);
+  at.gossip.may_bootstrap = at.gossip.may_bootstrap || !at.has_seeds ||
+                            now >= at.started + seed_timeout ||
+                            std::ranges::all_of(hosts, has_answered_or_refused);
   at.gossip.weight = at.weight;
   if (at.leaving) at.node->leave();
   at.node->observe(at.gossip);
@@ -315,21 +318,21 @@ void shard_simulator::dial(host& from, host& to) {
   });
   if (connected || to.firewalled) return;
   const bool is_cut = from.cut_towards[to.index] || to.cut_towards[from.index];
-  detail::group& members = from.node->members();
+  detail::cache_group& members = from.node->group();
   const std::string address = std::to_string(to.index);
   const bool learns_of_refusal = !has_sidecars || !from.gossip.addresses.contains(address);
   if ((is_cut ? cuts_reject : !to.node) && learns_of_refusal)
     members.refused(address, from.clock());
   if (!is_cut && runs(to) && members.addresses().contains(address)) {
-    connections_.push_back({from.index, to.index, session_of(from), session_of(to)});
-    members.connected(session_of(to));
+    connections_.push_back({from.index, to.index, node_id_of(from), node_id_of(to)});
+    members.connected(node_id_of(to));
     from.has_input = true;
   }
 }
 
 void shard_simulator::run_node(host& at) {
-  if (at.node->members().must_rejoin()) {
-    new_session(at, at.node->end());
+  if (at.node->group().must_rejoin()) {
+    new_machine(at, at.node->end());
     return;
   }
   for (host& other : hosts) {
@@ -338,11 +341,11 @@ void shard_simulator::run_node(host& at) {
     dial(at, other);
   }
   if (work) work(at);
-  if (needs_leases) at.node->members().need_lease();
-  tell_gossip(at);
+  if (needs_leases) at.node->group().need_lease();
+  deliver_gossip(at);
   if (!std::exchange(at.has_input, false) && at.clock() < at.node->next_deadline()) return;
   at.node->advance();
-  at.has_joined = at.has_joined || at.node->members().has_lease();
+  at.has_joined = at.has_joined || at.node->group().has_lease();
   if (at.node->has_left()) {
     at.node->end();
     at.node.reset();
@@ -353,9 +356,9 @@ void shard_simulator::run_node(host& at) {
 void shard_simulator::check_single_owner() {
   std::vector<bool> served(std::size_t{1} << settings.shard_bits);
   for (host& each : hosts) {
-    if (!each.node || !each.node->members().has_lease()) continue;
-    for (const detail::assignment& shard : each.node->table()) {
-      if (shard.owner() != session_of(each)) continue;
+    if (!each.node || !each.node->group().has_lease()) continue;
+    for (const detail::assignment& shard : each.node->assignments()) {
+      if (shard.owner() != node_id_of(each)) continue;
       ensure(!served[shard.shard], "two nodes serve one shard");
       served[shard.shard] = true;
     }
@@ -388,10 +391,10 @@ bool shard_simulator::balanced() {
   const detail::view* common = nullptr;
   return std::ranges::all_of(hosts, [&](host& each) {
     if (!runs(each)) return true;
-    if (common == nullptr) common = &each.node->members().current();
-    const lifering::cache_node_stats state = each.node->describe();
+    if (common == nullptr) common = &each.node->group().current();
+    const lifering::cache_node_stats state = each.node->stats();
     return state.balanced && state.serving && state.nodes == running && !each.leaving &&
-           each.node->members().current() == *common;
+           each.node->group().current() == *common;
   });
 }
 
@@ -430,7 +433,8 @@ void shard_simulator::verify(loss rule) {
     const auto shard = detail::shard_of(key, settings);
     for (host& each : hosts) {
       if (!runs(each)) continue;
-      const bool holds = std::ranges::count(each.node->table()[shard].holders, session_of(each));
+      const bool holds =
+          std::ranges::count(each.node->assignments()[shard].replicas, node_id_of(each));
       ensure(each.entries.read(shard, key, {}) == (holds ? *last->seen.saw : ""),
              "a store differs from what its node should hold");
     }

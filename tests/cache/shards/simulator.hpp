@@ -1,11 +1,11 @@
-// Runs the machine of lib/cache/shards and its codec on virtual hosts. A seed replays a run
+// Runs the state machine of lib/cache/shards and its codec on virtual hosts. A seed replays a run
 // exactly.
 //
 // Connections delay messages, and lose a suffix when they break. Pings and pongs travel apart from
 // the other messages, as they do in shell/network. No connection times out by itself, as none does
 // behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
 // its result: each host learns of each other's presence after a random delay. It allows a host to
-// found a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
+// bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
 #pragma once
 
 #include <array>
@@ -42,10 +42,10 @@ class shard_simulator {
   using response_handler = std::function<void(detail::outcome, std::string)>;
 
   struct host final : detail::effects {
-    void send(detail::session_id to, const detail::message& what) override;
+    void send(detail::node_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
     void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
-    void send_back(detail::session_id, const detail::response& answer) override {
+    void send_back(detail::node_id, const detail::response& answer) override {
       sent_back.push_back(answer);
     }
     detail::instant clock() const { return world->now * clock_rate / 1000; }
@@ -54,7 +54,7 @@ class shard_simulator {
     std::size_t index = 0;
     int clock_rate = 1000;  ///< It must not change once the host has started.
     register_store entries{bytes_max};
-    detail::memory_store* store = &entries;  ///< What the next session uses.
+    detail::memory_store* store = &entries;  ///< What the next node uses.
     lifering::cache_node_options settings;  ///< Likewise, so they may change only while it is down.
     lifering::cache_node_stats counters;
     std::optional<detail::machine> node;
@@ -63,7 +63,7 @@ class shard_simulator {
     bool leaving = false;
     bool frozen = false;
     bool has_input = false;
-    bool has_joined = false;  ///< Its session has had a lease.
+    bool has_joined = false;  ///< Its node has had a lease.
     bool firewalled = false;  ///< No connection to it works, but it connects and gossips.
     /// A message above 1400 bytes, from it or to it, blocks its connection. Pings still pass.
     bool loses_large_packets = false;
@@ -85,8 +85,8 @@ class shard_simulator {
     std::optional<detail::outcome> result{};
   };
 
-  /// A sweep sets this to run its stories by the rules of large groups too, in which nodes rest and
-  /// borrow leases.
+  /// A sweep sets this to run its stories by the rules of large groups too, in which nodes become
+  /// idle and use delegated leases.
   static inline std::size_t small_group_max = host_count;
   /// A sweep sets this too. Each host then has a clock rate of its own, and a lease between two
   /// thirds of the given one and all of it. Every third seed has sidecars.
@@ -111,10 +111,11 @@ class shard_simulator {
   void heal();
   /// A read, or with a value an exchange.
   const call& submit(std::size_t index, std::string key, std::optional<std::string> value = {});
-  /// Reads the keys by one call of the machine. Each gets its own element at the end of `calls`.
+  /// Reads the keys by one call of the state machine. Each gets its own element at the end of
+  /// `calls`.
   void submit_many(std::size_t index, const std::vector<std::string>& keys);
-  /// Any request, which is not recorded. The handler must not call the machine.
-  void submit_with(std::size_t index, detail::request asked, response_handler done);
+  /// Any request, which is not recorded. The handler must not call the state machine.
+  void submit_with(std::size_t index, detail::shard_request request, response_handler done);
   void submit_with(std::size_t index, detail::read_list reads, responses_handler done);
   std::size_t owner_of(std::string_view key);
 
@@ -123,7 +124,7 @@ class shard_simulator {
   void run_for(detail::duration time);
   void run_until_balanced();
   /// Reads all keys a last time. Then the history of each must be linearizable, and exactly its
-  /// holders must have its entry.
+  /// replicas must have its entry.
   void verify(loss rule);
 
   const lifering::cache_node_options settings;
@@ -157,8 +158,8 @@ class shard_simulator {
   struct connection {
     std::size_t from;
     std::size_t to;
-    detail::session_id sender;
-    detail::session_id receiver;
+    detail::node_id sender;
+    detail::node_id receiver;
     bool open = true;  ///< As far as the sender knows.
     std::deque<std::string> in_flight{};
     std::deque<std::string> pings{};
@@ -168,8 +169,8 @@ class shard_simulator {
   };
 
   void step();
-  void new_session(host& at, detail::inheritance before);
-  void tell_gossip(host& at);
+  void new_machine(host& at, detail::rejoin_state before);
+  void deliver_gossip(host& at);
   void carry(connection& link);
   void deliver(connection& link, std::deque<std::string>& messages);
   bool reaches(const host& from, const host& to) const;
@@ -179,10 +180,10 @@ class shard_simulator {
   void submit_random();
   void check_single_owner();
   bool balanced();
-  static detail::session_id session_of(host& at) { return at.node ? at.node->members().self() : 0; }
+  static detail::node_id node_id_of(host& at) { return at.node ? at.node->group().self() : 0; }
 
   std::list<connection> connections_;
-  std::uint64_t sessions_ = 0;
+  std::uint64_t last_node_number_ = 0;
   std::uint64_t events_ = 0;
   detail::call_id next_unrecorded_id_ = detail::call_id{1} << 40;
 };

@@ -29,10 +29,10 @@ struct three_in_memory {
       : a(network, "a", with(lease, replicas)),
         b(network, "b", with(lease, replicas)),
         c(network, "c", with(lease, replicas)) {
-    REQUIRE(lifering::testing::eventually([&] { return a.member.ring().size() == 3; }, patience));
-    REQUIRE(a.node->wait_balanced(patience));
-    REQUIRE(b.node->wait_balanced(patience));
-    REQUIRE(c.node->wait_balanced(patience));
+    REQUIRE(lifering::testing::eventually([&] { return a.member.ring().size() == 3; }, long_wait));
+    REQUIRE(a.node->wait_balanced(long_wait));
+    REQUIRE(b.node->wait_balanced(long_wait));
+    REQUIRE(c.node->wait_balanced(long_wait));
   }
 
   std::string key_of(const std::string& name) {
@@ -42,7 +42,7 @@ struct three_in_memory {
   }
 
   static lifering::cache_node_options with(std::chrono::milliseconds lease, unsigned replicas) {
-    auto made = generous(replicas);
+    auto made = long_timeouts(replicas);
     made.lease = lease;
     return made;
   }
@@ -54,11 +54,11 @@ struct three_in_memory {
 /// Repeats a write that may fail while the owner changes.
 bool write_eventually(detail::node_shell& through, const std::string& key,
                       const std::string& value) {
-  return lifering::testing::eventually([&] { return !!write_key(through, key, value); }, patience);
+  return lifering::testing::eventually([&] { return !!write_key(through, key, value); }, long_wait);
 }
 
 TEST_CASE("requests go on after a partition that is too short for gossip to notice") {
-  three_in_memory world(patience / 2);
+  three_in_memory world(long_wait / 2);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
   static_cast<void>(write_key(*world.a.node, key, "swallowed", std::chrono::milliseconds{20}));
@@ -70,8 +70,9 @@ TEST_CASE("a node that is removed while it leaves doesn't report a hand-over") {
   three_in_memory world(std::chrono::milliseconds{500}, 1);
   const std::string key = world.key_of("c");
   world.network.partition({"c"});
-  auto left = std::async([&] { return world.c.node->leave(2 * patience); });
-  REQUIRE(lifering::testing::eventually([&] { return !world.c.node->stats().balanced; }, patience));
+  auto left = std::async([&] { return world.c.node->leave(2 * long_wait); });
+  REQUIRE(
+      lifering::testing::eventually([&] { return !world.c.node->stats().balanced; }, long_wait));
   REQUIRE(write_eventually(*world.a.node, key, "without c"));
   // On a machine that stalls, it may have been removed even before it began to leave.
   const bool was_expelled_before = world.c.node->stats().resets != 0;
@@ -88,7 +89,7 @@ TEST_CASE("a member in memory has a port for each of its nodes") {
       detail::node_shell(a.member, entries, {.name = "second", .bind = "0.0.0.0:9000"}),
       Catch::Matchers::ContainsSubstring("10.0.0.1:9000 is taken"));
   detail::node_shell second(a.member, entries, {.name = "second"});
-  CHECK(write_key(second, "key", "value", patience));
+  CHECK(write_key(second, "key", "value", long_wait));
 }
 
 }  // namespace

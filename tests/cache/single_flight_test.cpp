@@ -4,7 +4,7 @@
 #include "simulated_cache.hpp"
 #include "support/catch.hpp"
 
-namespace lifering_test::flights_test {
+namespace lifering_test::single_flight_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -102,7 +102,7 @@ void changes_and_faults(std::uint64_t seed) {
   }
 }
 
-enum class illness : std::uint8_t {
+enum class sickness : std::uint8_t {
   loader_fails,
   loader_hangs,
   loader_is_slow,
@@ -118,31 +118,31 @@ enum class illness : std::uint8_t {
 };
 
 /// Call it for each step of 10 ms.
-void suffer(simulated_cache& cache, std::size_t index, illness kind, std::uint64_t step) {
+void apply_sickness(simulated_cache& cache, std::size_t index, sickness kind, std::uint64_t step) {
   shard_simulator::host& sick = cache.world.hosts[index];
   loader_fault& loader = cache.loader_faults[index];
   const bool is_down = step / 40 % 2 == 0;
-  if (kind == illness::loader_fails) loader = loader_fault::fails;
-  if (kind == illness::loader_hangs) loader = loader_fault::hangs;
-  if (kind == illness::loader_is_slow) loader = loader_fault::is_slow;
-  if (kind == illness::loader_flaps) loader = is_down ? loader_fault::hangs : loader_fault::none;
-  if (kind == illness::thread_is_starved) sick.frozen = step % 16 != 0;
-  if (kind == illness::large_packets_are_lost) sick.loses_large_packets = true;
-  if (kind == illness::port_is_closed) sick.firewalled = true;
+  if (kind == sickness::loader_fails) loader = loader_fault::fails;
+  if (kind == sickness::loader_hangs) loader = loader_fault::hangs;
+  if (kind == sickness::loader_is_slow) loader = loader_fault::is_slow;
+  if (kind == sickness::loader_flaps) loader = is_down ? loader_fault::hangs : loader_fault::none;
+  if (kind == sickness::thread_is_starved) sick.frozen = step % 16 != 0;
+  if (kind == sickness::large_packets_are_lost) sick.loses_large_packets = true;
+  if (kind == sickness::port_is_closed) sick.firewalled = true;
   for (shard_simulator::host& other : cache.world.hosts) {
     if (other.index == index) continue;
-    if (kind == illness::link_flaps)
+    if (kind == sickness::link_flaps)
       sick.cut_towards[other.index] = other.cut_towards[index] = is_down;
-    if (kind == illness::sends_nothing) sick.cut_towards[other.index] = true;
-    if (kind == illness::receives_nothing) other.cut_towards[index] = true;
+    if (kind == sickness::sends_nothing) sick.cut_towards[other.index] = true;
+    if (kind == sickness::receives_nothing) other.cut_towards[index] = true;
   }
 }
 
 /// Hosts 1 to 3 read, remove and clear popular keys that keep expiring. After a second, host 4 may
-/// leave or crash, or host 5 may join. Host 0 is unwell all the time, or the one that moves becomes
-/// so on its way, or two hosts are.
+/// leave or crash, or host 5 may join. Host 0 is unhealthy all the time, or the one that moves
+/// becomes so on its way, or two hosts are.
 void sick_members(std::uint64_t seed) {
-  constexpr auto illnesses = static_cast<std::uint64_t>(illness::count);
+  constexpr auto sickness_count = static_cast<std::uint64_t>(sickness::count);
   enum : std::uint64_t { nothing, leaves, crashes, joins, leaves_ill, joins_ill, two_ill, events };
   const auto event = seed % events;
   const auto extra = seed / 3 % 2 == 0 ? 0ms : 300ms;
@@ -154,11 +154,11 @@ void sick_members(std::uint64_t seed) {
   shard_simulator& world = cache.world;
   cache.value_size = 2000;
 
-  std::map<std::size_t, illness> sick;
+  std::map<std::size_t, sickness> sick;
   sick[event == leaves_ill  ? 4
        : event == joins_ill ? 5
-                            : 0] = static_cast<illness>(seed % illnesses);
-  if (event == two_ill) sick[4] = static_cast<illness>(world.random.below(illnesses));
+                            : 0] = static_cast<sickness>(seed % sickness_count);
+  if (event == two_ill) sick[4] = static_cast<sickness>(world.random.below(sickness_count));
   const std::uint64_t onset = 100 + world.random.below(20);
 
   std::vector<std::shared_ptr<simulated_cache::call>> healthy;
@@ -169,7 +169,7 @@ void sick_members(std::uint64_t seed) {
     if (step == 100 && event == crashes) cache.crash(4);
     for (const auto& [index, kind] : sick) {
       const shard_simulator::host& host = world.hosts[index];
-      if (index == 0 || step >= onset) suffer(cache, index, kind, step);
+      if (index == 0 || step >= onset) apply_sickness(cache, index, kind, step);
       if (host.node && !host.frozen && !host.leaving) cache.get(index, key);
     }
     const std::size_t index = 1 + world.random.below(3);
@@ -184,18 +184,18 @@ void sick_members(std::uint64_t seed) {
     world.run_for(10ms);
   }
   const bool is_evident = std::ranges::all_of(
-      sick, [](const auto& each) { return each.second >= illness::large_packets_are_lost; });
+      sick, [](const auto& each) { return each.second >= sickness::large_packets_are_lost; });
   const detail::instant known_since = world.now - 1500ms;
   world.run_for(3s);
   cache.verify();
   for (const auto& each : healthy) {
     if (!each->got.value()) throw std::logic_error("a healthy member: " + each->got->message);
     if (is_evident && each->began >= known_since && each->took > 500ms)
-      throw std::logic_error("gets still wait for a member that is known to be unwell");
+      throw std::logic_error("gets still wait for a member that is known to be unhealthy");
   }
 }
 
-TEST_CASE("no get fails on a healthy member, however others are unwell") {
+TEST_CASE("no get fails on a healthy member, however others are unhealthy") {
   sweep(0, 5, {sick_members});
 }
 
@@ -241,7 +241,7 @@ TEST_CASE("a member whose loader fails doesn't keep the others on an old value")
 TEST_CASE("loads whose callers have gone before their turn hold up nobody") {
   simulated_cache cache(1, with_replicas(1), 2, {.loaders = 2});
   cache.load_time = 500ms;
-  const bool is_cut_off = GENERATE(false, true);  // Then the loads have no tokens.
+  const bool is_cut_off = GENERATE(false, true);  // Then the loads have no load locks.
   if (is_cut_off) cache.world.partition(1);
   cache.world.run_for(1s);
   cache.get(0, "a");
@@ -296,7 +296,8 @@ TEST_CASE("a member whose load has failed leaves the next load to one that waits
   CHECK(cache.loads_at[1] == 1);
 }
 
-TEST_CASE("a member whose loader hangs or times out takes no more tokens, until a load succeeds") {
+TEST_CASE(
+    "a member whose loader hangs or times out takes no more load locks, until a load succeeds") {
   simulated_cache cache(1, with_replicas(1), 2, {.load_timeout = 1s});
   cache.loader_faults[0] = GENERATE(loader_fault::hangs, loader_fault::times_out);
   cache.get_many(0, {"a", "b", "c"}, 100ms);
@@ -414,8 +415,8 @@ TEST_CASE("a newcomer that waits for a sick member's report doesn't empty the ot
   world.hosts[2].loses_large_packets = true;
   world.start(4);
   world.run_for(300ms);
-  REQUIRE(world.hosts[4].node->describe().nodes == 5);
-  REQUIRE(!world.hosts[4].node->describe().serving);
+  REQUIRE(world.hosts[4].node->stats().nodes == 5);
+  REQUIRE(!world.hosts[4].node->stats().serving);
   cache.crash(3);
   world.run_for(3s);
   world.heal();
@@ -480,7 +481,7 @@ TEST_CASE("many keys share their requests, as hits and while another member load
   CHECK(forwarded - before == 2);
 }
 
-TEST_CASE("a batch stays one call of the loader when it is refreshed, or loaded alone") {
+TEST_CASE("a batch stays one call of the loader when it is refreshed, or loaded without a lock") {
   simulated_cache cache(1, with_replicas(1), 3, {.expiry = 2s, .refresh_ahead = 1s});
   const bool first_hangs = GENERATE(false, true);
   if (first_hangs) cache.loader_faults[0] = loader_fault::hangs;
@@ -518,8 +519,8 @@ struct departed_host final : detail::effects {
     world.run_until_balanced();
   }
 
-  detail::session_id id_of(std::size_t index) { return world.hosts[index].node->members().self(); }
-  void send(detail::session_id to, const detail::message& what) override {
+  detail::node_id id_of(std::size_t index) { return world.hosts[index].node->group().self(); }
+  void send(detail::node_id to, const detail::message& what) override {
     for (std::size_t i = 0; i < 3; ++i) {
       if (members[i] != to || ignores[i]) continue;
       world.hosts[i].node->receive(self, what);
@@ -560,8 +561,8 @@ struct departed_host final : detail::effects {
   }
 
   shard_simulator world{1, with_replicas(1), 4, detail::entry_source::loader};
-  detail::session_id self = id_of(3);
-  const detail::session_list members{id_of(0), id_of(1), id_of(2)};
+  detail::node_id self = id_of(3);
+  const detail::node_list members{id_of(0), id_of(1), id_of(2)};
   detail::forwarder changes{world.settings, *this, members};
   std::array<bool, 3> ignores{};
   detail::call_id last_id = 0;
@@ -618,11 +619,11 @@ TEST_CASE("a node that has left makes its requests through any member that still
     CHECK(left.change("second") == outcome::done);
   }
   SECTION("all members have gone") {
-    for (const detail::session_id each : left.members)
+    for (const detail::node_id each : left.members)
       left.changes.disconnected(each);
     CHECK(left.change("") == outcome::unavailable);
   }
-  SECTION("a session that never was a member is refused") {
+  SECTION("a node that never was a member is refused") {
     left.self = 1'000'000;
     CHECK(left.change("forged") == outcome::unavailable);
     CHECK(left.stored() == "first");
@@ -803,4 +804,4 @@ TEST_CASE("while the loader hangs, its calls and its queue stay bounded") {
 }
 
 }  // namespace
-}  // namespace lifering_test::flights_test
+}  // namespace lifering_test::single_flight_test

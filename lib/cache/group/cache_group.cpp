@@ -1,0 +1,378 @@
+#include "cache/group/cache_group.hpp"
+
+#include <algorithm>
+#include <iterator>
+
+namespace lifering::cache_detail {
+namespace {
+
+/// A large group's view must be unchanged for this long, times the number of peers, before each
+/// node reports it to all others.
+constexpr duration quiet_time_per_node = std::chrono::milliseconds{2};
+
+}  // namespace
+
+cache_group::cache_group(machine_context& context, node_record self)
+    : context_(context),
+      routes_(context, self.id, peers_),
+      view_(context, std::move(self), peers_, routes_) {}
+
+void cache_group::observe(const gossip_view& gossip, bool leaving) {
+  // Gossip on an isolated member declares no peer failed, so its cache node would wait for ever.
+  // That protects entries which exist nowhere else. With a loader it would only keep the last
+  // survivor from caching, so there we treat all peers as gone.
+  const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
+  const std::set<std::string> nobody;
+  if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
+    // A peer is removed only after an unanswered ping, so ping those that gossip no longer lists.
+    for (auto& [id, peer] : peers_) {
+      if (!gossip_.lists(peer.address)) peer.vote.pinged_at.reset();
+    }
+  }
+  bootstrapper_.observe(gossip);
+
+  node_record next = view_.own_record();
+  next.address = gossip.own_address;
+  next.weight = leaving ? 0 : gossip.weight;
+  next.leaving = leaving;
+  next.claims = gossip.claims;
+  next.votes = next.votes || next.weight != 0;
+  if (next != view_.own_record()) update_own_record(std::move(next));
+}
+
+void cache_group::update_own_record(node_record next) {
+  ++next.version;
+  view_.admit(next);
+  view_changed();
+}
+
+void cache_group::refused(const std::string& address, instant dialed) {
+  failures_.refused(address, dialed);
+  bootstrapper_.refused(address);
+}
+
+// Two incompatible groups can't exchange reports, so both would serve for ever. A group therefore
+// continues only if it has a majority of the nodes that gossip lists.
+void cache_group::met_incompatible_group(std::string difference, bool is_certain) {
+  bootstrapper_.saw_incompatible_group(std::move(difference));
+  const bool has_majority = 2 * current().members.size() > gossip_.all().size() + 1;
+  if (is_certain && current().group_id != 0 && !has_majority) must_rejoin_ = true;
+}
+
+void cache_group::connected(node_id to) {
+  if (!contains(to)) split_brain_.forget(to);
+  routes_.connected(to);
+}
+
+void cache_group::meet_other_group(node_id from, const report& peer_report) {
+  split_brain_.meet(from);
+  // Which group yields depends on which can get a lease, so both sides must have tried. It also
+  // depends on the other side's complete view, which it sends once our report has shown it the
+  // split.
+  need_lease();
+  const bool have_tried = (has_lease() || !can_serve()) && peer_report.lease != lease_state::idle;
+  const bool can_decide = have_tried && !peer_report.is_partial();
+  const node_list foreign_members = split_brain_.foreign_members(from, peer_report.current);
+  for (const node_id id : foreign_members)
+    view_.remove({id, current().round, removal_state::fenced});
+  if (!foreign_members.empty()) view_changed();
+  must_rejoin_ = can_decide && split_brain_.yields_to(from, peer_report, has_entries_);
+  if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(peer_report.current);
+}
+
+// Sets our seniority when we first see the view of a group that was bootstrapped without us.
+void cache_group::set_seniority(const view& peer_view) {
+  node_record next = view_.own_record();
+  if (peer_view.group_id == 0 || contains(peer_view.group_id) || !next.later_fields.empty()) return;
+  std::uint64_t last = 0;
+  for (const node_record& each : peer_view.members)
+    last = std::max(last, each.seniority().first);
+  append_number(next.later_fields, last + 1);
+  update_own_record(std::move(next));
+}
+
+// Whether a new node, which is either this node or the sender, must wait for its admission. Even a
+// waiting node proves that earlier nodes at its address have ended, and the group may be waiting
+// for those.
+bool cache_group::defers_admission(node_id from, const report& peer_report) {
+  if (current().group_id == 0) {
+    set_seniority(peer_report.current);
+    if (peer_report.current.group_id == 0 || peer_report.lists(self())) return false;
+    admission_.on_foreign_view(peer_report.current);
+    bootstrapper_.saw_group_of(from);
+    if (view_.remove_predecessors(peer_report.current)) view_changed();
+    return true;
+  }
+  if (contains(from) || peer_report.current.group_id != 0 || admission_.admits(from, peer_report))
+    return false;
+  const node_record* newcomer = peer_report.current.find(from);
+  for (const tombstone& each : peer_report.tombstones) {
+    const node_record* member = each.id != self() ? current().find(each.id) : nullptr;
+    if (member == nullptr || newcomer == nullptr || member->address != newcomer->address) continue;
+    view_.remove({each.id, current().round, each.state});
+    view_changed();
+  }
+  return true;
+}
+
+bool cache_group::merge(node_id from, const report& peer_report) {
+  // We accept reports only from members, and from nodes that have answered at an address that
+  // gossip announced. This also keeps out a new node behind a firewall, which would only cost us
+  // our majority.
+  if (!contains(from) && !routes_.reaches(from)) return false;
+  if (peer_report.wants_reply) routes_.schedule_report(from);
+  if (split_brain_.is_revealed_by(from, peer_report)) {
+    meet_other_group(from, peer_report);
+    return false;
+  }
+  if (view_.was_removed(from) || (peer_report.is_partial() && !contains(from))) return false;
+  must_rejoin_ = peer_report.removes(self());
+  if (must_rejoin_ || defers_admission(from, peer_report)) return false;
+
+  split_brain_.forget(from);
+  has_entries_ = has_entries_ || peer_report.has_entries;
+  const bool had_group = current().group_id != 0;
+  const bool has_changed = view_.merge(peer_report);
+  if (!had_group && current().group_id != 0) lease_.restart_wait();
+  if (has_changed || peer_report.current.round > current().round)
+    view_changed(peer_report.current.round);
+  if (view_.take_tombstone_change()) {
+    schedule_reports();
+    lease_.count_votes();
+  }
+
+  view_.on_reported(from, peer_report);
+  if (peer_state* sender = find_or_null(peers_, from)) {
+    sender->awaited_since.reset();
+    sender->heard_at = context_.now;
+    // The sender has had to reconnect to us, so test our route to it with a ping.
+    if (peer_report.wants_reply) sender->vote.pinged_at.reset();
+  }
+  return true;
+}
+
+void cache_group::note_write() {
+  if (!std::exchange(has_entries_, true)) schedule_reports();
+}
+
+void cache_group::view_changed(std::uint32_t round_min) {
+  view_.next_round(round_min);
+  schedule_reports();
+  lease_.count_votes();
+}
+
+bool cache_group::accept(node_id from, const message& incoming) {
+  const auto found = peers_.find(from);
+  if (found == peers_.end() || split_brain_.is_other_side(from)) return false;
+  peer_state& sender = found->second;
+  sender.heard_at = context_.now;
+  sender.evidence.refused_at.reset();
+  if (const auto* received_ping = std::get_if<ping>(&incoming.body)) {
+    // A ping doesn't end the sender's silence, because it doesn't show that our messages arrive
+    // there.
+    lease_.on_ping(from, sender, *received_ping);
+    sender.link.ack_if_pending();
+    return false;
+  }
+  // A peer's messages may arrive although a firewall has closed its port. So they end its silence
+  // only while we have a route to it: a connection of our own, or a relay that has brought us a
+  // pong.
+  const auto* received_pong = std::get_if<pong>(&incoming.body);
+  if (received_pong != nullptr && sender.link.is_open()) sender.route.has_answered = true;
+  if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
+    sender.awaited_since.reset();
+  if (received_pong != nullptr) {
+    sender.note_round_trip(context_.now - instant(received_pong->sent_at));
+    lease_.on_pong(sender, *received_pong);
+  } else if (const auto* received_ack = std::get_if<ack>(&incoming.body)) {
+    sender.link.on_ack(received_ack->sequence);
+    if (sender.link.acknowledged(sender.awaited_ack)) sender.ack_awaited_since.reset();
+  } else {
+    return sender.link.accept(incoming);
+  }
+  return false;
+}
+
+void cache_group::discount_stall(duration stall) {
+  failures_.discount_stall(stall);
+  lease_.discount_stall(stall);
+}
+
+bool cache_group::advance() {
+  lease_.advance();
+  view_.note_lease(lease_.until());
+  split_brain_.advance();
+  admission_.advance();
+  routes_.choose_relays(gossip_);
+  const std::vector<tombstone> failed = failures_.failed();
+  for (const tombstone& each : failed)
+    view_.remove(each);
+  if (!failed.empty()) view_changed();
+  if (const node_list lost = failures_.nodes_to_abandon(); !lost.empty()) {
+    for (const node_id id : lost)
+      view_.remove({id, current().round, removal_state::fenced});
+    view_.branch_off();
+    view_changed();
+  }
+  if (bootstrapper_.advance()) {
+    view_.bootstrap();
+    view_changed();
+  }
+  view_.fence();
+  if (view_.take_tombstone_change()) schedule_reports();
+
+  const bool is_first_view = !view_.has_quorum_sets();
+  if (!view_.settle()) return false;
+  admission_.advance();
+  if (is_first_view) lease_.ask_delegate();
+  lease_.count_votes();
+  return true;
+}
+
+bool cache_group::includes_all_nodes() const {
+  return gossip_.has_only_members_since(context_.now - context_.reconnect_time(), current());
+}
+
+// Schedules our report for all peers. In a large group it goes to the lease delegate first; see
+// flush().
+void cache_group::schedule_reports() {
+  unreported_change_at_ = context_.now;
+  routes_.schedule_report(lease_.delegate());
+}
+
+// If every node of a large group reported each change to every other, many simultaneous joins would
+// cost the cube of their number. So the lease delegate collects and spreads the changes. The other
+// nodes report to each other only when the view has stopped changing, or when the delegate doesn't
+// react.
+//
+// A new node waits twice as long. By then it has the members' reports, so its own can be partial.
+instant cache_group::report_to_all_at() const {
+  duration quiet_time =
+      std::min<duration>(quiet_time_per_node * std::ssize(peers_), context_.ping_interval());
+  if (!view_.has_quorum_sets()) quiet_time *= 2;
+  const bool delegate_agrees = peers_.at(lease_.delegate()).agreement.agrees;
+  return *unreported_change_at_ +
+         (delegate_agrees ? quiet_time : duration(context_.settings.lease));
+}
+
+void cache_group::flush(const assignment_source& source) {
+  lease_.update_idle_state();
+  std::optional<reported_assignments> assignments;
+  const auto report_to = [&](node_id id) {
+    if (!assignments) assignments = source();
+    send_report(id, *assignments);
+  };
+  const bool to_all =
+      unreported_change_at_ && (lease_.group_is_small() || lease_.delegate() == self() ||
+                                context_.now >= report_to_all_at());
+  if (to_all) unreported_change_at_.reset();
+  for (auto& [id, route] : routes_.open()) {
+    if (std::exchange(route.report_due, false) || to_all) report_to(id);
+  }
+  for (auto& [id, peer] : peers_) {
+    // Until we are in a peer's view, that peer ignores all our messages but reports.
+    if (!peer.link.is_open() && peer.agreement.lists_us && routes_.reaches(id)) {
+      if (!peer.route.has_assignments) report_to(id);
+      peer.link.open();
+      lease_.on_route_opened(id, peer);
+    }
+    peer.link.ack_if_due();
+  }
+  lease_.send_pings();
+}
+
+void cache_group::send_report(node_id to, const reported_assignments& assignments) {
+  peer_state* const member = find_or_null(peers_, to);
+  const bool needs_all = member == nullptr || split_brain_.is_other_side(to);
+  report outgoing = view_.changes_since(needs_all ? 0 : member->agreement.common_round);
+  if (can_serve()) outgoing.lease = has_lease() ? lease_state::held : lease_state::idle;
+  outgoing.has_entries = has_entries_;
+  outgoing.wants_reply = std::exchange(routes_.open().at(to).wants_reply, false);
+  outgoing.preliminary = member == nullptr || !member->agreement.lists_us;
+  outgoing.asks_admission = admission_.asks_admission();
+  if (!outgoing.preliminary) {
+    outgoing.assignments = assignments.always;
+    // A relay may drop one message and pass on the next, so each relayed report must be complete.
+    if (!std::exchange(member->route.has_assignments, true) || member->route.relay != 0)
+      outgoing.assignments.insert(outgoing.assignments.end(), assignments.once.begin(),
+                                  assignments.once.end());
+  }
+  routes_.transmit(to, {0, std::move(outgoing)});
+}
+
+void cache_group::announce_leave(const reported_assignments& assignments) {
+  view_.remove({self(), current().round, removal_state::fenced});
+  lease_.give_up();
+  for (const auto& [id, peer] : peers_) {
+    if (routes_.reaches(id)) send_report(id, assignments);
+  }
+}
+
+void cache_group::ping_if_quiet(node_id id) {
+  if (peer_state* peer = find_or_null(peers_, id)) lease_.ping_if_quiet(id, *peer);
+}
+
+const channel* cache_group::channel_to(node_id id) const {
+  const peer_state* peer = find_or_null(peers_, id);
+  return peer != nullptr ? &peer->link : nullptr;
+}
+
+bool cache_group::silent(node_id id) const {
+  const auto is_silent = [&](const auto& each) {
+    return each.second.silent_for(context_.settings.peer_timeout, context_.now);
+  };
+  if (id == self()) return false;
+  if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
+  // A removed node is replaced when the view settles. That is worth waiting for only if it takes no
+  // more than a round trip.
+  return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
+}
+
+bool cache_group::unresponsive(node_id id) const {
+  const auto is_stalled = [&](const auto& each) {
+    return each.second.stalled_for(context_.stall_time(), context_.now);
+  };
+  if (silent(id)) return true;
+  if (const auto found = peers_.find(id); found != peers_.end()) return is_stalled(*found);
+  // A removed node is not replaced until every member has reported the view.
+  return id != self() && std::ranges::any_of(peers_, is_stalled);
+}
+
+std::vector<std::string> cache_group::unresponsive_names() const {
+  std::vector<std::string> names;
+  for (const auto& [id, peer] : peers_) {
+    const bool is_unresponsive = peer.silent_for(context_.stall_time(), context_.now) ||
+                                 peer.stalled_for(context_.stall_time(), context_.now);
+    if (is_unresponsive && gossip_.lists(peer.address)) names.push_back(current().find(id)->name);
+  }
+  return names;
+}
+
+bool cache_group::congested(node_id id) const {
+  const channel* link = channel_to(id);
+  return link != nullptr && link->backlog() >= channel::backlog_max;
+}
+
+bool cache_group::all_acknowledged() const {
+  return std::ranges::all_of(peers_, [](auto& each) { return each.second.link.backlog() == 0; });
+}
+
+std::set<std::string> cache_group::addresses() const {
+  std::set<std::string> all;
+  for (const auto& [address, since] : gossip_.all())
+    all.insert(address);
+  for (const auto& [address, until] : bootstrapper_.unheard())
+    all.insert(address);
+  for (const auto& [id, peer] : peers_)
+    all.insert(peer.address);
+  return all;
+}
+
+instant cache_group::next_deadline() const {
+  instant next = std::min(lease_.next_ping(), failures_.next_deadline());
+  if (unreported_change_at_) next = std::min(next, report_to_all_at());
+  if (const auto at = view_.fence_at(); at && *at > context_.now) next = std::min(next, *at);
+  return next;
+}
+
+}  // namespace lifering::cache_detail

@@ -1,0 +1,61 @@
+// The route to each other cache node. It is a connection that we have dialed, or else a third
+// member, the *relay*.
+//
+// Invariant: a route delivers in order. When it may have lost a message, the sender learns of that
+// and closes the peer's channel, which retransmits on the next route. This also holds with a relay,
+// because a route has at most one relay, which uses only its direct connection and tells all
+// senders when that connection breaks.
+#pragma once
+
+#include <map>
+
+#include "cache/group/discovery.hpp"
+#include "cache/group/peer.hpp"
+
+namespace lifering::cache_detail {
+
+class route_table {
+ public:
+  /// A route that is open at the moment, to a member or to any other node.
+  struct open_route {
+    bool report_due = true;
+    /// We may have ignored the other node's reports, so it must send one again.
+    bool wants_reply = true;
+  };
+
+  route_table(machine_context& context, node_id self, peer_map& peers)
+      : context_(context), self_(self), peers_(peers) {}
+
+  void connected(node_id to);
+  void disconnected(node_id to);
+  /// Closes the routes that depend on a peer which has just been removed from the map of peers.
+  void on_removed(node_id id, const peer_state& removed);
+  /// Passes on an envelope that a member has sent, or handles a relay's notice of a lost
+  /// connection. Returns true if the envelope holds a message for this node.
+  bool on_relayed(node_id via, const relayed& envelope);
+  /// For each peer that gossip reaches but we don't, tries the other members in turn as its relay.
+  void choose_relays(const discovery& gossip);
+
+  /// Sends a message once, without retransmission. The route must be open.
+  void transmit(node_id to, const message& outgoing);
+  /// Sends reliably, and returns the sequence number. A removed peer never acknowledges it.
+  std::uint64_t send(node_id to, payload body);
+  /// Sends our report to that node at the next flush, if there is a route.
+  void schedule_report(node_id to);
+  /// Like schedule_report(), and asks the other node to answer with its own report.
+  void ask_for_report(node_id from);
+
+  bool reaches(node_id id) const { return open_.contains(id); }
+  std::map<node_id, open_route>& open() { return open_; }
+
+ private:
+  void stop_relaying_through(node_id relay);
+  bool can_relay(const peer_state& peer) const;
+
+  machine_context& context_;
+  const node_id self_;
+  peer_map& peers_;
+  std::map<node_id, open_route> open_;
+};
+
+}  // namespace lifering::cache_detail
