@@ -155,7 +155,7 @@ class protocol {
   void handle(const stream_ended& input) { streams_.on_ended(input); }
   void handle(const peer_refused& input);
   void handle(const send_failed& input);
-  void handle(const seed_resolved& input);
+  void handle(const seed_resolved& input) { joiner_.on_resolved(input); }
   void handle(const join_command& command);
   void handle(const leave_command& command);
   void handle(const agree_command& command) { agreement_.wait(command); }

@@ -156,10 +156,8 @@ bool agreement_tracker::on_ack(std::uint64_t sequence, row_id by) noexcept {
 
 void agreement_tracker::advance() {
   complete_if(errc::timed_out, [this](const waiter& each) { return each.deadline <= shared_.now; });
-  if (!waiters_.empty()) {
-    if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
-    return;
-  }
+  if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
+  if (!waiters_.empty()) return;
   // Idle rounds set no timer of their own; they run when the prober wakes us anyway. They begin one
   // probe interval after the last change, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();

@@ -61,25 +61,19 @@ void broadcaster::on_broadcast(const broadcast& heard) {
     return;
   }
   progress& of = progress_of(id);
-  if (!mark_delivered(of, heard.sequence)) return;
+  if (heard.sequence <= of.delivered || heard.sequence - of.delivered > window) return;
+  const std::uint64_t bit = std::uint64_t{1} << (heard.sequence - of.delivered - 1);
+  if ((of.later & bit) != 0) return;
+  of.later |= bit;
+  of.skip_to(of.delivered);
   of.pulls = 0;
   schedule_pull(of);
   ++shared_.counters.broadcasts_delivered;
   // A stream, or a peer with a higher limit, can bring a broadcast that is too large for us to
   // relay.
-  const std::size_t bytes =
-      size_bound(heard) + size_bound(sender{.name = std::string(shared_.self->name())});
-  if (bytes <= shared_.settings.datagram_budget) shared_.broadcasts.put(heard);
+  if (size_bound(heard) + shared_.sender_size() <= shared_.settings.datagram_budget)
+    shared_.broadcasts.put(heard);
   shared_.out->push(user_received{heard.origin, heard.payload, message_kind::broadcast});
-}
-
-bool broadcaster::mark_delivered(progress& of, std::uint64_t sequence) {
-  if (sequence <= of.delivered || sequence - of.delivered > window) return false;
-  const std::uint64_t bit = std::uint64_t{1} << (sequence - of.delivered - 1);
-  if ((of.later & bit) != 0) return false;
-  of.later |= bit;
-  of.skip_to(of.delivered);
-  return true;
 }
 
 void broadcaster::progress::skip_to(std::uint64_t sequence) noexcept {

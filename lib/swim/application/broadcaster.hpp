@@ -50,7 +50,6 @@ class broadcaster {
   };
 
   progress& progress_of(row_id id);
-  bool mark_delivered(progress& of, std::uint64_t sequence);
   void schedule_pull(progress& of);
   void pull(row_id id, progress& of);
 

@@ -154,16 +154,15 @@ void querier::on_request(row_id by, const endpoint& source, const query_request&
     if (known.reply) send_reply(known);
     return;
   }
-  if (unanswered_ == unanswered_max) {
+  const auto is_unanswered = [](const received_query& query) { return !query.reply; };
+  if (std::cmp_equal(std::ranges::count_if(received_, is_unanswered), unanswered_max)) {
     ++shared_.counters.dropped_query_limit;
     return;
   }
   static_assert(unanswered_max < remembered_max);
   if (received_.size() == remembered_max) {
-    received_.erase(std::ranges::find_if(
-        received_, [](const received_query& each) { return each.reply.has_value(); }));
+    received_.erase(std::ranges::find_if_not(received_, is_unanswered));
   }
-  ++unanswered_;
   received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});
   shared_.out->push(query_received{received_.back().ticket, std::string(asker->name()),
                                    request.topic, request.payload, source});
@@ -174,7 +173,6 @@ void querier::answer(const answer_command& command) {
     if (query.ticket != command.ticket || query.reply) continue;
     const bool has_answer = command.payload && command.payload->size() <= payload_max();
     query.reply = query_reply{query.sequence, !has_answer, has_answer ? *command.payload : ""};
-    --unanswered_;
     if (shared_.active()) send_reply(query);
   }
 }

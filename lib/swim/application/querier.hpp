@@ -85,7 +85,6 @@ class querier {
   stream_handler& streams_;
   std::list<pending_query> pending_;
   std::list<received_query> received_;  ///< The latest comes last.
-  std::size_t unanswered_ = 0;
   std::size_t open_streams_ = 0;
 
   /// The answers to one round must fit into a socket's default receive buffer.

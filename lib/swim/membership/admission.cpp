@@ -7,14 +7,6 @@
 
 namespace lifering::swim {
 
-admission::admission(shared_state& shared, membership& members, local_member& local,
-                     failure_detector& detector, stream_pinger ping_by_stream)
-    : shared_(shared),
-      members_(members),
-      local_(local),
-      detector_(detector),
-      ping_by_stream_(std::move(ping_by_stream)) {}
-
 // Senders.
 
 judged_sender admission::judge(const sender& from, bool holds_key) const noexcept {
@@ -119,7 +111,7 @@ bool admission::is_member_at(std::string_view name, const endpoint& address) con
 }
 
 void admission::on_unopened(const endpoint& from) {
-  std::erase_if(unopened_, [&from](const unopened_source& each) { return each.address == from; });
+  std::erase_if(unopened_, [&from](const auto& source) { return source.first == from; });
   if (unopened_.size() == unopened_max) unopened_.erase(unopened_.begin());
   unopened_.push_back({from, shared_.now});
 }
@@ -127,8 +119,8 @@ void admission::on_unopened(const endpoint& from) {
 bool admission::presumes_alive(row_id id) noexcept {
   const row& known = shared_.table.at(id);
   if (!known.ever_heard || shared_.now - known.heard >= std::chrono::minutes(1)) return false;
-  const bool is_unreadable = std::any_of(unopened_.begin(), unopened_.end(), [&](const auto& each) {
-    return each.address == known.subject->address && each.seen > known.heard;
+  const bool is_unreadable = std::ranges::any_of(unopened_, [&](const auto& source) {
+    return source.first == known.subject->address && source.second > known.heard;
   });
   if (is_unreadable) ++shared_.counters.presumed_acks;
   return is_unreadable;
@@ -305,8 +297,7 @@ void admission::take(stream_id stream, const endpoint& peer, const sender& from,
   const auto is_own = [&by](const view_row& theirs) {
     return theirs.subject && by.is(*theirs.subject);
   };
-  if (const auto own = std::find_if(view.rows.begin(), view.rows.end(), is_own);
-      own != view.rows.end()) {
+  if (const auto own = std::ranges::find_if(view.rows, is_own); own != view.rows.end()) {
     const bool is_provisional = fresh && by.state == sender_state::replaced;
     if (own->state == member_state::alive && (is_provisional || is_new(*own->subject))) {
       take_own_row(stream, peer, own->subject, is_provisional);
@@ -378,7 +369,7 @@ std::string name_in_use_message(const record& holder) {
 void admission::nominate(const record_ptr& instance, const judged_sender& by, bool has_answered) {
   const bool is_hearsay = !by.is(*instance);
   // Instances of one name are separate candidates, so that a dead one cannot delay a running one.
-  auto known = std::find_if(candidates_.begin(), candidates_.end(), [&](const candidate& each) {
+  auto known = std::ranges::find_if(candidates_, [&](const candidate& each) {
     return each.instance->epoch == instance->epoch && each.instance->name() == instance->name() &&
            each.pending() && !each.is_provisional;
   });
@@ -467,7 +458,7 @@ void admission::on_port_closed(const endpoint& address) noexcept {
 }
 
 bool admission::is_pinging(const endpoint& address) const noexcept {
-  return std::any_of(candidates_.begin(), candidates_.end(), [&address](const candidate& each) {
+  return std::ranges::any_of(candidates_, [&address](const candidate& each) {
     return each.at == candidate::step::pinging && each.instance->address == address;
   });
 }

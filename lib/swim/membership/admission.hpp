@@ -28,6 +28,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "swim/membership/membership.hpp"
@@ -135,7 +136,12 @@ class admission {
   using stream_pinger = std::function<bool(const record& target, std::uint64_t sequence)>;
 
   admission(shared_state& shared, membership& members, local_member& local,
-            failure_detector& detector, stream_pinger ping_by_stream);
+            failure_detector& detector, stream_pinger ping_by_stream)
+      : shared_(shared),
+        members_(members),
+        local_(local),
+        detector_(detector),
+        ping_by_stream_(std::move(ping_by_stream)) {}
 
   // Senders.
 
@@ -232,19 +238,15 @@ class admission {
   void refuse_address(candidate& waiting, std::string_view problem);
   refusal cluster_is_full() const;
 
-  /// An address from which a datagram came that we could not decrypt.
-  struct unopened_source {
-    endpoint address;
-    base::time_point seen;
-  };
-
   shared_state& shared_;
   membership& members_;
   local_member& local_;
   failure_detector& detector_;
   stream_pinger ping_by_stream_;
   std::vector<candidate> candidates_;
-  std::vector<unopened_source> unopened_;  ///< The latest comes last.
+  /// The sources of the latest datagrams that we could not decrypt, each with the time of its last
+  /// one.
+  std::vector<std::pair<endpoint, base::time_point>> unopened_;
   /// The source address of the datagram that is being handled, if rule 5 applies to it.
   std::optional<endpoint> unverified_source_;
   bool is_forgeable_ = false;  ///< The packet that is being handled is an unencrypted datagram.

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <bit>
 #include <lifering/error.hpp>
+#include <map>
+#include <set>
 #include <utility>
 
 #include "base/integer_log.hpp"
@@ -18,13 +20,6 @@ std::size_t bucket_count(std::size_t bytes) noexcept {
 }
 
 }  // namespace
-
-anti_entropy::anti_entropy(shared_state& shared, admission& gate, stream_handler& streams)
-    : shared_(shared),
-      admission_(gate),
-      streams_(streams),
-      next_compare_(shared.now),
-      next_push_pull_(shared.now + push_pull_period()) {}
 
 std::size_t anti_entropy::body_budget() const {
   // The body gets what is left of a datagram after the sender part and the body's own field
@@ -64,13 +59,8 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
   // several comparisons in a row have changed nothing.
   const bool far_apart =
       2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
-  // A refused member keeps applying for admission, and that exchange brings it no view.
-  const std::size_t exchanges_max = shared_.is_refused() ? 2 : 1;
-  if ((far_apart || ++compares_without_change_ % 4 == 0) && streams_.exchanges() < exchanges_max) {
-    const endpoint address = shared_.address_of(peer);
-    const std::uint32_t process = shared_.process_of(peer);
-    if (streams_.exchange(address, process, introduce_if_blocked(address, process))) return;
-  }
+  const bool needs_whole_views = far_apart || ++compares_without_change_ % 4 == 0;
+  if (needs_whole_views && exchange_or_introduce(peer, false)) return;
   tries_ = 0;
   compare_with(peer);
 }
@@ -79,20 +69,22 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
 /// on a stream than in a comparison by datagrams. We don't send our view, which the peer mostly
 /// has; later comparisons bring it the rest.
 void anti_entropy::catch_up_with(row_id peer) {
-  const endpoint address = shared_.address_of(peer);
-  const std::uint32_t process = shared_.process_of(peer);
-  if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return;
-  streams_.fetch_view(address, process, introduce_if_blocked(address, process));
+  exchange_or_introduce(peer, true);
 }
 
-/// A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
-/// whether the stream was connected, since a proxy may have accepted it.
-stream_handler::completion anti_entropy::introduce_if_blocked(const endpoint& address,
-                                                              std::uint32_t process) {
-  return [this, address, process](const stream_outcome& how) {
+/// Exchanges views over TCP. Returns false if too many exchanges or streams are open.
+bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
+  // A refused member keeps applying for admission, and that exchange brings it no view.
+  if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
+  const endpoint address = shared_.address_of(peer);
+  const std::uint32_t process = shared_.process_of(peer);
+  // A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
+  // whether the stream was connected, since a proxy may have accepted it.
+  const auto done = [this, address, process](const stream_outcome& how) {
     const bool is_dropped = how.error == errc::timed_out && !shared_.is_late();
     if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);
   };
+  return streams_.exchange(address, process, done, own_row_only);
 }
 
 void anti_entropy::send_compare(row_id peer) {
@@ -125,23 +117,21 @@ void anti_entropy::advance() {
     next_refresh_ = shared_.now + shared_.probe_interval();
     if (shared_.others() > 0) {
       const row_id peer = shared_.random_peer();
-      streams_.exchange(shared_.address_of(peer), shared_.process_of(peer), nullptr);
+      streams_.exchange(shared_.address_of(peer), shared_.process_of(peer));
     }
   }
   if (awaited_ != no_row && shared_.now >= retry_at_) {
     const row_id peer = std::exchange(awaited_, no_row);
-    const row& stored = shared_.table.at(peer);
-    const bool there = stored.present() && !shared_.view_outdated;
-    if (there && tries_ < tries_max) {
+    const bool can_ask = shared_.table.at(peer).present() && !shared_.view_outdated;
+    if (can_ask && tries_ < tries_max) {
       compare_with(peer);
-    } else if (there) {  // No datagram was answered, so we try TCP.
+    } else if (can_ask) {  // No datagram was answered, so we try TCP.
       exchange_whole_views(peer);
     }
   }
   if (shared_.now < next_push_pull_) return;
   next_push_pull_ = shared_.now + push_pull_period();
-  if (!periodic() || !shared_.running() || shared_.view_outdated) return;
-  compare_with_random_peer();
+  if (periodic() && shared_.running() && !shared_.view_outdated) compare_with_random_peer();
 }
 
 void anti_entropy::compare_with_random_peer() {
@@ -157,13 +147,13 @@ void anti_entropy::after_stall(bool may_be_failed) {
 /// One exchange at a time, since whole views are expensive.
 void anti_entropy::exchange_whole_views(row_id peer) {
   if (streams_.exchanges() == 0)
-    streams_.exchange(shared_.address_of(peer), shared_.process_of(peer), nullptr);
+    streams_.exchange(shared_.address_of(peer), shared_.process_of(peer));
 }
 
 base::time_point anti_entropy::next_deadline() const noexcept {
-  base::time_point refresh = shared_.view_outdated ? next_refresh_ : base::never;
-  if (awaited_ != no_row) refresh = std::min(refresh, retry_at_);
-  return periodic() ? std::min(refresh, next_push_pull_) : refresh;
+  return std::min({shared_.view_outdated ? next_refresh_ : base::never,
+                   awaited_ != no_row ? retry_at_ : base::never,
+                   periodic() ? next_push_pull_ : base::never});
 }
 
 view_compare anti_entropy::compare_of(std::size_t bytes) const {
@@ -187,8 +177,7 @@ void anti_entropy::introduce_to(const endpoint& at, std::uint32_t addressee) {
 void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
   // The peer may have asked for our view before it was admitted, and was ignored then. So we answer
   // as if it had now sent the view_compare of an empty view.
-  const bool knows_few = their_members > 0 && 2 * their_members <= shared_.table.present();
-  if (!knows_few) return;
+  if (their_members == 0 || 2 * their_members > shared_.table.present()) return;
   on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
@@ -204,8 +193,7 @@ void anti_entropy::on_denial(row_id peer) {
 
 void anti_entropy::check_tombstone(row_id gone) {
   const row_id peer = shared_.random_peer();
-  if (peer == no_row || shared_.view_outdated) return;
-  send_delta(peer, {gone}, {});
+  if (peer != no_row && !shared_.view_outdated) send_delta(peer, {gone}, {});
 }
 
 /// Counts one more request of a peer, and returns false if we have done enough for this interval.
@@ -281,9 +269,8 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
     part.bucket_count = static_cast<std::uint32_t>(count);
     part.buckets.push_back(static_cast<std::uint32_t>(bucket));
     for (const row_id id : members[bucket]) {
-      const record& stored = *shared_.table.at(id).subject;
-      part.names.push_back(hash_bytes(stored.name()));
-      part.digests.push_back(digest_of(part.names.back(), stored.epoch, stored.incarnation));
+      part.names.push_back(hash_bytes(shared_.table.at(id).subject->name()));
+      part.digests.push_back(shared_.table.at(id).digest());
     }
   }
   for (view_summary& part : parts) {
@@ -306,11 +293,11 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
   for (const std::uint32_t bucket : theirs.buckets) {
     if (bucket < count) covered[bucket] = true;
   }
-  std::vector<std::pair<std::uint64_t, std::uint64_t>> listed;  // name, digest
+  std::map<std::uint64_t, std::uint64_t> listed;  // The digest of each member, by its name's hash.
   for (std::size_t i = 0; i < theirs.names.size(); ++i) {
-    if (covered[theirs.names[i] % count]) listed.emplace_back(theirs.names[i], theirs.digests[i]);
+    if (covered[theirs.names[i] % count]) listed.emplace(theirs.names[i], theirs.digests[i]);
   }
-  std::ranges::sort(listed);
+
   // `lacking` are our rows that the peer needs, and `wanted` the names whose rows we need. Where
   // both have a member but the hashes differ, we cannot tell whose row is newer, so it goes into
   // both.
@@ -318,23 +305,15 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {
     const row_id id = shared_.table.find_hash(name);
-    if (id == no_row) {
-      wanted.push_back(name);
+    if (id != no_row && shared_.table.at(id).present() && shared_.table.at(id).digest() == digest)
       continue;
-    }
-    const record& stored = *shared_.table.at(id).subject;
-    if (!shared_.table.at(id).present() ||
-        digest_of(name, stored.epoch, stored.incarnation) != digest) {
-      wanted.push_back(name);
-      lacking.push_back(id);
-    }
+    wanted.push_back(name);
+    if (id != no_row) lacking.push_back(id);
   }
   for (const auto& bucket : members_of(covered)) {
     for (const row_id id : bucket) {
       const std::uint64_t name = hash_bytes(shared_.table.at(id).subject->name());
-      const auto at =
-          std::lower_bound(listed.begin(), listed.end(), std::pair{name, std::uint64_t{0}});
-      if (at == listed.end() || at->first != name) lacking.push_back(id);
+      if (!listed.contains(name)) lacking.push_back(id);
     }
   }
   if (!lacking.empty() || !wanted.empty()) send_delta(peer, lacking, wanted);
@@ -342,18 +321,16 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
 
 void anti_entropy::on_delta(const judged_sender& by, const view_delta& theirs) {
   if (!may_answer()) return;
-  std::vector<row_id> answer;
+  std::set<row_id> answer;
   for (const view_row& row : theirs.rows) {
-    if (admission_.take(row, by)) answer.push_back(shared_.table.find(row.subject->name()));
+    if (admission_.take(row, by)) answer.insert(shared_.table.find(row.subject->name()));
     if (!shared_.running()) return;
   }
   for (const std::uint64_t name : theirs.wanted) {
     const row_id id = shared_.table.find_hash(name);
-    if (id != no_row) answer.push_back(id);
+    if (id != no_row) answer.insert(id);
   }
-  std::ranges::sort(answer);
-  answer.erase(std::unique(answer.begin(), answer.end()), answer.end());
-  if (!answer.empty()) send_delta(by.row, answer, {});
+  if (!answer.empty()) send_delta(by.row, {answer.begin(), answer.end()}, {});
 }
 
 void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,

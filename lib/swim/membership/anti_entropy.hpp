@@ -23,7 +23,8 @@ namespace lifering::swim {
 
 class anti_entropy {
  public:
-  anti_entropy(shared_state& shared, admission& gate, stream_handler& streams);
+  anti_entropy(shared_state& shared, admission& gate, stream_handler& streams)
+      : shared_(shared), admission_(gate), streams_(streams) {}
 
   /// A peer's packet carried a digest that differs from ours. `their_members` is the number of
   /// alive and suspect members in the peer's view.
@@ -67,7 +68,7 @@ class anti_entropy {
 
  private:
   void catch_up_with(row_id peer);
-  stream_handler::completion introduce_if_blocked(const endpoint& address, std::uint32_t process);
+  bool exchange_or_introduce(row_id peer, bool own_row_only);
   std::size_t body_budget() const;
   void send_compare(row_id peer);
   void compare_with(row_id peer);
@@ -85,8 +86,8 @@ class anti_entropy {
   shared_state& shared_;
   admission& admission_;
   stream_handler& streams_;
-  base::time_point next_compare_;
-  base::time_point next_push_pull_;
+  base::time_point next_compare_ = shared_.now;
+  base::time_point next_push_pull_ = shared_.now + push_pull_period();
   base::time_point differs_since_ = base::never;  ///< Since when overload has put off a comparison.
   /// When we next ask for a whole view, while shared_state::view_outdated is set.
   base::time_point next_refresh_{};

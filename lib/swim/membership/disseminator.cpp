@@ -3,20 +3,6 @@
 #include <algorithm>
 
 namespace lifering::swim {
-namespace {
-
-// An early round waits for `gather`, so that updates that arrive together share a packet. Two early
-// rounds are at least `urgent_gap` apart.
-constexpr base::duration gather = std::chrono::milliseconds(1);
-constexpr base::duration urgent_gap = std::chrono::milliseconds(10);
-
-}  // namespace
-
-disseminator::disseminator(shared_state& shared)
-    : shared_(shared),
-      next_round_(shared.now + shared.jitter(shared.settings.timing.gossip_interval)),
-      next_urgent_(base::never),
-      last_urgent_(shared.now - urgent_gap) {}
 
 void disseminator::schedule_urgent_round() {
   if (fresh() == 0 || generation() == unsendable_) return;

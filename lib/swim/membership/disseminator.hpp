@@ -11,7 +11,7 @@ namespace lifering::swim {
 
 class disseminator {
  public:
-  explicit disseminator(shared_state& shared);
+  explicit disseminator(shared_state& shared) : shared_(shared) {}
 
   /// Schedules an early round if the queues hold anything that was never sent.
   void schedule_urgent_round();
@@ -34,10 +34,15 @@ class disseminator {
   }
   bool waiting() const noexcept { return shared_.gossip.size() + shared_.broadcasts.waiting() > 0; }
 
+  /// An early round waits this long, so that updates that arrive together share a packet.
+  static constexpr base::duration gather = std::chrono::milliseconds(1);
+  /// The shortest time between two early rounds.
+  static constexpr base::duration urgent_gap = std::chrono::milliseconds(10);
+
   shared_state& shared_;
-  base::time_point next_round_;
-  base::time_point next_urgent_;
-  base::time_point last_urgent_;
+  base::time_point next_round_ = shared_.now + shared_.jitter(shared_.gossip_interval());
+  base::time_point next_urgent_ = base::never;
+  base::time_point last_urgent_ = shared_.now - urgent_gap;
   /// The value of generation() when an early round last found nothing that it could send. No
   /// further early round starts until something new is queued.
   std::uint64_t unsendable_ = 0;

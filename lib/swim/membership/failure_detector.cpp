@@ -112,15 +112,13 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
     accusations_.clear();
     accusations_until_ = shared_.now + 10 * shared_.probe_interval();
   }
-  auto found = std::ranges::find(accusations_, by, &accusation_count::accuser);
-  if (found == accusations_.end()) found = accusations_.insert(found, {by, 0});
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
-  if (found->count >= quota) {
+  if (accusations_[by] >= quota) {
     ++shared_.counters.dropped_accuser_limit;
     return false;
   }
-  ++found->count;
+  ++accusations_[by];
   return true;
 }
 
@@ -204,10 +202,7 @@ suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation, const
 void failure_detector::gossip_suspicion(row_id id, const accuser& by) {
   if (shared_.gossip.add_accuser(id, by)) return;
   update item = shared_.update_of(id);
-  item.accuser = by.name;
-  item.accuser_epoch = by.epoch;
-  item.refused = by.refused;
-  item.unreachable = by.unreachable;
+  by.write_to(item);
   shared_.gossip.put(id, gossip_class::suspicion, item);
 }
 
@@ -379,8 +374,7 @@ std::uint32_t failure_detector::count_failure(row_id id) const {
   // Suspects count too, the subject among them. In a partition they are about to fail, and the
   // first of them would otherwise look like a single failure.
   std::size_t lately = suspicions_.size();
-  for (row_id other = 0; other < shared_.table.id_limit(); ++other) {
-    const row& each = shared_.table.at(other);
+  for (const row& each : shared_.table.rows()) {
     lately +=
         each.state == member_state::failed && shared_.now - each.since < failure_memory(1, first);
   }

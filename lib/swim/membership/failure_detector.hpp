@@ -15,6 +15,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <vector>
 
 #include "swim/state/shared_state.hpp"
@@ -89,15 +90,10 @@ class failure_detector {
   void expire(suspicion& running);
   std::uint32_t count_failure(row_id id) const;
 
-  /// The suspicions that one accuser has raised in the current period.
-  struct accusation_count {
-    row_id accuser;
-    unsigned count;
-  };
-
   shared_state& shared_;
   std::vector<suspicion> suspicions_;  ///< One per suspect row; few enough for linear search.
-  std::vector<accusation_count> accusations_;
+  /// How many suspicions each accuser has raised in the period that ends at `accusations_until_`.
+  std::map<row_id, unsigned> accusations_;
   base::time_point accusations_until_{};
   postponements silent_stalls_;  ///< Our stalls since we last heard a peer.
   /// Until this time a partition may be healing. A `failed` update may then come from the other

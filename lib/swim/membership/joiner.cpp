@@ -16,14 +16,13 @@ unsigned backoff_limit(std::size_t present) noexcept {
   return std::clamp(static_cast<unsigned>(std::bit_width(present)), 2u, backoff_max + 1) - 1;
 }
 
-/// How many already known members a join asks for their view, in addition to the seeds. A large
-/// cluster that is forming has enough traffic, so there we ask fewer.
-std::size_t further_introductions(std::size_t others) noexcept {
-  return others <= mass_join_size ? 4 : 2;
-}
-
 bool contains(const std::vector<endpoint>& all, const endpoint& address) noexcept {
   return std::find(all.begin(), all.end(), address) != all.end();
+}
+
+/// Adds a reason to an error message, unless the message is long already.
+void append(std::string& message, const std::string& reason) {
+  if (message.size() < 1024) message += (message.empty() ? "" : "; ") + reason;
 }
 
 /// Whether a member of our own cluster, as far as we can tell, has decided not to admit us.
@@ -36,21 +35,11 @@ bool is_refusal(const stream_outcome& how) noexcept {
 
 }  // namespace
 
-joiner::joiner(shared_state& shared, local_member& local, stream_handler& streams,
-               anti_entropy& views)
-    : shared_(shared),
-      local_(local),
-      streams_(streams),
-      anti_entropy_(views),
-      next_reconnect_(shared.now + pause()) {}
-
 // Joining.
 
 void joiner::join(const join_command& asked) {
-  if (joining_ && joining_->id) {
-    shared_.out->push(completed{asked.id, errc::busy, 0, "another join is under way"});
-    return;
-  }
+  if (is_joining())
+    return shared_.out->push(completed{asked.id, errc::busy, 0, "another join is under way"});
   for (const std::string& seed : asked.seeds) {
     if (std::find(seeds_.begin(), seeds_.end(), seed) == seeds_.end()) seeds_.push_back(seed);
   }
@@ -86,6 +75,7 @@ void joiner::look_up_seeds() {
 }
 
 void joiner::on_resolved(const seed_resolved& answer) {
+  if (!shared_.active()) return;
   // The addresses of our last run have served their purpose, and may be somebody else's by now.
   if (answer.is_remembered && has_been_member_) {
     std::erase(seeds_, answer.seed);
@@ -93,14 +83,8 @@ void joiner::on_resolved(const seed_resolved& answer) {
     if (joining_) std::erase(joining_->resolving, answer.seed);
     return try_more();
   }
-  std::vector<endpoint> addresses;
-  bool ourselves = false;
-  for (const endpoint& address : answer.addresses) {
-    if (address == shared_.self->address)
-      ourselves = true;
-    else
-      addresses.push_back(address);
-  }
+  std::vector<endpoint> addresses = answer.addresses;
+  const bool ourselves = std::erase(addresses, shared_.self->address) > 0;
   const std::string why = answer.error                      ? ": " + answer.error.message()
                           : addresses.empty() && !ourselves ? " has no address"
                                                             : "";
@@ -111,14 +95,11 @@ void joiner::on_resolved(const seed_resolved& answer) {
     // This answer is for a lookup that began before the join did.
     if (std::erase(at.resolving, answer.seed) == 0) return;
     at.first_lookup = std::min(at.first_lookup, shared_.now);
-    if (!answer.is_remembered) at.given.insert(at.given.end(), addresses.begin(), addresses.end());
-    if (at.id && !answer.is_remembered)
-      silent_seeds_.insert(silent_seeds_.end(), addresses.begin(), addresses.end());
     if (!why.empty()) append(at.lookups, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
-      if (!contains(at.untried, address)) {
-        at.untried.push_back(address);
-      }
+      if (!contains(at.untried, address)) at.untried.push_back(address);
+      if (!answer.is_remembered) at.given.push_back(address);
+      if (!answer.is_remembered && at.id) silent_seeds_.push_back(address);
     }
     return try_more();
   }
@@ -129,11 +110,8 @@ void joiner::on_resolved(const seed_resolved& answer) {
   }
   const endpoint& chosen =
       addresses[static_cast<std::size_t>(shared_.random.below(addresses.size()))];
-  if (shared_.table.find_address(chosen) == no_row) {
-    reconnect_to_seed(chosen);
-  } else {
-    report(chosen.to_string(), "");
-  }
+  if (shared_.table.find_address(chosen) == no_row) return reconnect_to_seed(chosen);
+  report(chosen.to_string(), "");
 }
 
 void joiner::report(const endpoint& address, const stream_outcome& how) {
@@ -160,7 +138,6 @@ void joiner::try_more() {
     const endpoint address = joining_->untried.front();
     joining_->untried.erase(joining_->untried.begin());
     try_address(address);
-    if (!joining_) return;
   }
   const join_attempt& at = *joining_;
   if (at.resolving.empty() && at.trying.empty() && at.untried.empty() && at.busy.empty()) give_up();
@@ -245,8 +222,7 @@ bool joiner::fall_back_to_datagrams(const endpoint& address) {
   join_attempt& at = *joining_;
   auto& refused = at.refused_streams;
   refused.push_back(address);
-  const bool enough = std::count(refused.begin(), refused.end(), address) >= streams_max;
-  if (enough) return false;
+  if (std::ranges::count(refused, address) >= streams_max) return false;
   at.introduced = true;
   anti_entropy_.introduce_to(address);
   retry_later(address);
@@ -286,8 +262,10 @@ void joiner::introduce() {
     anti_entropy_.introduce_to(*each);
   std::rotate(at.untried.begin(), at.untried.begin() + some, at.untried.end());
   // Members that we already know of can send us the view, too. Asking several makes it likely that
-  // one answer arrives despite packet loss.
-  for (std::size_t more = 0; others > 0 && more < further_introductions(others); ++more)
+  // one answer arrives despite packet loss. A large cluster that is forming has enough traffic, so
+  // there we ask fewer.
+  const std::size_t peers_to_ask = others <= mass_join_size ? 4 : 2;
+  for (std::size_t i = 0; others > 0 && i < peers_to_ask; ++i)
     anti_entropy_.introduce_to(shared_.random_peer());
 }
 
@@ -342,11 +320,6 @@ void joiner::advance_join() {
   }
   if (joining_ && next_introduction() <= shared_.now) introduce();
   if (joining_ && joining_->next_lookup <= shared_.now) look_up_seeds();
-}
-
-/// Adds a part to an error message, unless the message is long already.
-void joiner::append(std::string& to, const std::string& what) {
-  if (to.size() < 1024) to += (to.empty() ? "" : "; ") + what;
 }
 
 void joiner::finish(std::error_code error, std::uint32_t contacted) {
@@ -505,7 +478,7 @@ void joiner::reconnect_to_failed(row_id id, bool was_alone) {
     const bool has_name = found && found->name == lost->name();
     const bool is_alone = has_name && found->known_members <= 1;
     if ((has_name && salt_of(found->epoch) == salt_of(lost->epoch)) || (is_alone && was_alone)) {
-      streams_.exchange(lost->address, salt_of(found->epoch), nullptr);
+      streams_.exchange(lost->address, salt_of(found->epoch));
     } else if (is_alone) {  // Every process is alone for a moment, until its seeds have answered.
       seen_alone_ = lost;
       backoff_ = 0;
@@ -522,12 +495,9 @@ void joiner::reconnect_to_failed(row_id id, bool was_alone) {
 }
 
 base::time_point joiner::next_deadline() const noexcept {
-  base::time_point deadline = base::never;
-  if (joining_) {
-    deadline = std::min({joining_->deadline, joining_->next_lookup, next_introduction()});
-    if (!joining_->busy.empty()) deadline = std::min(deadline, joining_->retry_at);
-  }
-  return std::min(deadline, next_reconnect_);
+  if (!joining_) return next_reconnect_;
+  return std::min({next_reconnect_, joining_->deadline, joining_->next_lookup, next_introduction(),
+                   joining_->busy.empty() ? base::never : joining_->retry_at});
 }
 
 }  // namespace lifering::swim

@@ -74,7 +74,8 @@ struct join_attempt {
 
 class joiner {
  public:
-  joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views);
+  joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views)
+      : shared_(shared), local_(local), streams_(streams), anti_entropy_(views) {}
 
   void join(const join_command& asked);
   void cancel(command_id target);
@@ -129,7 +130,6 @@ class joiner {
   void try_address(const endpoint& address);
   void on_tried(const endpoint& address, const stream_outcome& how);
   void introduce();
-  static void append(std::string& to, const std::string& what);
   void report(const std::string& seed, const std::string& why);
   void report(const endpoint& address, const stream_outcome& how);
   void reconnect_to_seed(const endpoint& address);
@@ -159,7 +159,7 @@ class joiner {
   unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.
   bool missing_ =
       false;  ///< At the last reconnect a member was failed or expected, or we were alone.
-  base::time_point next_reconnect_;
+  base::time_point next_reconnect_ = shared_.now + pause();
   /// A failed member whose successor was alone when we asked. The next reconnect asks it again.
   record_ptr seen_alone_;
   std::vector<seed_report> reports_;

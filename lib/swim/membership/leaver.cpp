@@ -26,8 +26,7 @@ std::uint32_t leaver::reachable(bool with_suspects) const {
   for (const row_id id : shared_.table.others()) {
     const bool refused = std::ranges::any_of(
         notices_, [id](const notice& n) { return n.to == id && n.refused && !n.acknowledged; });
-    const bool alive = shared_.table.at(id).state == member_state::alive;
-    if (!refused && (alive || with_suspects)) ++count;
+    if (!refused && (with_suspects || shared_.table.at(id).alive())) ++count;
   }
   return count;
 }

@@ -58,14 +58,15 @@ void local_member::on_accusation(const update& item, row_id from) {
   if (shared_.held_down) {
     // We don't refute while we are held down. A peer that merely suspects us has missed the
     // `failed` update, so we send it that update.
-    if (!is_failure) send_own_row(from);
+    if (!is_failure && from != no_row) shared_.send_update(from, shared_.self_row);
   } else if (!is_failure && shared_.now < refute_from_) {
     owes_refutation_ = true;
   } else if (item.incarnation < shared_.self->incarnation) {
     // We have refuted this accusation already. But an update is gossiped only a limited number of
     // times, and under heavy loss the refutation may have reached nobody. So we repeat it to this
     // sender.
-    if (shared_.now - refuted_ >= shared_.spread_time()) send_own_row(from);
+    if (shared_.now - refuted_ >= shared_.spread_time() && from != no_row)
+      shared_.send_update(from, shared_.self_row);
   } else if (is_failure && std::min(item.failures, failures_) >= 2 &&
              shared_.settings.timing.hold_down.count() > 0) {
     begin_hold_down(item);
@@ -82,11 +83,6 @@ void local_member::refute(std::uint64_t accused_incarnation) {
   record_fields changed = fields_of(*shared_.self);
   changed.incarnation = accused_incarnation;
   publish(std::move(changed), gossip_class::refutation);
-}
-
-void local_member::send_own_row(row_id to) {
-  if (to == no_row) return;
-  shared_.send_update(to, shared_.self_row);
 }
 
 // Out of the ring: held down, or refused.

@@ -68,7 +68,6 @@ class local_member {
  private:
   void on_accusation(const update& item, row_id from);
   void refute(std::uint64_t accused_incarnation);
-  void send_own_row(row_id to);
   void leave_ring(std::uint64_t incarnation);
   void return_to_ring();
   void count_failure() noexcept;

@@ -16,10 +16,6 @@ std::size_t arrival_class(const record& of) noexcept {
 
 }  // namespace
 
-membership::membership(shared_state& shared, local_member& local, failure_detector& detector,
-                       record_handler on_record)
-    : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
-
 // Gossip.
 
 void membership::apply(const update& item, row_id from) {
@@ -217,9 +213,8 @@ std::vector<view_row> membership::unreplaced() const {
 }
 
 void membership::expire_tombstones() {
-  for (;;) {
+  while (shared_.table.oldest_tombstone() != no_row) {
     const row_id oldest = shared_.table.oldest_tombstone();
-    if (oldest == no_row) return;
     LIFERING_CHECK(oldest != shared_.self_row);
     const bool expired =
         shared_.now - shared_.table.at(oldest).since >= shared_.settings.timing.tombstone_time;

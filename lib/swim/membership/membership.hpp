@@ -22,7 +22,8 @@ class membership {
   using record_handler = std::function<void(row_id, bool unknown)>;
 
   membership(shared_state& shared, local_member& local, failure_detector& detector,
-             record_handler on_record);
+             record_handler on_record)
+      : shared_(shared), local_(local), detector_(detector), on_record_(std::move(on_record)) {}
 
   /// Applies a gossiped update. `from` is the sender's row, or no_row.
   void apply(const update& item, row_id from);

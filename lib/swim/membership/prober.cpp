@@ -19,16 +19,6 @@ constexpr int ticks_per_interval = 5;
 
 }  // namespace
 
-prober::prober(shared_state& shared, local_member& local, failure_detector& detector,
-               admission& gate, stream_handler& streams)
-    : shared_(shared),
-      local_(local),
-      detector_(detector),
-      admission_(gate),
-      streams_(streams),
-      next_turn_(turn_after(shared.jitter(shared.probe_interval()))),
-      is_successors_turn_(shared.random.chance(1, 2)) {}
-
 // Choosing targets.
 
 /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
@@ -49,13 +39,10 @@ row_id prober::next_target() {
 row_id prober::successor() {
   if (successor_ != no_row && successor_digest_ == shared_.table.digest()) return successor_;
   const std::uint64_t own = hash_bytes(shared_.self->name());
-  std::uint64_t nearest = ~std::uint64_t{0};
-  for (const row_id id : shared_.table.others()) {
-    const std::uint64_t distance = hash_bytes(shared_.table.at(id).subject->name()) - own;
-    if (distance > nearest) continue;
-    nearest = distance;
-    successor_ = id;
-  }
+  const auto distance = [&](row_id id) {
+    return hash_bytes(shared_.table.at(id).subject->name()) - own;
+  };
+  successor_ = std::ranges::min(shared_.table.others(), {}, distance);
   successor_digest_ = shared_.table.digest();
   return successor_;
 }
@@ -465,12 +452,6 @@ void prober::expect_no_answers() noexcept {
     each.is_inconclusive = true;
     each.next_try = each.next_round = base::never;
   }
-}
-
-void prober::abandon() {
-  probes_.clear();
-  relays_used_ = 0;
-  next_turn_ = turn_after(shared_.jitter(shared_.probe_interval()));
 }
 
 void prober::restart() {

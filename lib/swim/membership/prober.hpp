@@ -25,7 +25,8 @@ namespace lifering::swim {
 class prober {
  public:
   prober(shared_state& shared, local_member& local, failure_detector& detector, admission& gate,
-         stream_handler& streams);
+         stream_handler& streams)
+      : shared_(shared), local_(local), detector_(detector), admission_(gate), streams_(streams) {}
 
   /// Starts the probes that other parts have put into shared_state::urgent_probes.
   void start_urgent_probes();
@@ -46,9 +47,6 @@ class prober {
 
   /// Whether a probe of ours is pending.
   bool busy() const noexcept { return !probes_.empty(); }
-
-  /// Drops all pending probes, when we stop.
-  void abandon();
 
   /// Lets pending probes start over: our process has stalled, so missing acks mean nothing.
   void restart();
@@ -148,8 +146,8 @@ class prober {
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
   std::vector<detour> detours_;  ///< The latest comes last.
-  base::time_point next_turn_;
-  bool is_successors_turn_;
+  base::time_point next_turn_ = turn_after(shared_.jitter(shared_.probe_interval()));
+  bool is_successors_turn_ = shared_.random.chance(1, 2);
   row_id successor_ = no_row;
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 

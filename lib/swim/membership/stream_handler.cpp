@@ -14,22 +14,14 @@ stream_handler::session* stream_handler::open(const endpoint& to, purpose what, 
                                               base::duration deadline) {
   if (sessions_.size() >= shared_.settings.limits.streams) return nullptr;
   sessions_.push_back({stream_id{++last_stream_}, what, to, std::move(done), shared_.now});
+  deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
   shared_.out->push(open_stream{sessions_.back().stream, to, deadline});
   return &sessions_.back();
 }
 
-bool stream_handler::exchange(const endpoint& with, std::uint32_t addressee, completion done) {
-  return begin_exchange(with, addressee, std::move(done), false);
-}
-
-bool stream_handler::fetch_view(const endpoint& from, std::uint32_t addressee, completion done) {
-  return begin_exchange(from, addressee, std::move(done), true);
-}
-
-bool stream_handler::begin_exchange(const endpoint& with, std::uint32_t addressee, completion done,
-                                    bool own_row_only) {
-  session* made =
-      open(with, purpose::exchange, std::move(done), shared_.settings.timing.stream_timeout);
+bool stream_handler::exchange(const endpoint& with, std::uint32_t addressee, completion done,
+                              bool own_row_only) {
+  session* made = open(with, purpose::exchange, std::move(done));
   if (made == nullptr) return false;
   made->epoch = shared_.self->epoch;
   ++shared_.counters.syncs_started;
@@ -37,10 +29,10 @@ bool stream_handler::begin_exchange(const endpoint& with, std::uint32_t addresse
   packet& request = shared_.frame(made->stream);
   request.from.addressee = addressee;
   request.body = sync_request{join, !shared_.epoch_confirmed};
+  // While the members refuse us, we only fetch their view. If we sent our own row, they would
+  // refuse this exchange too.
   if (join || !shared_.is_refused()) {
     send_view(made->stream, own_row_only);
-    // While the members refuse us, we only fetch their view. If we sent our own row, they would
-    // refuse this exchange too.
   } else {
     shared_.frame(made->stream).body = view_rows{{}, true};
   }
@@ -59,8 +51,7 @@ bool stream_handler::verify(const record& target, std::uint64_t sequence) {
 bool stream_handler::send_ping(const record& target, std::uint64_t sequence, purpose what,
                                completion done) {
   // The stream need not outlast its probe by much.
-  const auto deadline = std::min<base::duration>(
-      shared_.settings.timing.stream_timeout, 3 * shared_.health.scale(shared_.probe_interval()));
+  const auto deadline = 3 * shared_.health.scale(shared_.probe_interval());
   session* made = open(target.address, what, std::move(done), deadline);
   if (made == nullptr) return false;
   made->sequence = sequence;
@@ -76,8 +67,7 @@ bool stream_handler::send_ping(const record& target, std::uint64_t sequence, pur
 }
 
 bool stream_handler::deliver(const record& to, const std::string& payload, completion done) {
-  session* made =
-      open(to.address, purpose::deliver, std::move(done), shared_.settings.timing.stream_timeout);
+  session* made = open(to.address, purpose::deliver, std::move(done));
   if (made == nullptr) return false;
   made->sequence = hash_bytes(to.name());
   shared_.frame(made->stream).body = user_message{made->sequence, payload};
@@ -86,7 +76,6 @@ bool stream_handler::deliver(const record& to, const std::string& payload, compl
 
 bool stream_handler::request(const endpoint& to, body content, base::duration deadline,
                              completion done) {
-  deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
   session* made = open(to, purpose::request, std::move(done), deadline);
   if (made != nullptr) shared_.frame(made->stream).body = std::move(content);
   return made != nullptr;

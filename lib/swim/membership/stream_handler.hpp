@@ -46,9 +46,9 @@ class stream_handler {
   // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
   // If too many streams are open, it returns false and never calls `done`.
   /// `addressee` is the only process that may answer (see sender::addressee); 0 makes it a join.
-  bool exchange(const endpoint& with, std::uint32_t addressee, completion done);
-  /// Like exchange(), but we send only our own row, and not our whole view.
-  bool fetch_view(const endpoint& from, std::uint32_t addressee, completion done);
+  /// With `own_row_only` we fetch the peer's view, and send only our own row.
+  bool exchange(const endpoint& with, std::uint32_t addressee, completion done = {},
+                bool own_row_only = false);
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
   /// Sends one frame and waits for one in reply.
@@ -108,10 +108,10 @@ class stream_handler {
 
   session* find(stream_id stream) noexcept;
   std::size_t count(purpose what) const noexcept;
-  session* open(const endpoint& to, purpose what, completion done, base::duration deadline);
+  /// No stream lasts longer than the option `stream_timeout`, whatever its `deadline` is.
+  session* open(const endpoint& to, purpose what, completion done,
+                base::duration deadline = base::duration::max());
   bool send_ping(const record& target, std::uint64_t sequence, purpose what, completion done);
-  bool begin_exchange(const endpoint& with, std::uint32_t addressee, completion done,
-                      bool own_row_only);
   void send_view(stream_id stream, bool own_row_only = false);
   void on_request(session& at, const packet& content, const judged_sender& by);
   void on_reply(session& at, const packet& content, const judged_sender& by);

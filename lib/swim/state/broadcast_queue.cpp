@@ -10,16 +10,13 @@ void broadcast_queue::put(const broadcast& content) {
   ++waiting_;
   ++fresh_;
   ++generation_;
-  while (entries_.size() > kept_max || bytes_ > bytes_max)
-    forget_oldest();
-}
-
-void broadcast_queue::forget_oldest() {
-  const entry& oldest = entries_.front();
-  bytes_ -= oldest.bytes;
-  if (oldest.waits) --waiting_;
-  if (oldest.waits && oldest.sent == 0) --fresh_;
-  entries_.erase(entries_.begin());
+  while (entries_.size() > kept_max || bytes_ > bytes_max) {
+    const entry& oldest = entries_.front();
+    bytes_ -= oldest.bytes;
+    if (oldest.waits) --waiting_;
+    if (oldest.sent == 0) --fresh_;
+    entries_.erase(entries_.begin());
+  }
 }
 
 void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broadcast>& out) {
@@ -28,8 +25,7 @@ void broadcast_queue::take(std::size_t budget, unsigned limit, std::vector<broad
   for (std::size_t i = 0; i < entries_.size(); ++i) {
     if (entries_[i].waits) order_.push_back(i);
   }
-  std::ranges::stable_sort(
-      order_, [this](std::size_t a, std::size_t b) { return entries_[a].sent < entries_[b].sent; });
+  std::ranges::stable_sort(order_, {}, [this](std::size_t index) { return entries_[index].sent; });
   for (const std::size_t index : order_) {
     entry& e = entries_[index];
     if (e.bytes > budget) continue;

@@ -41,8 +41,6 @@ class broadcast_queue {
   static constexpr std::size_t bytes_max = std::size_t{256} * 1024;
 
  private:
-  void forget_oldest();
-
   std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.
   std::vector<std::size_t> order_;
   std::size_t bytes_ = 0;

@@ -14,19 +14,10 @@ constexpr std::array<std::size_t, gossip_classes> reserved_percent{15, 20, 15, 1
 }  // namespace
 
 update gossip_queue::entry::next_update() const {
-  update made;
-  made.kind = kind;
-  made.subject = about;
-  made.incarnation = incarnation;
+  update made{.kind = kind, .subject = about, .incarnation = incarnation};
   made.accuser_count = accuser_count;
   made.failures = failures;
-  if (!accusers.empty()) {
-    const accuser& by = accusers[sent % accusers.size()];
-    made.accuser = by.name;
-    made.accuser_epoch = by.epoch;
-    made.refused = by.refused;
-    made.unreachable = by.unreachable;
-  }
+  if (!accusers.empty()) accusers[sent % accusers.size()].write_to(made);
   return made;
 }
 
@@ -82,13 +73,6 @@ void gossip_queue::remove(row_id subject) noexcept {
   if (subject >= by_row_.size() || !by_row_[subject]) return;
   const auto item = *by_row_[subject];
   drop(list_of(*item), item);
-}
-
-void gossip_queue::clear(gossip_class kind) noexcept {
-  for (list& level : lists_[static_cast<std::size_t>(kind)]) {
-    while (!level.empty())
-      drop(level, level.begin());
-  }
 }
 
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
@@ -150,14 +134,17 @@ void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
   }
 }
 
-/// Drops the entries that were sent `limit` times or more.
-void gossip_queue::drop_spent(unsigned limit) noexcept {
-  for (auto& levels : lists_) {
-    for (std::size_t sent = limit; sent < levels.size(); ++sent) {
-      while (!levels[sent].empty())
-        drop(levels[sent], levels[sent].begin());
-    }
+/// Drops the entries of one class that were sent `limit` times or more.
+void gossip_queue::drop_spent(std::vector<list>& levels, unsigned limit) noexcept {
+  for (std::size_t sent = limit; sent < levels.size(); ++sent) {
+    while (!levels[sent].empty())
+      drop(levels[sent], levels[sent].begin());
   }
+}
+
+void gossip_queue::drop_spent(unsigned limit) noexcept {
+  for (auto& levels : lists_)
+    drop_spent(levels, limit);
 }
 
 gossip_queue::list& gossip_queue::list_of(const entry& item) {

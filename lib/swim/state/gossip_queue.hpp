@@ -37,7 +37,7 @@ class gossip_queue {
   bool add_accuser(row_id subject, const accuser& by);
 
   void remove(row_id subject) noexcept;
-  void clear(gossip_class kind) noexcept;
+  void clear(gossip_class kind) noexcept { drop_spent(lists_[static_cast<std::size_t>(kind)], 0); }
   void clear() noexcept { drop_spent(0); }
 
   /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries
@@ -79,6 +79,7 @@ class gossip_queue {
 
   list& list_of(const entry& item);
   void drop(list& from, list::iterator item) noexcept;
+  void drop_spent(std::vector<list>& levels, unsigned limit) noexcept;
   void drop_spent(unsigned limit) noexcept;
   std::size_t take_class(std::size_t urgency, std::size_t budget, row_id except,
                          std::vector<update>& out);

@@ -47,10 +47,12 @@ struct row {
   /// It has failed, and another process answers at its address.
   bool address_reused = false;
 
-  bool present() const noexcept {
-    return subject && (state == member_state::alive || state == member_state::suspect);
-  }
+  bool present() const noexcept { return subject && is_present(state); }
   bool alive() const noexcept { return subject && state == member_state::alive; }
+  /// What this member adds to the digest of the view while it is present.
+  std::uint64_t digest() const noexcept {
+    return digest_of(hash_bytes(subject->name()), subject->epoch, subject->incarnation);
+  }
   swim::precedence precedence() const noexcept { return {subject->epoch, incarnation, state}; }
 };
 static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit into memory");
@@ -61,6 +63,9 @@ class member_table {
   row_id find(std::string_view name) const noexcept;
 
   const row& at(row_id id) const noexcept { return rows_[id]; }
+
+  /// All rows, by row_id. An erased row has a null subject.
+  const std::deque<row>& rows() const noexcept { return rows_; }
 
   /// All row ids are below this; erased rows among them have a null subject.
   std::size_t id_limit() const noexcept { return rows_.size(); }

@@ -26,8 +26,7 @@ class round_trip {
       measured_ = true;
       return;
     }
-    const base::duration error = measured > smoothed_ ? measured - smoothed_ : smoothed_ - measured;
-    deviation_ += (error - deviation_) / 4;
+    deviation_ += (std::chrono::abs(measured - smoothed_) - deviation_) / 4;
     smoothed_ += (measured - smoothed_) / 8;
   }
 

@@ -86,30 +86,19 @@ base::duration shared_state::jitter(base::duration limit) noexcept {
       static_cast<std::int64_t>(random.below(static_cast<std::uint64_t>(limit.count()))));
 }
 
-void shared_state::fill_sender(packet& onto) const {
+packet& shared_state::fill_sender(packet& onto) const {
   onto.from.name = self->name();
   onto.from.epoch = self->epoch;
   onto.from.placement = settings.placement;
   onto.from.view_digest = table.digest();
   onto.from.ring_fingerprint = ring_fingerprint;
   onto.from.known_members = static_cast<std::uint32_t>(table.present());
-}
-
-packet& shared_state::datagram(const endpoint& to) {
-  packet& made = out->datagram(to);
-  fill_sender(made);
-  return made;
+  return onto;
 }
 
 packet& shared_state::datagram(const record& to) {
   packet& made = datagram(to.address);
   made.from.addressee = salt_of(to.epoch);
-  return made;
-}
-
-packet& shared_state::frame(stream_id stream) {
-  packet& made = out->frame(stream);
-  fill_sender(made);
   return made;
 }
 
@@ -155,13 +144,6 @@ void shared_state::piggyback(packet& onto, row_id target) {
   broadcasts.take(budget - used, retransmits, onto.broadcasts);
 }
 
-/// The state that we tell peers. While they refuse us, our own row says `failed` to keep us out of
-/// our ring, but we must announce ourselves as alive or they would never admit us.
-member_state shared_state::announced_state(row_id id) const noexcept {
-  const bool seeks_admission = id == self_row && is_refused() && !held_down && running();
-  return seeks_admission ? member_state::alive : table.at(id).state;
-}
-
 update shared_state::update_of(row_id id) const {
   update made = to_update(row_of(id));
   if (made.kind == update_kind::suspect || made.kind == update_kind::failed) {
@@ -175,8 +157,11 @@ update shared_state::update_of(row_id id) const {
 
 view_row shared_state::row_of(row_id id) const {
   const row& known = table.at(id);
+  // While peers refuse us, our own row says `failed` to keep us out of our ring. But we must
+  // announce ourselves as alive, or they would never admit us.
+  const bool seeks_admission = id == self_row && is_refused() && !held_down && running();
   view_row made{known.subject, std::max(known.incarnation, known.subject->incarnation),
-                announced_state(id), known.failures, 0};
+                seeks_admission ? member_state::alive : known.state, known.failures, 0};
   if (!made.present()) {
     const auto age = std::chrono::floor<std::chrono::seconds>(now - known.since).count();
     made.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
@@ -200,9 +185,7 @@ void shared_state::note_blocked(row_id peer, transport_protocol blocked, bool is
 }
 
 update to_update(const view_row& from) {
-  update made;
-  made.kind = kind_of(from.state);
-  made.subject = from.subject;
+  update made{kind_of(from.state), from.subject};
   made.incarnation =
       from.state == member_state::alive ? from.subject->incarnation : from.incarnation;
   if (from.state == member_state::failed) made.failures = from.failures;

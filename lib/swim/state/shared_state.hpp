@@ -137,7 +137,7 @@ struct shared_state {
   std::optional<base::duration> age_of(std::uint64_t sequence) const noexcept;
 
   /// Writes our name, epoch and view digest into a packet.
-  void fill_sender(packet& onto) const;
+  packet& fill_sender(packet& onto) const;
   /// The value of sender::ring_incarnation in a ping or an ack for this member, or for no_row.
   std::uint64_t ring_incarnation_of(row_id id) const;
   /// The bytes that our sender part takes in every packet.
@@ -145,10 +145,10 @@ struct shared_state {
 
   // Each of these adds a send effect and returns its packet, with our sender part filled in. A
   // datagram to an address is for whoever listens there; one to a member is for that process only.
-  packet& datagram(const endpoint& to);
+  packet& datagram(const endpoint& to) { return fill_sender(out->datagram(to)); }
   packet& datagram(const record& to);
   packet& datagram(row_id to) { return datagram(*table.at(to).subject); }
-  packet& frame(stream_id stream);
+  packet& frame(stream_id stream) { return fill_sender(out->frame(stream)); }
   packet& send_ping(const record& target, std::uint64_t sequence);
 
   /// Sends a datagram that carries only what our table says about one member.
@@ -173,8 +173,6 @@ struct shared_state {
   void note_blocked(row_id peer, transport_protocol blocked, bool is_certain);
 
  private:
-  member_state announced_state(row_id id) const noexcept;
-
   std::uint64_t first_tick_;  ///< Timestamps count microseconds from this number on.
   std::uint64_t last_tick_ = first_tick_;
 };

@@ -6,7 +6,7 @@ namespace lifering::swim {
 
 base::duration suspicion_timeout(base::duration min, base::duration max, unsigned confirmations,
                                  unsigned expected) noexcept {
-  if (expected == 0 || confirmations >= expected) return min;
+  if (confirmations >= expected) return min;
   const auto share = std::uint64_t{base::log2_q16(confirmations + 1)} * 65536 /
                      base::log2_q16(std::uint64_t{expected} + 1);
   // Whole microseconds keep the product within 64 bits for suspicions of weeks.
@@ -17,8 +17,7 @@ base::duration suspicion_timeout(base::duration min, base::duration max, unsigne
 
 base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
                                  base::duration interval) noexcept {
-  const auto scale =
-      std::max<std::uint32_t>(1000, base::log10_thousandths(std::max<std::size_t>(1, members)));
+  const auto scale = base::log10_thousandths(std::max<std::size_t>(10, members));
   return interval * multiplier * scale / 1000;
 }
 

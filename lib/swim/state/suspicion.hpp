@@ -35,6 +35,14 @@ struct accuser {
   std::uint64_t epoch = 0;
   bool refused = false;
   bool unreachable = false;
+
+  /// Names this accuser in an update.
+  void write_to(update& item) const {
+    item.accuser = name;
+    item.accuser_epoch = epoch;
+    item.refused = refused;
+    item.unreachable = unreachable;
+  }
 };
 
 /// A failure never needs more independent accusers than this.

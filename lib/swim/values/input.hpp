@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
-#include <lifering/cluster/event.hpp>
 #include <lifering/cluster/member.hpp>
 #include <lifering/cluster/message.hpp>
 #include <optional>

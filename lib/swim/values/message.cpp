@@ -14,6 +14,14 @@ constexpr std::size_t packed_fixed64(std::size_t count) noexcept {
   return prefix + 8 * count;
 }
 
+/// The sum of size_bound() over rows, updates or broadcasts.
+std::size_t sum_of_bounds(const auto& items) noexcept {
+  std::size_t sum = 0;
+  for (const auto& item : items)
+    sum += size_bound(item);
+  return sum;
+}
+
 struct body_bound {
   std::size_t operator()(const std::monostate&) const noexcept { return 0; }
   std::size_t operator()(const ping& value) const noexcept {
@@ -28,10 +36,7 @@ struct body_bound {
   std::size_t operator()(const sync_request&) const noexcept { return prefix + 2 * small; }
   std::size_t operator()(const sync_reply&) const noexcept { return prefix + any_varint64; }
   std::size_t operator()(const view_rows& value) const noexcept {
-    std::size_t sum = prefix + small;
-    for (const auto& row : value.rows)
-      sum += size_bound(row);
-    return sum;
+    return prefix + small + sum_of_bounds(value.rows);
   }
   std::size_t operator()(const refusal& value) const noexcept {
     return prefix + small + bytes(value.detail);
@@ -67,10 +72,7 @@ struct body_bound {
     return sum + packed_fixed64(value.names.size()) + packed_fixed64(value.digests.size());
   }
   std::size_t operator()(const view_delta& value) const noexcept {
-    std::size_t sum = prefix + packed_fixed64(value.wanted.size());
-    for (const auto& row : value.rows)
-      sum += size_bound(row);
-    return sum;
+    return prefix + packed_fixed64(value.wanted.size()) + sum_of_bounds(value.rows);
   }
 };
 
@@ -130,12 +132,8 @@ std::size_t size_bound(const body& value) noexcept {
 }
 
 std::size_t size_bound(const packet& value) noexcept {
-  std::size_t sum = size_bound(value.from) + size_bound(value.body);
-  for (const auto& item : value.updates)
-    sum += size_bound(item);
-  for (const auto& item : value.broadcasts)
-    sum += size_bound(item);
-  return sum;
+  return size_bound(value.from) + size_bound(value.body) + sum_of_bounds(value.updates) +
+         sum_of_bounds(value.broadcasts);
 }
 
 std::error_code to_error(refusal_reason reason) noexcept {

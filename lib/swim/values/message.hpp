@@ -100,9 +100,7 @@ struct view_row {
   std::uint32_t failures = 0;     ///< How often this instance was declared failed lately.
   std::uint32_t age_seconds = 0;  ///< A tombstone's age, so that it expires everywhere at once.
 
-  bool present() const noexcept {
-    return state == member_state::alive || state == member_state::suspect;
-  }
+  bool present() const noexcept { return is_present(state); }
   friend bool operator==(const view_row& a, const view_row& b) {
     return a.incarnation == b.incarnation && a.state == b.state && a.failures == b.failures &&
            a.age_seconds == b.age_seconds && same_record(a.subject, b.subject);
@@ -248,14 +246,14 @@ struct update {
   /// For `alive`, the member's whole record. For the other kinds it is null in a received update,
   /// and the three fields below identify the member. In an update that we send it may be set for
   /// any kind, and the codec then takes the name and epoch from it.
-  record_ptr subject;
+  record_ptr subject{};
 
-  std::string name;               ///< The member's name, for all kinds but alive.
+  std::string name{};             ///< The member's name, for all kinds but alive.
   std::uint64_t epoch = 0;        ///< Likewise.
   std::uint64_t incarnation = 0;  ///< For all kinds.
 
   /// For `suspect` and `failed`: the name of the member that makes the accusation.
-  std::string accuser;
+  std::string accuser{};
   std::uint64_t accuser_epoch = 0;
 
   /// For `suspect`: the suspect's host said that the port is closed, so the process is probably

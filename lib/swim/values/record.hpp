@@ -30,6 +30,11 @@ inline constexpr std::size_t version_max = 32;
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
 
+/// Whether a member in this state is present, which means alive or suspect.
+constexpr bool is_present(member_state state) noexcept {
+  return state == member_state::alive || state == member_state::suspect;
+}
+
 /// The editable form of a record: the public `member`, plus fields that only the protocol uses.
 struct record_fields : member {
   std::uint64_t broadcasts = 0;  ///< Sequence number of this instance's latest broadcast.
@@ -117,9 +122,7 @@ class record {
   member_state state;  ///< Always `alive`, except in records that with_state() makes.
   member_phase phase;
 
-  bool present() const noexcept {
-    return state == member_state::alive || state == member_state::suspect;
-  }
+  bool present() const noexcept { return is_present(state); }
 
   /// How many pointers own the record, as std::shared_ptr::use_count().
   std::uint32_t owners() const noexcept { return owners_.value(); }

@@ -14,9 +14,7 @@
 
 namespace lifering::sim {
 
-inline bool is_present(member_state state) noexcept {
-  return state == member_state::alive || state == member_state::suspect;
-}
+using swim::is_present;
 
 /// Why an event must not follow the previous state; empty if it may.
 std::string_view misplaced_event(event_kind kind, std::optional<member_state> before,
@@ -29,9 +27,7 @@ class views final : public observer {
   struct belief {
     const pooled* record;
     member_state state;
-    bool present() const noexcept {
-      return state == member_state::alive || state == member_state::suspect;
-    }
+    bool present() const noexcept { return is_present(state); }
   };
   /// What `at` last heard of `subject`; nothing if it never did.
   std::optional<belief> of(node_id at, node_id subject) const;

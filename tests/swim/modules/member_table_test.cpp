@@ -26,10 +26,6 @@ record_ptr make(const std::string& name, std::uint64_t epoch = 1, std::uint64_t 
   return make_record(made);
 }
 
-bool is_present(member_state state) {
-  return state == member_state::alive || state == member_state::suspect;
-}
-
 /// A minimal model of the table.
 struct reference_model {
   struct entry {
