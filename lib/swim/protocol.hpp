@@ -3,14 +3,15 @@
 // no socket, clock, thread or codec, so the simulator can run it in virtual time. In a steady state
 // it allocates no memory per packet.
 //
-// This class only routes each input to the part that is responsible for it, and notices when our
-// own process was not running. The rules are in the parts; lib/README.md has a table of them.
+// This class only routes each input to the module that is responsible for it, and notices when our
+// own process was not running. The rules are in the modules; lib/README.md has a table of them.
 //
-// The code that drives the protocol is called the shell (net::driver, or the simulator). It must:
+// The code that drives the protocol is called the I/O driver (net::driver, or the simulator). It
+// must:
 //   1. Call advance(now) when next_deadline() has come. Earlier calls do no harm.
 //   2. Pass in the inputs from the network and the application, one handle() at a time.
 //   3. After each call, carry out the effects in order, and then clear them.
-//   4. Stop after a `superseded` event, which says that another process holds our name.
+//   4. Stop after a `superseded` event, which says that another process has our name.
 #pragma once
 
 #include <cstddef>
@@ -40,7 +41,7 @@
 
 namespace lifering::swim {
 
-/// Not thread-safe: one caller at a time. The parts refer to each other, so it is neither copied
+/// Not thread-safe: one caller at a time. The modules refer to each other, so it is neither copied
 /// nor moved.
 class protocol {
  public:
@@ -59,7 +60,7 @@ class protocol {
   /// Handles one input or command of input.hpp.
   void handle(base::time_point now, const any_input& input, effects& out);
 
-  /// Sets the fingerprint of the ring that we have published; every packet carries it.
+  /// Sets the checksum of the ring that we have published; every packet carries it.
   void set_ring_fingerprint(std::uint64_t fingerprint) noexcept {
     agreement_.set_fingerprint(fingerprint);
   }
@@ -110,21 +111,23 @@ class protocol {
   /// Whether other members count us as one of them; see the effect connectivity_changed.
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
-  /// Whether we currently own no keys because the other members refuse us, or because we are held
-  /// down for flapping (state/flap_damping.hpp). The application gets a `failed` event about this
-  /// member when that begins, and a `joined` event when it ends.
+  /// Whether we currently own no keys because the other members refuse us, or because flap damping
+  /// keeps us out (state/flap_damping.hpp). The application gets a `failed` event about this member
+  /// when that begins, and a `joined` event when it ends.
   bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
 
   /// The peers that were lately reachable by only one of UDP and TCP. An entry is renewed whenever
   /// the same is found again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
-  /// When each member that is held down will return, ourselves included. Only for ourselves is that
-  /// certain: another member may be dead, or may extend its hold-down. O(members).
+  /// When each member that flap damping keeps out of the ring will return, ourselves included. Only
+  /// for ourselves is that certain: another member may be dead, or may extend its damping time.
+  /// O(members).
   std::map<std::string, base::time_point> damping_ends() const;
 
-  /// Whether a seed may yet tell us of a running cluster: a join is under way, or one of its seeds
-  /// is silent. An accepted connection doesn't prolong that, since a proxy may have accepted it.
+  /// Whether a seed may still tell us of a running cluster: a join is under way, or one of its
+  /// seeds has neither answered nor refused. An accepted connection is no answer, since a proxy may
+  /// have accepted it.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
   /// The seeds whose last attempt failed, each with the reason.
@@ -142,13 +145,13 @@ class protocol {
   const config& settings() const noexcept { return shared_.settings; }
 
  private:
-  /// Every call of advance() and handle() starts with begin() and ends with finish().
-  void begin(base::time_point now, effects& out);
-  void finish();
-  void advance_parts();
+  /// Every call of advance() and handle() starts with begin_call() and ends with finish_call().
+  void begin_call(base::time_point now, effects& out);
+  void finish_call();
+  void advance_modules();
 
   void handle(const packet_received& input);
-  void handle(const packet_undecryptable& input) { admission_.on_unopened(input.from); }
+  void handle(const packet_undecryptable& input) { admission_.on_undecryptable(input.from); }
   void handle(const stream_opened& input) { streams_.on_opened(input.stream); }
   void handle(const stream_accepted& input) { streams_.on_accepted(input.stream, input.from); }
   void handle(const stream_received& input);
@@ -169,11 +172,11 @@ class protocol {
   void handle(const inspect_command& command) { inspector_.inspect(command); }
 
   void on_record(row_id id, bool unknown);
-  void answer_replaced(const packet_received& input, const judged_sender& by);
-  void serve(const packet_received& input, const judged_sender& by);
-  void on_ack(const sender& from, const judged_sender& by, const ack& answer);
-  void compare_digests(const sender& from, const judged_sender& by);
-  void stop_parts();
+  void answer_replaced(const packet_received& input, const judged_sender& sent_by);
+  void handle_member_request(const packet_received& input, const judged_sender& sent_by);
+  void on_ack(const sender& from, const judged_sender& sent_by, const ack& answer);
+  void compare_digests(const sender& from, const judged_sender& sent_by);
+  void stop_modules();
   void plan_next_call() noexcept;
 
   /// A call that comes later than this after its deadline means that our process was not running.
@@ -200,7 +203,7 @@ class protocol {
   base::time_point next_deadline_;
   base::time_point next_send_failure_{};
 
-  // The state at begin(), from which finish() tells what the call has changed.
+  // The state at begin_call(), from which finish_call() tells what the call has changed.
   std::size_t effects_before_ = 0;
   std::size_t tombstones_before_ = 0;
   bool was_active_ = true;

@@ -50,7 +50,7 @@ void busy(balancing_setup setup, bool shares) {
   balanced_cluster all(setup);
   base::rng draws(setup.seed);
   std::deque<std::size_t> jumpers;
-  node_id crashed = 0;
+  member_id crashed = 0;
   std::vector<double> peaks, absolute;
   for (int minute = 0; minute < warm_up_minutes + measured_minutes; ++minute) {
     if (minute % 5 == 2) {
@@ -59,7 +59,7 @@ void busy(balancing_setup setup, bool shares) {
       if (jumpers.size() > 2) all.jump(jumpers.front(), 0), jumpers.pop_front();
     }
     if (minute % 10 == 4) {
-      crashed = static_cast<node_id>(1 + draws.below(setup.members));
+      crashed = static_cast<member_id>(1 + draws.below(setup.members));
       all.net.stop(crashed, presence::refusing);
     }
     if (minute % 10 == 6) all.net.start(crashed);
@@ -109,7 +109,7 @@ void print_trace(const balancing_setup& setup) {
 }
 
 /// Prints the figures of five seeds: the means, and the worst ratio to the ring with the same seed.
-void compare_with_ring(const hardship& kind, node_id members) {
+void compare_with_ring(const hardship& kind, member_id members) {
   constexpr std::uint64_t seeds = 5;
   std::vector<hardship_figures> ring;
   for (const std::string scheme : {"ring", "one_owner", "shared"}) {
@@ -134,13 +134,13 @@ void compare_with_ring(const hardship& kind, node_id members) {
 
 /// `words` are the command's arguments after "hardships".
 void run_hardships(const std::vector<std::string>& words) {
-  std::vector<node_id> sizes{5, 8, 12, 40};
+  std::vector<member_id> sizes{5, 8, 12, 40};
   if (words.size() > 1) sizes.clear();
   for (std::size_t i = 1; i < words.size(); ++i)
-    sizes.push_back(static_cast<node_id>(std::stoul(words[i])));
+    sizes.push_back(static_cast<member_id>(std::stoul(words[i])));
   for (const hardship& kind : hardships()) {
     if (!words.empty() && words[0] != "all" && words[0] != kind.name) continue;
-    for (const node_id members : sizes)
+    for (const member_id members : sizes)
       compare_with_ring(kind, members);
   }
 }

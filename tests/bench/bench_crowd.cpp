@@ -20,14 +20,14 @@ constexpr char usage[] = R"(bench_crowd MEMBERS SEED STEP...
   rollout:RATE:SECONDS[:N]  RATE members in a second leave and restart; every Nth crashes instead
 )";
 
-constexpr node_id first_to_go = 10;
+constexpr member_id first_to_go = 10;
 
 double seconds(duration time) {
   return std::chrono::duration<double>(time).count();
 }
 
 /// Plays one step, and prints how long it took. Returns false if the members never came to agree.
-bool play(crowd& in, const std::string& step, node_id& next_to_go) {
+bool play(crowd& in, const std::string& step, member_id& next_to_go) {
   double rate = 0;
   unsigned length = 0;
   unsigned crash_every = 0;
@@ -60,10 +60,10 @@ bool play(crowd& in, const std::string& step, node_id& next_to_go) {
 
 int main(int argc, char** argv) {
   if (argc < 4 || std::atoi(argv[1]) < 20) return std::fputs(usage, stderr), 2;
-  const auto size = static_cast<node_id>(std::atoi(argv[1]));
+  const auto size = static_cast<member_id>(std::atoi(argv[1]));
   crowd in(size, std::strtoull(argv[2], nullptr, 10));
   in.run(1s);
-  node_id next_to_go = first_to_go;
+  member_id next_to_go = first_to_go;
   bool is_right = true;
   for (int i = 3; i < argc; ++i) {
     in.counted = {};

@@ -14,11 +14,11 @@ void run(bytes_view input) {
     return;
   }
   if (first.random) return;  // Its faults are drawn later, and have no text of their own.
-  LIFERING_CHECK(first.nodes > 0 && first.until > base::duration::zero());
+  LIFERING_CHECK(first.member_count > 0 && first.until > base::duration::zero());
   // The text that the simulator prints for replaying a run.
   const auto text = sim::to_text(first);
   const auto again = sim::parse_scenario(text, "printed");
-  LIFERING_CHECK(again.nodes == first.nodes && again.formed == first.formed);
+  LIFERING_CHECK(again.member_count == first.member_count && again.formed == first.formed);
   LIFERING_CHECK(again.until == first.until && again.start_apart == first.start_apart);
   LIFERING_CHECK(again.seeds == first.seeds && again.absent == first.absent);
   LIFERING_CHECK(again.happenings == first.happenings);

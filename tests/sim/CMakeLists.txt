@@ -1,4 +1,4 @@
-# The simulator: the real machine and the real codec in a world whose clock and network are simulated.
+# The simulator: the real protocol and the real codec in a world whose clock and network are simulated.
 
 foreach(layer base ring swim wire)
   if(NOT TARGET lifering_${layer})
@@ -25,8 +25,8 @@ add_library(lifering_sim OBJECT
   world/hosts.cpp
   language/line_reader.cpp
   world/network.cpp
-  world/node.cpp
-  language/node_set.cpp
+  world/simulated_member.cpp
+  language/member_set.cpp
   language/profile.cpp
   language/quantity.cpp
   language/random_scenario.cpp
@@ -206,7 +206,7 @@ if(NOT LIFERING_SANITIZE)
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/failure/jerky-local.scenario --seeds 1..20 --jobs 1
     LABELS long)
 
-  # Members that remember instances with higher epochs than the running ones.
+  # Members that remember higher epochs than those of the running processes.
   foreach(scenario few-survivors leave-unheard lone-survivor seeds-move-again zone-restarts)
     lifering_add_test(sim.${scenario}.sweep
       COMMAND lifering-sim sweep ${file_of_${scenario}} --seeds 2..21 --jobs 1

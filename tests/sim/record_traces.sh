@@ -1,6 +1,6 @@
 #!/bin/sh
 # Writes tests/sim/traces.txt anew: which trace each of these runs leaves. Run it after a change of
-# the machine's behaviour; all compilers and build types must then agree.
+# the protocol's behaviour; all compilers and build types must then agree.
 #
 #   tests/sim/record_traces.sh build/dev/bin/lifering-sim
 set -eu

@@ -32,7 +32,7 @@ json rate_json(const distribution& of) {
 
 std::string violation_text(const violation& item) {
   std::string text = "at " + to_string(item.at);
-  if (item.node != 0) text.append(" at ").append(name_of(item.node));
+  if (item.member != 0) text.append(" at ").append(name_of(item.member));
   return text.append(": ").append(item.what);
 }
 
@@ -48,7 +48,7 @@ std::string replay_line(const result& of) {
 std::string to_json(const result& of) {
   auto crashes = json::array();
   for (const auto& crash : of.crashes) {
-    crashes.push_back({{"node", crash.node},
+    crashes.push_back({{"node", crash.member},
                        {"at_s", crash.at_s},
                        {"first_s", number_or_null(crash.first_s)},
                        {"all_s", number_or_null(crash.all_s)}});
@@ -61,7 +61,7 @@ std::string to_json(const result& of) {
   auto violations = json::array();
   for (const auto& item : of.violations) {
     const double at_s = std::chrono::duration<double>(item.at).count();
-    violations.push_back({{"at_s", at_s}, {"node", item.node}, {"what", item.what}});
+    violations.push_back({{"at_s", at_s}, {"node", item.member}, {"what", item.what}});
   }
   const json ring_versions{{"p50", of.ring_versions.percentile(50)},
                            {"p95", of.ring_versions.percentile(95)},
@@ -98,7 +98,7 @@ std::string to_text(const result& of) {
   text += formatted("; at most %llu rings at once, disagreement %.3f s\n",
                     static_cast<unsigned long long>(of.fingerprints_max), of.disagreement_s);
   for (const auto& crash : of.crashes) {
-    text += formatted("  node-%u stopped at %.1f s: ", crash.node, crash.at_s);
+    text += formatted("  node-%u stopped at %.1f s: ", crash.member, crash.at_s);
     text.append(crash.first_s ? formatted("first %.3f s, ", *crash.first_s) : "never noticed, ");
     text.append(crash.all_s ? formatted("all %.3f s\n", *crash.all_s) : "not known to all\n");
   }

@@ -1,4 +1,4 @@
-// A run's result for people and for programs.
+// Formats a run's result as text and as JSON.
 #pragma once
 
 #include <string>
@@ -13,7 +13,7 @@ std::string replay_line(const result& of);
 /// One JSON object on one line.
 std::string to_json(const result& of);
 
-/// Some lines for people: the numbers, then each expectation and violation.
+/// A human-readable report: the numbers, then each expectation and violation.
 std::string to_text(const result& of);
 
 /// Of a failed run, the first thing that went wrong, on one line.

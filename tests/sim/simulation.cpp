@@ -9,14 +9,14 @@
 namespace lifering::sim {
 namespace {
 
-using kind = happening::kind;
+using kind = scenario_action::kind;
 
 double in_seconds(duration time) {
   return std::chrono::duration<double>(time).count();
 }
 
 cluster_options options_of(const scenario& given, std::uint64_t seed) {
-  return {given.nodes, seed, given.profile, given.seeds};
+  return {given.member_count, seed, given.profile, given.seeds};
 }
 
 std::string plural_of(kind what) {
@@ -71,7 +71,7 @@ simulation::simulation(const scenario& given, std::uint64_t seed)
       tally_(cluster_),
       expectations_(given, {cluster_, views_, history_, disagreement_, traffic_, tally_},
                     disturbances()),
-      loss_changes_(given.nodes + std::size_t{1}) {
+      loss_changes_(given.member_count + std::size_t{1}) {
   // The views come first: the others read them.
   for (observer* watcher : std::initializer_list<observer*>{
            &views_, &checkers_, &history_, &disagreement_, &traffic_, &expectations_, &tally_}) {
@@ -87,7 +87,7 @@ result simulation::run() {
 }
 
 void simulation::begin() {
-  for (node_id which = 1; which <= scenario_.nodes; ++which) {
+  for (member_id which = 1; which <= scenario_.member_count; ++which) {
     if (scenario_.joining.contains(which)) cluster_.initial(which).phase = member_phase::joining;
     if (scenario_.zones > 0) {
       cluster_.initial(which).zone = "zone-" + std::to_string(which % scenario_.zones + 1);
@@ -95,7 +95,7 @@ void simulation::begin() {
   }
   if (scenario_.formed) return cluster_.start_formed();
   duration wait{};
-  for (node_id which = 1; which <= scenario_.nodes; ++which) {
+  for (member_id which = 1; which <= scenario_.member_count; ++which) {
     if (scenario_.absent.contains(which)) continue;
     // A restart before its turn has started it already.
     cluster_.world.after(wait, [this, which] {
@@ -106,12 +106,12 @@ void simulation::begin() {
 }
 
 void simulation::schedule() {
-  for (const happening& what : scenario_.happenings)
-    cluster_.world.at(world_begin + what.at, [this, &what] { happen(what); });
+  for (const scenario_action& what : scenario_.actions)
+    cluster_.world.at(world_begin + what.at, [this, &what] { perform(what); });
   check_agreement_bound();
 }
 
-void simulation::happen(const happening& what) {
+void simulation::perform(const scenario_action& what) {
   if (cluster_.trace.prints()) cluster_.trace.line(0, to_text(what));
   if (what.what == kind::cut || what.what == kind::refuse) return cut(what);
   if (what.what == kind::link)
@@ -120,11 +120,11 @@ void simulation::happen(const happening& what) {
     tally_.add("heals");
     return cluster_.faults.heal(cluster_.world.now());
   }
-  for (const node_id which : what.targets.members(scenario_.nodes))
-    happen_to(what, which);
+  for (const member_id which : what.targets.members(scenario_.member_count))
+    perform_on(what, which);
 }
 
-void simulation::happen_to(const happening& what, node_id which) {
+void simulation::perform_on(const scenario_action& what, member_id which) {
   // The member to forget has usually stopped.
   if (what.what == kind::forget) return forget(what.other, which);
   const bool runs = cluster_.running(which);
@@ -179,20 +179,20 @@ void simulation::happen_to(const happening& what, node_id which) {
   }
 }
 
-void simulation::forget(const node_set& by, node_id which) {
+void simulation::forget(const member_set& by, member_id which) {
   checkers_.may_be_forgotten(which);
-  for (const node_id holder : by.members(scenario_.nodes)) {
+  for (const member_id holder : by.members(scenario_.member_count)) {
     const auto held = views_.of(holder, which);
     if (held && held->state == member_state::failed) tally_.add("forgets");
     cluster_.forget(holder, which);
   }
 }
 
-void simulation::cut(const happening& what) {
+void simulation::cut(const scenario_action& what) {
   tally_.add(plural_of(what.what));
   auto& faults = cluster_.faults;
   const passage instead = what.what == kind::cut ? passage::dropped : passage::refused;
-  const auto one_way = [&](const node_set& from, const node_set& to) {
+  const auto one_way = [&](const member_set& from, const member_set& to) {
     return faults.cut(cluster_.world.now(), from, to, what.protocol, instead);
   };
   std::vector<faults::cut_handle> made{one_way(what.targets, what.other)};
@@ -200,11 +200,11 @@ void simulation::cut(const happening& what) {
   if (!what.length) return;
   cluster_.world.after(*what.length, [this, made] {
     for (const auto handle : made)
-      cluster_.faults.mend(cluster_.world.now(), handle);
+      cluster_.faults.end_cut(cluster_.world.now(), handle);
   });
 }
 
-void simulation::set_loss(const happening& what, node_id which) {
+void simulation::set_loss(const scenario_action& what, member_id which) {
   const auto set = [this, in = what.what == kind::loss_in, which](ppm loss) {
     const time_point now = cluster_.world.now();
     in ? cluster_.faults.set_loss_in(now, which, loss)
@@ -220,13 +220,13 @@ void simulation::set_loss(const happening& what, node_id which) {
 
 std::vector<base::duration> simulation::disturbances() const {
   std::vector<base::duration> times;
-  for (const happening& what : scenario_.happenings) {
+  for (const scenario_action& what : scenario_.actions) {
     if (!what.disturbs()) continue;
     times.push_back(what.at);
     if (what.length) times.push_back(what.at + *what.length);
   }
   if (!scenario_.formed) {
-    times.push_back(scenario_.start_apart * static_cast<std::int64_t>(scenario_.nodes - 1));
+    times.push_back(scenario_.start_apart * static_cast<std::int64_t>(scenario_.member_count - 1));
   }
   std::sort(times.begin(), times.end());
   times.erase(std::unique(times.begin(), times.end()), times.end());
@@ -237,14 +237,18 @@ std::vector<base::duration> simulation::disturbances() const {
 void simulation::check_agreement_bound() {
   const auto times = disturbances();
   const base::duration last = times.empty() ? base::duration::zero() : times.back();
-  const base::duration bound = last + agreement_bound(scenario_.profile.machine, scenario_.nodes);
+  const base::duration bound =
+      last + agreement_bound(scenario_.profile.machine, scenario_.member_count);
   if (bound > scenario_.until) return;
   cluster_.world.at(world_begin + bound, [this, last] {
     if (!cluster_.faults.calm()) return;  // A fault that nothing ends.
-    const auto& turns = history_.turns();
-    const bool was = views_.agreed() || std::any_of(turns.begin(), turns.end(), [&](auto& turn) {
-                       return turn.agreed && turn.at >= world_begin + last;
-                     });
+    const auto& agreement_changes = history_.agreement_changes();
+    const bool was =
+        views_.agreed() ||
+        std::any_of(agreement_changes.begin(), agreement_changes.end(),
+                    [&](auto& agreement_change) {
+                      return agreement_change.agreed && agreement_change.at >= world_begin + last;
+                    });
     if (!was) {
       cluster_.broken.add(
           0, "no agreement within the bound after the last disturbance at " + to_string(last));
@@ -264,13 +268,13 @@ result simulation::report() {
   if (const auto since = history_.agreed_since()) {
     out.agree_s = in_seconds(std::max(*since - last, duration::zero()));
   }
-  for (const crash_story& story : history_.crashes()) {
-    result::crash entry{story.node, in_seconds(story.at - world_begin), {}, {}};
-    if (story.first) entry.first_s = in_seconds(*story.first);
-    if (story.last && story.complete) entry.all_s = in_seconds(*story.last);
+  for (const crash_record& history : history_.crashes()) {
+    result::crash entry{history.member, in_seconds(history.at - world_begin), {}, {}};
+    if (history.first) entry.first_s = in_seconds(*history.first);
+    if (history.last && history.complete) entry.all_s = in_seconds(*history.last);
     out.crashes.push_back(entry);
   }
-  std::set<node_id> observers;
+  std::set<member_id> observers;
   for (const false_failure& item : history_.false_failures())
     observers.insert(item.observer);
   out.false_failures = history_.false_failures().size();
@@ -282,7 +286,7 @@ result simulation::report() {
     out.events[std::string(to_string(one))] = history_.events(one);
   }
   out.fingerprints_max = history_.distinct_rings_max();
-  for (node_id which = 1; which <= scenario_.nodes; ++which)
+  for (member_id which = 1; which <= scenario_.member_count; ++which)
     if (cluster_.running(which)) out.ring_versions.add(views_.versions(which));
   out.packets_per_s = traffic_.packets();
   out.bytes_per_s = traffic_.bytes();

@@ -20,8 +20,7 @@
 
 namespace lifering::sim {
 
-/// What a run is to be judged and counted by. Durations in seconds are for people; nothing is
-/// decided by them.
+/// The result of a run. The durations in seconds are only for display.
 struct result {
   std::string scenario;
   std::uint64_t seed = 0;
@@ -31,7 +30,7 @@ struct result {
   bool converged = false;
   std::optional<double> agree_s;
   struct crash {
-    node_id node = 0;
+    member_id member = 0;
     double at_s = 0;
     std::optional<double> first_s;
     std::optional<double> all_s;
@@ -51,7 +50,7 @@ struct result {
   std::uint64_t violation_count = 0;
 
   std::uint64_t trace = 0;
-  std::map<std::string, std::uint64_t> counters;  ///< What really happened, by name.
+  std::map<std::string, std::uint64_t> counters;  ///< The counters of the run, by name.
 
   bool passed() const;
 };
@@ -61,7 +60,7 @@ class simulation {
   /// `given` is concrete: see drawn_from().
   simulation(const scenario& given, std::uint64_t seed);
 
-  /// Each thing that happens becomes a line.
+  /// Prints a line for each step of the run.
   void print_to(trace::sink lines) { cluster_.trace.print_to(std::move(lines)); }
 
   result run();
@@ -71,11 +70,11 @@ class simulation {
  private:
   void begin();
   void schedule();
-  void happen(const happening& what);
-  void happen_to(const happening& what, node_id which);
-  void forget(const node_set& by, node_id which);
-  void cut(const happening& what);
-  void set_loss(const happening& what, node_id which);
+  void perform(const scenario_action& what);
+  void perform_on(const scenario_action& what, member_id which);
+  void forget(const member_set& by, member_id which);
+  void cut(const scenario_action& what);
+  void set_loss(const scenario_action& what, member_id which);
   void check_agreement_bound();
   std::vector<base::duration> disturbances() const;
   result report();
@@ -90,7 +89,7 @@ class simulation {
   traffic traffic_;
   tally tally_;
   expectations expectations_;
-  std::vector<std::uint32_t> loss_changes_;  // By node_id: which change of its loss was the last.
+  std::vector<std::uint32_t> loss_changes_;  // By member_id: which change of its loss was the last.
 };
 
 }  // namespace lifering::sim

@@ -68,7 +68,7 @@ void run_seed(const scenario& given, std::uint64_t seed, int to) {
   }
   text += sample_line("agree_ms", found.agree_s);
   text.append("sample false_failures ").append(std::to_string(found.false_failures)).append("\n");
-  text.append("count members ").append(std::to_string(concrete.nodes)).append("\n");
+  text.append("count members ").append(std::to_string(concrete.member_count)).append("\n");
   text.append(found.passed() ? "passed\n" : "failed " + one_line(first_fault(found)) + "\n");
   write_all(to, text);
 }

@@ -1,5 +1,5 @@
 // Many seeds of one scenario, each a run of its own, in as many processes as wanted. A process that
-// dies costs its seed only, and its replay line is known.
+// dies fails only its current seed, whose replay command is printed.
 #pragma once
 
 #include <cstdint>
@@ -29,7 +29,7 @@ struct sweep_result {
   std::map<std::string, distribution> samples;
 };
 
-/// Prints what fails to stderr: what, and the line that replays it.
+/// Prints each failure to stderr, with the command that replays it.
 sweep_result run_sweep(const scenario& given, const sweep_options& options);
 
 /// The counters that a sweep of random scenarios must have seen, and didn't.

@@ -1,4 +1,4 @@
-# Tests of lib/swim: its parts by themselves, one machine in a fixture, and a handful in a test_cluster.
+# Tests of lib/swim: its modules by themselves, one member in a fixture, and a few members in a test_cluster.
 
 lifering_test(swim
   SOURCES

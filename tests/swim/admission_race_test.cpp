@@ -10,8 +10,8 @@ using namespace lifering::swim::test;
 
 namespace {
 
-bool has_joined(test_cluster& v, std::size_t member_index) {
-  return !v.at(member_index).done.empty() && !v.at(member_index).done.front().error;
+bool has_joined(test_cluster& cluster, std::size_t member_index) {
+  return !cluster.at(member_index).done.empty() && !cluster.at(member_index).done.front().error;
 }
 
 /// Three members that know each other.
@@ -26,85 +26,87 @@ struct formed_cluster : test_cluster {
 }  // namespace
 
 TEST_CASE("a newcomer that moves during admission is admitted at its new address", "[swim]") {
-  formed_cluster v;
-  const std::size_t late = v.add("late");
+  formed_cluster cluster;
+  const std::size_t late = cluster.add("late");
   bool reachable = false;
-  v.filter = [&](std::size_t, std::size_t to, const packet&) { return reachable || to != late; };
-  v.refuses_stream = [&](std::size_t, std::size_t to) { return !reachable && to == late; };
-  v.join(late, 0);
-  v.run_for(2s);
-  REQUIRE(v.at(late).done.empty());
+  cluster.filter = [&](std::size_t, std::size_t to, const packet&) {
+    return reachable || to != late;
+  };
+  cluster.refuses_stream = [&](std::size_t, std::size_t to) { return !reachable && to == late; };
+  cluster.join(late, 0);
+  cluster.run_for(2s);
+  REQUIRE(cluster.at(late).done.empty());
   update_command there;
   there.id = command_id{77};
-  there.address = v.at(late).address = *endpoint::parse("10.9.9.9:7946");
-  v.command(late, there);
+  there.address = cluster.at(late).address = *endpoint::parse("10.9.9.9:7946");
+  cluster.command(late, there);
   reachable = true;
-  CHECK(v.run_until([&] { return v.all_see(4) && v.same_view(); }, 2s));
-  CHECK(v.at(late).done.size() == 2);  // the move and the join
-  for (const auto& each : v.at(late).done)
+  CHECK(cluster.run_until([&] { return cluster.all_see(4) && cluster.same_view(); }, 2s));
+  CHECK(cluster.at(late).done.size() == 2);  // the move and the join
+  for (const auto& each : cluster.at(late).done)
     CHECK_FALSE(each.error);
-  CHECK(v.count_members(event_kind::joined, "late") == 3);
-  CHECK(v.machine(late).self()->incarnation == 2);
+  CHECK(cluster.count_members(event_kind::joined, "late") == 3);
+  CHECK(cluster.machine(late).self()->incarnation == 2);
 }
 
 TEST_CASE("a burst of unreachable newcomers delays no other join", "[swim][long]") {
-  test_cluster v(1);
+  test_cluster cluster(1);
   const std::size_t lost = 200;  // More than a seed has streams for.
   for (std::size_t i = 0; i < 200 + lost; ++i)
-    v.add("late-" + std::to_string(i));
+    cluster.add("late-" + std::to_string(i));
   const auto is_lost = [](std::size_t member_index) { return member_index % 2 == 1; };
-  v.filter = [&](std::size_t, std::size_t to, const packet&) { return !is_lost(to); };
-  v.refuses_stream = [&](std::size_t, std::size_t to) { return is_lost(to); };
-  for (std::size_t member_index = 1; member_index < v.size(); ++member_index)
-    v.join(member_index, 0);
+  cluster.filter = [&](std::size_t, std::size_t to, const packet&) { return !is_lost(to); };
+  cluster.refuses_stream = [&](std::size_t, std::size_t to) { return is_lost(to); };
+  for (std::size_t member_index = 1; member_index < cluster.size(); ++member_index)
+    cluster.join(member_index, 0);
   const auto each_other_sees = [&](std::size_t count) {
-    for (std::size_t member_index = 0; member_index < v.size(); ++member_index) {
-      if (!is_lost(member_index) && v.machine(member_index).present_members() != count)
+    for (std::size_t member_index = 0; member_index < cluster.size(); ++member_index) {
+      if (!is_lost(member_index) && cluster.machine(member_index).present_members() != count)
         return false;
     }
     return true;
   };
-  CHECK(v.run_until([&] { return each_other_sees(v.size() - lost); }, 2s));
-  v.run_for(11s);
-  CHECK(each_other_sees(v.size() - lost));
-  for (std::size_t member_index = 1; member_index < v.size(); ++member_index) {
-    REQUIRE(v.at(member_index).done.size() == 1);
-    CHECK(has_joined(v, member_index) == !is_lost(member_index));
-    CHECK(v.at(member_index).done.front().detail.empty() == !is_lost(member_index));
+  CHECK(cluster.run_until([&] { return each_other_sees(cluster.size() - lost); }, 2s));
+  cluster.run_for(11s);
+  CHECK(each_other_sees(cluster.size() - lost));
+  for (std::size_t member_index = 1; member_index < cluster.size(); ++member_index) {
+    REQUIRE(cluster.at(member_index).done.size() == 1);
+    CHECK(has_joined(cluster, member_index) == !is_lost(member_index));
+    CHECK(cluster.at(member_index).done.front().detail.empty() == !is_lost(member_index));
   }
 }
 
 TEST_CASE("of two simultaneous newcomers with one name, one is admitted and the other stops",
           "[swim]") {
-  formed_cluster v(GENERATE(range<std::uint64_t>(1, 12)));
-  const std::size_t one = v.add("late");
-  const std::size_t other = v.add("late");
-  v.join(one, 0);
-  v.join(other, GENERATE(std::size_t{0}, std::size_t{1}));
-  v.run_for(20s);
-  CHECK(v.count(one, event_kind::superseded, "late") +
-            v.count(other, event_kind::superseded, "late") ==
+  formed_cluster cluster(GENERATE(range<std::uint64_t>(1, 12)));
+  const std::size_t one = cluster.add("late");
+  const std::size_t other = cluster.add("late");
+  cluster.join(one, 0);
+  cluster.join(other, GENERATE(std::size_t{0}, std::size_t{1}));
+  cluster.run_for(20s);
+  CHECK(cluster.count(one, event_kind::superseded, "late") +
+            cluster.count(other, event_kind::superseded, "late") ==
         1);
-  CHECK(v.count_members(event_kind::joined, "late") == 3);
-  CHECK(v.count_members(event_kind::failed, "late") == 0);
+  CHECK(cluster.count_members(event_kind::joined, "late") == 3);
+  CHECK(cluster.count_members(event_kind::failed, "late") == 0);
   for (std::size_t member_index = 0; member_index < 3; ++member_index)
-    CHECK(v.machine(member_index).present_members() == 4);
+    CHECK(cluster.machine(member_index).present_members() == 4);
 }
 
 TEST_CASE("a newcomer that stalls during admission isn't refused as unreachable", "[swim]") {
   const auto pause =
       GENERATE(6s, 9s);  // Longer than the admission timeout, shorter than the join's.
-  formed_cluster v;
-  const std::size_t late = v.add("late");
-  v.join(late, 0);
-  v.run_for(1100us);
-  REQUIRE(v.machine(0).present_members() == 3);
-  v.freeze(late);
-  v.run_for(pause);
-  REQUIRE(v.machine(0).present_members() == 3);
-  v.thaw(late);
-  CHECK(v.run_until([&] { return v.all_see(4); }, 2s));
-  CHECK(has_joined(v, late));
+  formed_cluster cluster;
+  const std::size_t late = cluster.add("late");
+  cluster.join(late, 0);
+  cluster.run_for(1100us);
+  REQUIRE(cluster.machine(0).present_members() == 3);
+  cluster.freeze(late);
+  cluster.run_for(pause);
+  REQUIRE(cluster.machine(0).present_members() == 3);
+  cluster.thaw(late);
+  CHECK(cluster.run_until([&] { return cluster.all_see(4); }, 2s));
+  CHECK(has_joined(cluster, late));
 }
 
 TEST_CASE("if a seed stops during admission, another seed admits the newcomer", "[swim]") {
@@ -113,84 +115,85 @@ TEST_CASE("if a seed stops during admission, another seed admits the newcomer", 
   const bool has_another = GENERATE(false, true);
   INFO(how << " after " << when.count() << " us, "
            << (has_another ? "one of two" : "the only one"));
-  formed_cluster v;
-  const std::size_t late = v.add("late");
-  join_command asked{command_id{50}, {v.at(0).address.to_string()}, 10s};
-  if (has_another) asked.seeds.push_back(v.at(1).address.to_string());
-  v.command(late, asked);
-  v.run_for(when);
+  formed_cluster cluster;
+  const std::size_t late = cluster.add("late");
+  join_command asked{command_id{50}, {cluster.at(0).address.to_string()}, 10s};
+  if (has_another) asked.seeds.push_back(cluster.at(1).address.to_string());
+  cluster.command(late, asked);
+  cluster.run_for(when);
   if (how == "leaves") {
-    v.leave(0);
-    v.run_for(20ms);
+    cluster.leave(0);
+    cluster.run_for(20ms);
   }
-  if (how == "crashes") v.crash(0);
-  if (how == "stands still") v.freeze(0);
-  if (how == "vanishes" || how == "leaves") v.vanish(0);
-  v.run_for(25s);
+  if (how == "crashes") cluster.crash(0);
+  if (how == "stands still") cluster.freeze(0);
+  if (how == "vanishes" || how == "leaves") cluster.vanish(0);
+  cluster.run_for(25s);
 
-  // Both sides know the same of it.
-  REQUIRE(v.at(late).done.size() == 1);
-  const bool is_in = has_joined(v, late);
+  // The newcomer and the members agree on whether it has joined.
+  REQUIRE(cluster.at(late).done.size() == 1);
+  const bool is_in = has_joined(cluster, late);
   if (has_another) CHECK(is_in);
-  CHECK(v.at(late).done.front().detail.empty() == is_in);
+  CHECK(cluster.at(late).done.front().detail.empty() == is_in);
   for (const std::size_t member_index : {std::size_t{1}, std::size_t{2}})
-    CHECK(v.machine(member_index).present_members() == (is_in ? 3 : 2));
-  CHECK(v.machine(late).present_members() == (is_in ? 3 : 1));
+    CHECK(cluster.machine(member_index).present_members() == (is_in ? 3 : 2));
+  CHECK(cluster.machine(late).present_members() == (is_in ? 3 : 1));
 }
 
 TEST_CASE("a newcomer that restarts repeatedly during admission is admitted once", "[swim]") {
-  formed_cluster v(GENERATE(range<std::uint64_t>(1, 20)));
+  formed_cluster cluster(GENERATE(range<std::uint64_t>(1, 20)));
   const auto lifetime = GENERATE(1100us, 2100us, 3100us);
-  const std::size_t late = v.add("late");
+  const std::size_t late = cluster.add("late");
   for (int starts = 0; starts < 4; ++starts) {
-    v.join(late, 0);
-    v.run_for(lifetime);
+    cluster.join(late, 0);
+    cluster.run_for(lifetime);
     // As if its host had vanished: nobody hears of the end of its streams.
-    v.restart(late, starts == 2 ? "10.77.0.1:7946" : "");
-    v.at(late).done.clear();
+    cluster.restart(late, starts == 2 ? "10.77.0.1:7946" : "");
+    cluster.at(late).done.clear();
   }
-  v.join(late, 0);
-  CHECK(v.run_until([&] { return has_joined(v, late); }, 1s));
-  v.run_for(3s);
-  CHECK(v.all_see(4));
-  CHECK(v.same_view());
-  CHECK(v.count_members(event_kind::joined, "late") == 3);
-  CHECK(v.count_members(event_kind::failed, "late") == 0);
+  cluster.join(late, 0);
+  CHECK(cluster.run_until([&] { return has_joined(cluster, late); }, 1s));
+  cluster.run_for(3s);
+  CHECK(cluster.all_see(4));
+  CHECK(cluster.same_view());
+  CHECK(cluster.count_members(event_kind::joined, "late") == 3);
+  CHECK(cluster.count_members(event_kind::failed, "late") == 0);
 }
 
 TEST_CASE("a newcomer that no datagram reaches is admitted by TCP after a second", "[swim]") {
-  formed_cluster v;
-  const std::size_t late = v.add("late");
-  v.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
-  v.join(late, 0);
-  v.run_for(900ms);
-  CHECK(v.machine(0).present_members() == 3);
-  v.run_for(100ms);
-  CHECK(has_joined(v, late));
-  v.run_for(30s);
-  CHECK(v.all_see(4));
-  CHECK(v.count_members(event_kind::suspected, "late") == 0);
+  formed_cluster cluster;
+  const std::size_t late = cluster.add("late");
+  cluster.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
+  cluster.join(late, 0);
+  cluster.run_for(900ms);
+  CHECK(cluster.machine(0).present_members() == 3);
+  cluster.run_for(100ms);
+  CHECK(has_joined(cluster, late));
+  cluster.run_for(30s);
+  CHECK(cluster.all_see(4));
+  CHECK(cluster.count_members(event_kind::suspected, "late") == 0);
 }
 
 TEST_CASE("members on other hosts never hear of a member on loopback, whichever joins first",
           "[swim]") {
   const bool local_first = GENERATE(true, false);
-  test_cluster v(2);
-  const std::size_t local = v.add("local", "127.0.0.1:7947");
-  v.cut(1, local);
-  v.cut(local, 1);
-  v.join(local_first ? local : 1, 0);
-  v.run_for(2s);
-  CHECK(v.machine(0).present_members() == 2);
-  v.join(local_first ? 1 : local, 0);
-  v.run_for(60s);
-  CHECK(v.count(1, event_kind::joined, "local") == 0);
-  CHECK(v.count(0, event_kind::joined, "local") == (local_first ? 1 : 0));
-  CHECK(v.machine(0).view_digest() == v.machine(1).view_digest());
-  CHECK(v.machine(local).connectivity() ==
+  test_cluster cluster(2);
+  const std::size_t local = cluster.add("local", "127.0.0.1:7947");
+  cluster.cut(1, local);
+  cluster.cut(local, 1);
+  cluster.join(local_first ? local : 1, 0);
+  cluster.run_for(2s);
+  CHECK(cluster.machine(0).present_members() == 2);
+  cluster.join(local_first ? 1 : local, 0);
+  cluster.run_for(60s);
+  CHECK(cluster.count(1, event_kind::joined, "local") == 0);
+  CHECK(cluster.count(0, event_kind::joined, "local") == (local_first ? 1 : 0));
+  CHECK(cluster.machine(0).view_digest() == cluster.machine(1).view_digest());
+  CHECK(cluster.machine(local).connectivity() ==
         (local_first ? connectivity::refused : connectivity::alone));
-  const auto reports = v.machine(local).seed_reports();
-  const auto report = std::ranges::find(reports, v.at(0).address.to_string(), &seed_report::seed);
+  const auto reports = cluster.machine(local).seed_reports();
+  const auto report =
+      std::ranges::find(reports, cluster.at(0).address.to_string(), &seed_report::seed);
   REQUIRE(report != reports.end());
   CHECK(report->why.find("loopback") != std::string::npos);
 }
@@ -199,88 +202,89 @@ TEST_CASE("a cluster that is older than its tombstones admits a partly reachable
           "[swim]") {
   config settings;
   settings.timing.tombstone_time = 10s;
-  test_cluster v(8, settings, GENERATE(range<std::uint64_t>(1, 5)));
-  v.form();
-  v.run_for(11s);
-  const std::size_t late = v.add("late");
+  test_cluster cluster(8, settings, GENERATE(range<std::uint64_t>(1, 5)));
+  cluster.form();
+  cluster.run_for(11s);
+  const std::size_t late = cluster.add("late");
   SECTION("that only its seed reaches") {
     for (std::size_t other = 1; other < late; ++other) {
-      v.cut(other, late);
-      v.cut(late, other);
+      cluster.cut(other, late);
+      cluster.cut(late, other);
     }
   }
   SECTION("that only TCP reaches") {
-    v.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
+    cluster.filter = [late](std::size_t, std::size_t to, const packet&) { return to != late; };
   }
-  v.join(late, 0);
-  CHECK(v.run_until([&] { return v.all_see(9); }, 10s));
+  cluster.join(late, 0);
+  CHECK(cluster.run_until([&] { return cluster.all_see(9); }, 10s));
 }
 
 TEST_CASE("an unknown sender's datagram does not stop a member by saying that its name is in use",
           "[swim]") {
-  test_cluster v(1);
-  const record_ptr holder = v.machine(v.add(v.name(0))).self();
+  test_cluster cluster(1);
+  const record_ptr holder = cluster.machine(cluster.add(cluster.name(0))).self();
   packet forged;
   forged.from.name = "outsider";
   forged.from.epoch = 1;
   forged.body = refusal{refusal_reason::name_in_use, ""};
   forged.updates.emplace_back().subject = holder;
-  v.inject(0, holder->address, forged);
-  v.run_for(1s);
-  CHECK(v.count(0, event_kind::superseded, v.name(0)) == 0);
+  cluster.inject(0, holder->address, forged);
+  cluster.run_for(1s);
+  CHECK(cluster.count(0, event_kind::superseded, cluster.name(0)) == 0);
 }
 
 TEST_CASE("a member that has peers learns that a further seed is silent", "[swim]") {
-  formed_cluster v;
-  const std::size_t gone = v.add("gone");
-  v.vanish(gone);
-  v.at(1).done.clear();
-  v.join(1, gone);
-  REQUIRE(v.run_until([&] { return !v.at(1).done.empty(); }, 60s));
-  CHECK(v.at(1).done.front().error == errc::no_seed_answered);
+  formed_cluster cluster;
+  const std::size_t gone = cluster.add("gone");
+  cluster.vanish(gone);
+  cluster.at(1).done.clear();
+  cluster.join(1, gone);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(1).done.empty(); }, 60s));
+  CHECK(cluster.at(1).done.front().error == errc::no_seed_answered);
 }
 
-TEST_CASE("remembered peers that are gone do not keep a member from founding a cluster", "[swim]") {
-  test_cluster v(2);
+TEST_CASE("remembered peers that are gone do not keep a member from bootstrapping a cluster",
+          "[swim]") {
+  test_cluster cluster(2);
   const bool is_remembered = GENERATE(true, false);
-  GENERATE(true, false) ? v.crash(1) : v.vanish(1);
-  v.resolver = [&](const std::string& text) {
-    return seed_resolved{text, {v.at(1).address}, {}, is_remembered};
+  GENERATE(true, false) ? cluster.crash(1) : cluster.vanish(1);
+  cluster.resolver = [&](const std::string& text) {
+    return seed_resolved{text, {cluster.at(1).address}, {}, is_remembered};
   };
-  v.join(0, 1);
-  REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 60s));
-  CHECK(has_joined(v, 0) == is_remembered);
+  cluster.join(0, 1);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 60s));
+  CHECK(has_joined(cluster, 0) == is_remembered);
 }
 
 TEST_CASE("remembered peers are tried only until we have joined", "[swim]") {
-  test_cluster v(3);
+  test_cluster cluster(3);
   const bool is_remembered = GENERATE(true, false);
   std::size_t at_that_address = 1;
-  v.resolver = [&](const std::string& text) {
-    return seed_resolved{text, {v.at(at_that_address).address}, {}, is_remembered};
+  cluster.resolver = [&](const std::string& text) {
+    return seed_resolved{text, {cluster.at(at_that_address).address}, {}, is_remembered};
   };
-  v.join(0, 1);
-  v.run_for(5s);
-  REQUIRE(has_joined(v, 0));
-  at_that_address = 2;  // A stranger.
-  v.run_for(300s);
+  cluster.join(0, 1);
+  cluster.run_for(5s);
+  REQUIRE(has_joined(cluster, 0));
+  at_that_address = 2;  // A process that is not in our cluster.
+  cluster.run_for(300s);
   view_row row;
-  CHECK(v.machine(0).find_member("m3", row) == !is_remembered);
+  CHECK(cluster.machine(0).find_member("m3", row) == !is_remembered);
 }
 
 TEST_CASE("without TCP, a member that lacks most of the view still learns it soon", "[swim]") {
-  test_cluster v(8, {}, GENERATE(range<std::uint64_t>(1, 5)));
-  v.refuses_stream = [](std::size_t, std::size_t) { return true; };
-  v.join(1, 0);
-  v.run_for(1s);
-  v.filter = [](std::size_t, std::size_t to, const packet& sent) {
+  test_cluster cluster(8, {}, GENERATE(range<std::uint64_t>(1, 5)));
+  cluster.refuses_stream = [](std::size_t, std::size_t) { return true; };
+  cluster.join(1, 0);
+  cluster.run_for(1s);
+  cluster.filter = [](std::size_t, std::size_t to, const packet& sent) {
     return to != 1 || (sent.updates.empty() && (std::holds_alternative<ping>(sent.body) ||
                                                 std::holds_alternative<ack>(sent.body)));
   };
-  for (std::size_t late = 2; late < v.size(); ++late)
-    v.join(late, 0);
-  v.run_for(3s);
-  REQUIRE(v.machine(1).present_members() == 2);
-  v.filter = nullptr;
-  CHECK(v.run_until([&] { return v.all_see(8); }, 1500ms));
+  for (std::size_t late = 2; late < cluster.size(); ++late)
+    cluster.join(late, 0);
+  cluster.run_for(3s);
+  REQUIRE(cluster.machine(1).present_members() == 2);
+  cluster.filter = nullptr;
+  CHECK(cluster.run_until([&] { return cluster.all_see(8); }, 1500ms));
 }

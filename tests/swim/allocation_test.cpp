@@ -1,5 +1,5 @@
-// A steady state takes nothing from the heap. A program of its own, since it counts every operator
-// new.
+// In a steady state the protocol allocates nothing. This is a program of its own, since it counts
+// every operator new.
 #include <cstdint>
 #include <string>
 #include <vector>
@@ -27,8 +27,9 @@ class quiet_cluster {
     machine_.adopt_view(now_, peers_);
   }
 
-  /// Allocations inside the machine while it probes and is probed for a while. With `lossy`, four
-  /// pings in a row of every twelve get no answer, so that helpers are needed despite repetitions.
+  /// Allocations inside the tested member while it probes and is probed for a while. With `lossy`,
+  /// four pings in a row of every twelve get no answer, so that indirect probers are needed despite
+  /// repetitions.
   std::size_t run(base::duration time, bool lossy) {
     std::size_t inside = 0;
     const base::time_point end = now_ + time;
@@ -108,7 +109,7 @@ class quiet_cluster {
     return inside;
   }
 
-  /// A peer pings the machine, and asks it to ping another; that one answers, or doesn't.
+  /// A peer pings the tested member, and asks it to ping another; that one answers, or doesn't.
   std::size_t probe_machine() {
     const record& by = *peers_[1 + ticks_ / 10 % (peers_.size() - 1)];
     const record& target = *peers_[1 + ticks_ / 7 % (peers_.size() - 1)];
@@ -140,7 +141,7 @@ TEST_CASE("a steady state takes nothing from the heap, however long its names ar
   const bool lossy = GENERATE(false, true);
   CAPTURE(length, lossy);
   quiet_cluster cluster(20, length);
-  cluster.run(120s, lossy);  // buffers get their size
+  cluster.run(120s, lossy);  // The buffers grow to their final size.
   const auto before = cluster.stats().probes;
   const std::size_t counted = cluster.run(120s, lossy);
   CHECK(counted == 0);
@@ -165,9 +166,9 @@ TEST_CASE("memory for a burst of updates is released, that for ordinary load is 
   for (int i = 0; i < 20; ++i)
     send_all(out.datagram({}));
   REQUIRE(queue.size() == 0);
-  out.clear();  // of the storm
+  out.clear();  // Clears the effects of the burst.
   out.datagram({});
-  out.clear();  // of a batch without updates
+  out.clear();  // Clears a batch without updates.
 
   const std::size_t before = allocations;
   queue_all();

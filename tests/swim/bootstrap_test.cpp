@@ -71,133 +71,139 @@ const endpoint balancer = endpoint::v4({10, 96, 0, 1}, 7946);
 
 }  // namespace
 
-TEST_CASE("a single member founds a cluster when its seed has named only itself for five seconds",
-          "[swim][founding]") {
-  pods v;
-  v.start();
-  v.run_for(4900ms);
-  CHECK_FALSE(v.is_bootstrapped(0));
-  CHECK(v.at(0).done.empty());
-  v.run_for(200ms);
-  CHECK(v.is_bootstrapped(0));
-  REQUIRE(v.at(0).done.size() == 1);
-  CHECK_FALSE(v.at(0).done.front().error);
+TEST_CASE(
+    "a single member bootstraps a cluster when its seed has named only itself for five seconds",
+    "[swim][bootstrap]") {
+  pods cluster;
+  cluster.start();
+  cluster.run_for(4900ms);
+  CHECK_FALSE(cluster.is_bootstrapped(0));
+  CHECK(cluster.at(0).done.empty());
+  cluster.run_for(200ms);
+  CHECK(cluster.is_bootstrapped(0));
+  REQUIRE(cluster.at(0).done.size() == 1);
+  CHECK_FALSE(cluster.at(0).done.front().error);
 }
 
-TEST_CASE("a join that ends before the evidence is complete fails, and founding follows",
-          "[swim][founding]") {
-  pods v;
-  v.records = {v.at(v.add("only")).address};
-  v.join_service(0, 1s);
-  v.run_for(5s);
-  REQUIRE(v.at(0).done.size() == 1);
-  CHECK(v.at(0).done.front().error == errc::no_seed_answered);
-  CHECK_FALSE(v.is_bootstrapped(0));
-  v.join_service(0);  // The joins that reconnecting starts never make this one `busy`.
-  v.run_for(5100ms);
-  CHECK(v.is_bootstrapped(0));
-  REQUIRE(v.at(0).done.size() == 2);
-  CHECK_FALSE(v.at(0).done.back().error);
+TEST_CASE("a join that ends before the evidence is complete fails, and the member bootstraps later",
+          "[swim][bootstrap]") {
+  pods cluster;
+  cluster.records = {cluster.at(cluster.add("only")).address};
+  cluster.join_service(0, 1s);
+  cluster.run_for(5s);
+  REQUIRE(cluster.at(0).done.size() == 1);
+  CHECK(cluster.at(0).done.front().error == errc::no_seed_answered);
+  CHECK_FALSE(cluster.is_bootstrapped(0));
+  cluster.join_service(0);  // The joins that reconnecting starts never make this one `busy`.
+  cluster.run_for(5100ms);
+  CHECK(cluster.is_bootstrapped(0));
+  REQUIRE(cluster.at(0).done.size() == 2);
+  CHECK_FALSE(cluster.at(0).done.back().error);
 }
 
-TEST_CASE("a single member founds a cluster however late its record comes", "[swim][founding]") {
+TEST_CASE("a single member bootstraps a cluster however late its DNS record appears",
+          "[swim][bootstrap]") {
   const base::duration delay = GENERATE(1s, 12s, 600s);
   const std::string before = GENERATE("no record", "earlier pods", "earlier pods and itself");
   const bool is_balanced = GENERATE(false, true);
   CAPTURE(delay, before, is_balanced);
-  pods v;
-  const endpoint own = is_balanced ? balancer : v.at(v.add("only")).address;
-  if (is_balanced) v.add("only");
-  v.holder = [&](const endpoint& address) { return address == balancer ? 0 : v.size(); };
-  if (before != "no record") v.records = {endpoint::v4({10, 9, 9, 1}, 7946)};
-  if (before == "earlier pods and itself") v.records.push_back(own);
-  v.join_service(0);
-  v.run_for(delay);
-  CHECK_FALSE(v.is_bootstrapped(0));
-  v.records = {own};
-  CHECK(v.run_until([&] { return v.is_bootstrapped(0); }, 22s));
+  pods cluster;
+  const endpoint own = is_balanced ? balancer : cluster.at(cluster.add("only")).address;
+  if (is_balanced) cluster.add("only");
+  cluster.member_at = [&](const endpoint& address) {
+    return address == balancer ? 0 : cluster.size();
+  };
+  if (before != "no record") cluster.records = {endpoint::v4({10, 9, 9, 1}, 7946)};
+  if (before == "earlier pods and itself") cluster.records.push_back(own);
+  cluster.join_service(0);
+  cluster.run_for(delay);
+  CHECK_FALSE(cluster.is_bootstrapped(0));
+  cluster.records = {own};
+  CHECK(cluster.run_until([&] { return cluster.is_bootstrapped(0); }, 22s));
 }
 
-TEST_CASE("a record that names only ourselves for a moment founds no second cluster",
-          "[swim][founding]") {
-  pods v;
-  v.start_serving(3);
-  v.stop(2);
-  v.restart(2);
-  const auto all = std::exchange(v.records, {v.at(2).address});
-  v.cut_off(2);  // Otherwise the others would find it by that record.
-  v.join_service(2);
-  v.run_for(GENERATE(100ms, 4500ms));
-  CHECK_FALSE(v.is_bootstrapped(2));
-  v.mend();
-  v.records = all;
-  REQUIRE(v.run_until([&] { return v.is_bootstrapped(2); }, 300ms));
-  CHECK(v.machine(2).present_members() == 3);
+TEST_CASE("a DNS record that briefly names only ourselves bootstraps no second cluster",
+          "[swim][bootstrap]") {
+  pods cluster;
+  cluster.start_serving(3);
+  cluster.stop(2);
+  cluster.restart(2);
+  const auto all = std::exchange(cluster.records, {cluster.at(2).address});
+  cluster.cut_off(2);  // Otherwise the others would find it by that record.
+  cluster.join_service(2);
+  cluster.run_for(GENERATE(100ms, 4500ms));
+  CHECK_FALSE(cluster.is_bootstrapped(2));
+  cluster.heal();
+  cluster.records = all;
+  REQUIRE(cluster.run_until([&] { return cluster.is_bootstrapped(2); }, 300ms));
+  CHECK(cluster.machine(2).present_members() == 3);
 }
 
 TEST_CASE("members that restart behind a load balancer take no keys before they find their cluster",
-          "[swim][founding]") {
+          "[swim][bootstrap]") {
   const auto [size, restarts] =
       GENERATE(table<std::size_t, std::size_t>({{2, 1}, {3, 1}, {4, 2}, {6, 3}}));
   const std::size_t members = size;  // A lambda may not capture a structured binding.
-  pods v(0, GENERATE(range<std::uint64_t>(1, 9)));
-  v.start_serving(members);
-  v.records = {balancer};
-  v.holder = [&](const endpoint& address) {
-    return address == balancer ? static_cast<std::size_t>(v.random.below(members)) : v.size();
+  pods cluster(0, GENERATE(range<std::uint64_t>(1, 9)));
+  cluster.start_serving(members);
+  cluster.records = {balancer};
+  cluster.member_at = [&](const endpoint& address) {
+    return address == balancer ? static_cast<std::size_t>(cluster.random.below(members))
+                               : cluster.size();
   };
   for (std::size_t pod = 0; pod < restarts; ++pod)
-    v.stop(pod);
+    cluster.stop(pod);
   for (std::size_t pod = 0; pod < restarts; ++pod) {
-    v.restart(pod);
-    v.join_service(pod);
+    cluster.restart(pod);
+    cluster.join_service(pod);
   }
   for (std::size_t pod = 0; pod < restarts; ++pod) {
-    REQUIRE(v.run_until([&] { return v.is_bootstrapped(pod); }, 2s));
-    CHECK(v.state(pod, v.name(members - 1)) == member_state::alive);
+    REQUIRE(cluster.run_until([&] { return cluster.is_bootstrapped(pod); }, 2s));
+    CHECK(cluster.state(pod, cluster.name(members - 1)) == member_state::alive);
   }
 }
 
-TEST_CASE("members that all start behind a load balancer found one cluster", "[swim][founding]") {
-  pods v(0, GENERATE(range<std::uint64_t>(1, 5)));
-  v.records = {balancer};
-  v.holder = [&](const endpoint& address) {
-    return address == balancer ? static_cast<std::size_t>(v.random.below(3)) : v.size();
+TEST_CASE("members that all start behind a load balancer bootstrap one cluster",
+          "[swim][bootstrap]") {
+  pods cluster(0, GENERATE(range<std::uint64_t>(1, 5)));
+  cluster.records = {balancer};
+  cluster.member_at = [&](const endpoint& address) {
+    return address == balancer ? static_cast<std::size_t>(cluster.random.below(3)) : cluster.size();
   };
   for (const char* name : {"a", "b", "c"})
-    v.join_service(v.add(name));
-  v.run_for(1s);
-  CHECK(v.all_see(3));
+    cluster.join_service(cluster.add(name));
+  cluster.run_for(1s);
+  CHECK(cluster.all_see(3));
   for (std::size_t pod = 0; pod < 3; ++pod)
-    CHECK(v.is_bootstrapped(pod));
+    CHECK(cluster.is_bootstrapped(pod));
 }
 
 TEST_CASE("with bootstrap_expect no member takes keys until that many are present",
-          "[swim][founding]") {
+          "[swim][bootstrap]") {
   const unsigned expected = GENERATE(1u, 2u, 5u);
-  pods v(expected);
-  v.records = {endpoint::v4({10, 9, 9, 1}, 7946)};  // A dead address does not matter.
-  v.first_weight = 0;
-  v.start();  // Nor does a member without a weight.
-  v.first_weight = 1;
-  while (v.size() < expected)
-    v.start();
-  v.run_for(60s);
-  CHECK(v.all_see(expected));
-  for (std::size_t pod = 0; pod < v.size(); ++pod)
-    CHECK_FALSE(v.is_bootstrapped(pod));
-  v.start();
-  v.run_for(1s);
-  for (std::size_t pod = 0; pod < v.size(); ++pod)
-    CHECK(v.is_bootstrapped(pod));
+  pods cluster(expected);
+  cluster.records = {endpoint::v4({10, 9, 9, 1}, 7946)};  // A dead address does not matter.
+  cluster.first_weight = 0;
+  cluster.start();  // Nor does a member without a weight.
+  cluster.first_weight = 1;
+  while (cluster.size() < expected)
+    cluster.start();
+  cluster.run_for(60s);
+  CHECK(cluster.all_see(expected));
+  for (std::size_t pod = 0; pod < cluster.size(); ++pod)
+    CHECK_FALSE(cluster.is_bootstrapped(pod));
+  cluster.start();
+  cluster.run_for(1s);
+  for (std::size_t pod = 0; pod < cluster.size(); ++pod)
+    CHECK(cluster.is_bootstrapped(pod));
 }
 
 TEST_CASE("bootstrap_expect does not hold back a member that joins a running cluster",
-          "[swim][founding]") {
-  pods v(4);
-  v.start_serving(4);
+          "[swim][bootstrap]") {
+  pods cluster(4);
+  cluster.start_serving(4);
   for (std::size_t pod = 1; pod < 4; ++pod)
-    v.stop(pod);
-  const std::size_t late = v.start();
-  CHECK(v.run_until([&] { return v.is_bootstrapped(late); }, 100ms));
+    cluster.stop(pod);
+  const std::size_t late = cluster.start();
+  CHECK(cluster.run_until([&] { return cluster.is_bootstrapped(late); }, 100ms));
 }

@@ -1,4 +1,5 @@
-// What an unknown sender, a sick member or a late copy can do: nothing beyond named limits.
+// Unknown senders, unhealthy members and late copies of packets can cause nothing beyond named
+// limits.
 #include <lifering/error.hpp>
 #include <limits>
 #include <string>
@@ -16,10 +17,10 @@ constexpr std::uint64_t top = std::numeric_limits<std::uint64_t>::max();
 
 }  // namespace
 
-TEST_CASE("an accuser must be a present member, in its present instance, and not the subject",
+TEST_CASE("an accuser must be a present member, in its present epoch, and not the subject",
           "[swim][hostile]") {
-  fixture s(9, papers());
-  s.hear(8, s.left(8));
+  fixture tested(9, paper_settings());
+  tested.receive(8, tested.left(8));
   struct row {
     const char* why;
     std::string accuser;
@@ -27,211 +28,212 @@ TEST_CASE("an accuser must be a present member, in its present instance, and not
   };
   const row rows[] = {
       {"empty", "", 0},
-      {"empty with an epoch", "", s.part(1)->epoch},
+      {"empty with an epoch", "", tested.record_of(1)->epoch},
       {"unknown", "nobody", 7},
-      {"the subject itself", "m9", s.part(9)->epoch},
-      {"an older instance", "m1", s.part(1)->epoch - 1},
-      {"a newer instance", "m1", s.part(1)->epoch + 1},
-      {"one that has left", "m8", s.part(8)->epoch},
+      {"the subject itself", "m9", tested.record_of(9)->epoch},
+      {"a lower epoch", "m1", tested.record_of(1)->epoch - 1},
+      {"a higher epoch", "m1", tested.record_of(1)->epoch + 1},
+      {"one that has left", "m8", tested.record_of(8)->epoch},
   };
   std::uint64_t dropped = 0;
   for (const row& bad : rows) {
-    update item = s.suspect(9, 1);
+    update item = tested.suspect(9, 1);
     item.accuser = bad.accuser;
     item.accuser_epoch = bad.epoch;
-    s.hear(2, item);
+    tested.receive(2, item);
     CAPTURE(bad.why);
-    CHECK(s.state(9) == member_state::alive);
-    CHECK(s.machine.stats().dropped_bad_accuser == ++dropped);
+    CHECK(tested.state(9) == member_state::alive);
+    CHECK(tested.machine.stats().dropped_bad_accuser == ++dropped);
   }
-  s.hear(2, s.suspect(9, 1));
-  CHECK(s.state(9) == member_state::suspect);
+  tested.receive(2, tested.suspect(9, 1));
+  CHECK(tested.state(9) == member_state::suspect);
 }
 
-TEST_CASE("a failure with too few witnesses counts only as a suspicion", "[swim][hostile]") {
-  fixture s(9, papers());
-  s.hear(1, s.failed(9, 1, 2));
-  CHECK(s.state(9) == member_state::suspect);
-  CHECK(s.count(event_kind::failed) == 0);
-  s.hear(1, s.failed(8, 1, 3));
-  CHECK(s.state(8) == member_state::failed);
+TEST_CASE("a failure with too few accusers counts only as a suspicion", "[swim][hostile]") {
+  fixture tested(9, paper_settings());
+  tested.receive(1, tested.failed(9, 1, 2));
+  CHECK(tested.state(9) == member_state::suspect);
+  CHECK(tested.count(event_kind::failed) == 0);
+  tested.receive(1, tested.failed(8, 1, 3));
+  CHECK(tested.state(8) == member_state::failed);
 }
 
 TEST_CASE("updates beyond the highest incarnation are refused and counted", "[swim][hostile]") {
-  fixture s(9, papers());
+  fixture tested(9, paper_settings());
   const std::uint64_t edge = incarnation_max;
   const std::uint64_t beyond = edge + 1;
   std::uint64_t dropped = 0;
   for (const std::uint64_t incarnation : {beyond, top}) {
-    s.hear(1, s.alive(9, incarnation));
-    s.hear(1, s.suspect(9, 1, incarnation));
-    s.hear(1, s.failed(9, 1, 9, incarnation));
-    CHECK(s.machine.stats().dropped_beyond_window == (dropped += 3));
+    tested.receive(1, tested.alive(9, incarnation));
+    tested.receive(1, tested.suspect(9, 1, incarnation));
+    tested.receive(1, tested.failed(9, 1, 9, incarnation));
+    CHECK(tested.machine.stats().dropped_beyond_window == (dropped += 3));
   }
   view_row row;
-  REQUIRE(s.machine.find_member("m9", row));
+  REQUIRE(tested.machine.find_member("m9", row));
   CHECK(row.incarnation == 1);
   CHECK(row.state == member_state::alive);
-  s.hear(1, s.alive(9, edge));
-  REQUIRE(s.machine.find_member("m9", row));
+  tested.receive(1, tested.alive(9, edge));
+  REQUIRE(tested.machine.find_member("m9", row));
   CHECK(row.incarnation == edge);
 }
 
-TEST_CASE("an instance beyond the window of epochs is refused, the last one within it is not",
+TEST_CASE("a process beyond the window of epochs is refused, the last one within it is not",
           "[swim][hostile]") {
-  fixture s(9, papers());
-  const auto instance = [&](std::uint64_t generation) {
-    record_fields said = fields_of(*s.part(9));
-    said.epoch = make_epoch(generation, 9);
+  fixture tested(9, paper_settings());
+  const auto process = [&](std::uint64_t generation) {
+    record_fields content = fields_of(*tested.record_of(9));
+    content.epoch = make_epoch(generation, 9);
     update made;
-    made.subject = make_record(said);
-    made.incarnation = said.incarnation;
+    made.subject = make_record(content);
+    made.incarnation = content.incarnation;
     return made;
   };
-  s.hear(1, instance(1 + generation_window + 1));
-  s.hear(1, instance(generation_of(top)));
-  CHECK(s.machine.stats().dropped_beyond_window == 2);
-  CHECK(s.count(event_kind::updated) == 0);
-  s.hear(1, instance(1 + generation_window));
-  CHECK(s.count(event_kind::updated, "m9") == 1);
+  tested.receive(1, process(1 + generation_window + 1));
+  tested.receive(1, process(generation_of(top)));
+  CHECK(tested.machine.stats().dropped_beyond_window == 2);
+  CHECK(tested.count(event_kind::updated) == 0);
+  tested.receive(1, process(1 + generation_window));
+  CHECK(tested.count(event_kind::updated, "m9") == 1);
 }
 
-TEST_CASE("the top incarnation about ourselves neither fails us nor burns our incarnations",
-          "[swim][hostile]") {
-  fixture s(9, papers());
-  const auto before = s.machine.self();
-  s.hear(1, s.suspect(0, 1, top));
-  s.hear(1, s.failed(0, 1, 9, top));
-  update lie = s.alive(0, top);
-  s.hear(1, lie);
-  CHECK(s.machine.self() == before);
-  CHECK(s.machine.present_members() == 10);
-  CHECK(s.machine.stats().dropped_beyond_window == 3);
-  s.hear(1, s.failed(0, 1, 9, 1));
-  CHECK(s.machine.self()->incarnation == 2);
+TEST_CASE(
+    "an update about us with the highest incarnation neither fails us nor uses up our incarnations",
+    "[swim][hostile]") {
+  fixture tested(9, paper_settings());
+  const auto before = tested.machine.self();
+  tested.receive(1, tested.suspect(0, 1, top));
+  tested.receive(1, tested.failed(0, 1, 9, top));
+  update forged_item = tested.alive(0, top);
+  tested.receive(1, forged_item);
+  CHECK(tested.machine.self() == before);
+  CHECK(tested.machine.present_members() == 10);
+  CHECK(tested.machine.stats().dropped_beyond_window == 3);
+  tested.receive(1, tested.failed(0, 1, 9, 1));
+  CHECK(tested.machine.self()->incarnation == 2);
 }
 
-TEST_CASE("a member whose leave was forged rejoins at once as a new instance", "[swim][hostile]") {
-  fixture s(9, papers());
-  const auto before = s.machine.self()->epoch;
-  update lie;
-  lie.kind = update_kind::left;
-  lie.name = "m0";
-  lie.epoch = before;
-  lie.incarnation = 1;
-  s.hear(1, lie);
-  CHECK(s.machine.self()->epoch > before);
+TEST_CASE("a member whose leave was forged rejoins at once as a new epoch", "[swim][hostile]") {
+  fixture tested(9, paper_settings());
+  const auto before = tested.machine.self()->epoch;
+  update forged_item;
+  forged_item.kind = update_kind::left;
+  forged_item.name = "m0";
+  forged_item.epoch = before;
+  forged_item.incarnation = 1;
+  tested.receive(1, forged_item);
+  CHECK(tested.machine.self()->epoch > before);
   view_row row;
-  REQUIRE(s.machine.find_member("m0", row));
+  REQUIRE(tested.machine.find_member("m0", row));
   CHECK(row.state == member_state::alive);
-  s.ping_machine(2, 1);
-  CHECK(s.mentions(0, update_kind::alive) == 1);
+  tested.ping_machine(2, 1);
+  CHECK(tested.mentions(0, update_kind::alive) == 1);
 }
 
 TEST_CASE("packets about ourselves before we know anybody do no harm", "[swim][hostile]") {
-  protocol fresh(papers(), fields_of(*fixture(0).part(0)), base::rng(1), curtain);
+  protocol fresh(paper_settings(), fields_of(*fixture(0).record_of(0)), base::rng(1), start_time);
   fixture others(3);
   effects out;
-  packet first = others.from(1);
+  packet first = others.packet_from(1);
   first.updates = {others.suspect(0, 1), others.failed(0, 1, 9), others.alive(0, 1), others.left(0),
                    others.suspect(0, 0)};
-  const auto instance = fresh.self()->epoch;
-  fresh.handle(curtain, packet_received{others.part(1)->address, first}, out);
+  const auto process = fresh.self()->epoch;
+  fresh.handle(start_time, packet_received{others.record_of(1)->address, first}, out);
   CHECK(fresh.present_members() == 1);
-  CHECK(fresh.self()->epoch > instance);  // of the tombstone it was told
+  CHECK(fresh.self()->epoch > process);  // It has raised its epoch above that of the `left` update.
   view_row row;
   REQUIRE(fresh.find_member("m0", row));
   CHECK(row.state == member_state::alive);
   CHECK(fresh.self()->name() == "m0");
-  CHECK(fresh.self()->address == others.part(0)->address);
+  CHECK(fresh.self()->address == others.record_of(0)->address);
 }
 
 TEST_CASE("a flood of invented members stops at the limit, and real members stay",
           "[swim][hostile]") {
-  config settings = papers();
+  config settings = paper_settings();
   settings.limits.members = 20;
-  fixture s(9, settings);
-  for (std::size_t actor = 1000; actor < 3000; ++actor)
-    s.hear(1, s.alive(actor, 1));
-  CHECK(s.machine.present_members() == 20);
-  CHECK(s.machine.queued_updates() <= 20);
-  CHECK(s.machine.stats().dropped_member_limit == 2000 - 10);
-  for (std::size_t actor = 1; actor <= 9; ++actor)
-    CHECK(s.state(actor) == member_state::alive);
-  s.hear(1, s.alive(1, 2));  // those known are still listened to
+  fixture tested(9, settings);
+  for (std::size_t peer = 1000; peer < 3000; ++peer)
+    tested.receive(1, tested.alive(peer, 1));
+  CHECK(tested.machine.present_members() == 20);
+  CHECK(tested.machine.queued_updates() <= 20);
+  CHECK(tested.machine.stats().dropped_member_limit == 2000 - 10);
+  for (std::size_t peer = 1; peer <= 9; ++peer)
+    CHECK(tested.state(peer) == member_state::alive);
+  tested.receive(1, tested.alive(1, 2));  // Updates about known members are still applied.
   view_row row;
-  REQUIRE(s.machine.find_member("m1", row));
+  REQUIRE(tested.machine.find_member("m1", row));
   CHECK(row.incarnation == 2);
 }
 
 TEST_CASE("a flood of suspicions by one accuser is bounded in each period", "[swim][hostile]") {
-  fixture s(30, papers());  // 31 members: 16 suspicions in ten probe intervals
+  fixture tested(30, paper_settings());  // 31 members: 16 suspicions in ten probe intervals
   for (std::size_t subject = 2; subject <= 30; ++subject)
-    s.hear(1, s.suspect(subject, 1));
-  CHECK(s.count(event_kind::suspected) == 16);
-  CHECK(s.machine.stats().dropped_accuser_limit == 29 - 16);
-  s.hear(2, s.suspect(30, 2));  // another accuser isn't concerned
-  CHECK(s.state(30) == member_state::suspect);
-  s.run_for(9s);
-  s.hear(1, s.suspect(29, 1));
-  CHECK(s.state(29) == member_state::alive);
-  s.run_for(1001ms);
-  s.hear(1, s.suspect(29, 1));
-  CHECK(s.state(29) == member_state::suspect);
+    tested.receive(1, tested.suspect(subject, 1));
+  CHECK(tested.count(event_kind::suspected) == 16);
+  CHECK(tested.machine.stats().dropped_accuser_limit == 29 - 16);
+  tested.receive(2, tested.suspect(30, 2));  // another accuser isn't concerned
+  CHECK(tested.state(30) == member_state::suspect);
+  tested.run_for(9s);
+  tested.receive(1, tested.suspect(29, 1));
+  CHECK(tested.state(29) == member_state::alive);
+  tested.run_for(1001ms);
+  tested.receive(1, tested.suspect(29, 1));
+  CHECK(tested.state(29) == member_state::suspect);
 }
 
 TEST_CASE("copies of one suspicion count once against its accuser", "[swim][hostile]") {
-  fixture s(30, papers());
+  fixture tested(30, paper_settings());
   for (int copy = 0; copy < 100; ++copy)
-    s.hear(2, s.suspect(9, 1));
-  s.hear(2, s.suspect(10, 1));
-  CHECK(s.state(10) == member_state::suspect);
-  CHECK(s.machine.stats().dropped_accuser_limit == 0);
+    tested.receive(2, tested.suspect(9, 1));
+  tested.receive(2, tested.suspect(10, 1));
+  CHECK(tested.state(10) == member_state::suspect);
+  CHECK(tested.machine.stats().dropped_accuser_limit == 0);
 }
 
 TEST_CASE("late copies of refuted suspicions aren't held against their accuser",
           "[swim][hostile]") {
-  fixture s(30);
-  s.hear(2, s.suspect(9, 1));
-  s.hear(9, s.alive(9, 2));
+  fixture tested(30);
+  tested.receive(2, tested.suspect(9, 1));
+  tested.receive(9, tested.alive(9, 2));
   for (int copy = 0; copy < 100; ++copy)
-    s.hear(3, s.suspect(9, 1));
-  s.hear(2, s.suspect(10, 1));
-  CHECK(s.state(10) == member_state::suspect);
+    tested.receive(3, tested.suspect(9, 1));
+  tested.receive(2, tested.suspect(10, 1));
+  CHECK(tested.state(10) == member_state::suspect);
 }
 
 TEST_CASE("suspicions in our own name that we never raised are dropped", "[swim][hostile]") {
-  fixture s(30);
+  fixture tested(30);
   for (std::size_t subject = 1; subject <= 30; ++subject)
-    s.hear(2, s.suspect(subject, 0));
-  CHECK(s.count(event_kind::suspected) == 0);
-  CHECK(s.machine.stats().dropped_bad_accuser == 30);
+    tested.receive(2, tested.suspect(subject, 0));
+  CHECK(tested.count(event_kind::suspected) == 0);
+  CHECK(tested.machine.stats().dropped_bad_accuser == 30);
 }
 
 TEST_CASE("a failure always needs an accuser that is known and not the subject",
           "[swim][hostile]") {
-  fixture s(9);
+  fixture tested(9);
   for (const char* accuser : {"nobody", "", "m9"}) {
-    update item = s.failed(9, 1, 99);
+    update item = tested.failed(9, 1, 99);
     item.accuser = accuser;
-    s.hear(1, item);
-    CHECK(s.state(9) == member_state::alive);
+    tested.receive(1, item);
+    CHECK(tested.state(9) == member_state::alive);
   }
-  CHECK(s.machine.stats().dropped_bad_accuser == 3);
+  CHECK(tested.machine.stats().dropped_bad_accuser == 3);
 }
 
 TEST_CASE("an out-of-range epoch isn't admitted under an unknown name either", "[swim][hostile]") {
-  fixture s(3);
-  record_fields said = fields_of(*s.alive(50, 1).subject);
+  fixture tested(3);
+  record_fields content = fields_of(*tested.alive(50, 1).subject);
   for (const std::uint64_t epoch : {top, make_epoch(generation_window + 1, 0)}) {
-    said.epoch = epoch;
+    content.epoch = epoch;
     update item;
-    item.subject = make_record(said);
+    item.subject = make_record(content);
     item.incarnation = 1;
-    s.hear(1, item);
+    tested.receive(1, item);
   }
-  CHECK(s.machine.present_members() == 4);
-  CHECK(s.machine.stats().dropped_beyond_window == 2);
+  CHECK(tested.machine.present_members() == 4);
+  CHECK(tested.machine.stats().dropped_beyond_window == 2);
 }
 
 TEST_CASE("no update makes a member publish a record that its peers would refuse",
@@ -240,148 +242,149 @@ TEST_CASE("no update makes a member publish a record that its peers would refuse
     fixture epochs(3);
     update newer = epochs.suspect(0, 1);
     newer.epoch = make_epoch(generation_window + beyond, 9);
-    epochs.hear(1, newer);
+    epochs.receive(1, newer);
     CHECK((generation_of(epochs.machine.self()->epoch) > 1) == (beyond == 0));
     CHECK(generation_of(epochs.machine.self()->epoch) <= 1 + generation_window);
 
     fixture incarnations(3);
-    incarnations.hear(1, incarnations.suspect(0, 1, incarnation_max + beyond));
+    incarnations.receive(1, incarnations.suspect(0, 1, incarnation_max + beyond));
     CHECK((generation_of(incarnations.machine.self()->epoch) == 2) == (beyond == 0));
     CHECK(incarnations.machine.self()->incarnation == 1);
   }
 }
 
 TEST_CASE("packets of another placement are dropped whole", "[swim][hostile]") {
-  config settings = papers();
+  config settings = paper_settings();
   settings.placement = 5;
-  fixture s(9, settings);
-  packet foreign = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
+  fixture tested(9, settings);
+  packet foreign = tested.packet_with(1, ping{7, "m0", tested.machine.self()->epoch});
   foreign.from.placement = 6;
-  foreign.updates.push_back(s.left(9));
-  s.hear(1, foreign);
-  CHECK(s.machine.stats().dropped_wrong_placement == 1);
-  CHECK(s.state(9) == member_state::alive);
-  CHECK(s.datagrams.empty());
+  foreign.updates.push_back(tested.left(9));
+  tested.receive(1, foreign);
+  CHECK(tested.machine.stats().dropped_wrong_placement == 1);
+  CHECK(tested.state(9) == member_state::alive);
+  CHECK(tested.datagrams.empty());
   foreign.from.placement = 5;
-  s.hear(1, foreign);
-  CHECK(s.state(9) == member_state::left);
-  CHECK(s.with<ack>().size() == 1);
+  tested.receive(1, foreign);
+  CHECK(tested.state(9) == member_state::left);
+  CHECK(tested.with<ack>().size() == 1);
 }
 
 TEST_CASE("packets that come back from ourselves are dropped whole", "[swim][hostile]") {
-  fixture s(9, papers());
-  packet mirror = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
+  fixture tested(9, paper_settings());
+  packet mirror = tested.packet_with(1, ping{7, "m0", tested.machine.self()->epoch});
   mirror.from.name = "m0";
-  mirror.from.epoch = s.machine.self()->epoch;
-  mirror.updates.push_back(s.left(9));
-  s.hear(1, mirror);
-  CHECK(s.machine.stats().dropped_from_self == 1);
-  CHECK(s.state(9) == member_state::alive);
-  CHECK(s.datagrams.empty());
+  mirror.from.epoch = tested.machine.self()->epoch;
+  mirror.updates.push_back(tested.left(9));
+  tested.receive(1, mirror);
+  CHECK(tested.machine.stats().dropped_from_self == 1);
+  CHECK(tested.state(9) == member_state::alive);
+  CHECK(tested.datagrams.empty());
 
   // On a stream the sender is told why.
   const auto stream = stream_id{accepted_stream_bit | 1};
-  s.give(stream_accepted{stream, s.part(1)->address});
-  s.give(stream_received{stream, mirror});
-  CHECK(s.machine.stats().dropped_from_self == 2);
-  CHECK(s.state(9) == member_state::alive);
-  REQUIRE(s.frames.size() == 1);
-  const auto* said = std::get_if<refusal>(&s.frames.front().content.body);
-  REQUIRE(said);
-  CHECK(said->reason == refusal_reason::ourselves);
+  tested.handle(stream_accepted{stream, tested.record_of(1)->address});
+  tested.handle(stream_received{stream, mirror});
+  CHECK(tested.machine.stats().dropped_from_self == 2);
+  CHECK(tested.state(9) == member_state::alive);
+  REQUIRE(tested.frames.size() == 1);
+  const auto* content = std::get_if<refusal>(&tested.frames.front().content.body);
+  REQUIRE(content);
+  CHECK(content->reason == refusal_reason::ourselves);
 }
 
 TEST_CASE("a packet without a sender is dropped whole", "[swim][hostile]") {
-  fixture s(9, papers());
-  packet nameless = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
+  fixture tested(9, paper_settings());
+  packet nameless = tested.packet_with(1, ping{7, "m0", tested.machine.self()->epoch});
   nameless.from.name.clear();
-  s.hear(1, nameless);
-  packet lifeless = s.saying(1, ping{7, "m0", s.machine.self()->epoch});
-  lifeless.from.epoch = 0;
-  s.hear(1, lifeless);
-  CHECK(s.machine.stats().dropped_bad_sender == 2);
-  CHECK(s.datagrams.empty());
+  tested.receive(1, nameless);
+  packet without_epoch = tested.packet_with(1, ping{7, "m0", tested.machine.self()->epoch});
+  without_epoch.from.epoch = 0;
+  tested.receive(1, without_epoch);
+  CHECK(tested.machine.stats().dropped_bad_sender == 2);
+  CHECK(tested.datagrams.empty());
 }
 
-TEST_CASE("a ping for another instance or name isn't acknowledged on its behalf",
-          "[swim][hostile]") {
-  fixture s(9, papers());
-  s.run_for(3s);  // settled
-  s.datagrams.clear();
-  const auto instance = s.machine.self()->epoch;
-  s.hear(1, s.saying(1, ping{7, "m5", s.part(5)->epoch}));
-  s.hear(1, s.saying(1, ping{8, "m0", instance + 1}));
-  s.hear(1, s.saying(1, ping{9, "m0", instance - 1}));
-  CHECK(s.with<ack>().empty());
-  CHECK(s.machine.stats().dropped_not_for_us == 3);
-  CHECK(s.mentions(0, update_kind::alive) >=
-        1);  // a ping for an older instance gets our current record
+TEST_CASE("a ping for another epoch or name isn't acknowledged on its behalf", "[swim][hostile]") {
+  fixture tested(9, paper_settings());
+  tested.run_for(3s);  // The cluster is stable by now.
+  tested.datagrams.clear();
+  const auto process = tested.machine.self()->epoch;
+  tested.receive(1, tested.packet_with(1, ping{7, "m5", tested.record_of(5)->epoch}));
+  tested.receive(1, tested.packet_with(1, ping{8, "m0", process + 1}));
+  tested.receive(1, tested.packet_with(1, ping{9, "m0", process - 1}));
+  CHECK(tested.with<ack>().empty());
+  CHECK(tested.machine.stats().dropped_not_for_us == 3);
+  CHECK(tested.mentions(0, update_kind::alive) >=
+        1);  // a ping for an older process gets our current record
 }
 
-TEST_CASE("an older instance that still speaks is told of the newer one and not listened to",
+TEST_CASE("an older process that still speaks is told of the newer one and not listened to",
           "[swim][hostile]") {
-  fixture s(9, papers());
-  record_fields newer = fields_of(*s.part(9));
+  fixture tested(9, paper_settings());
+  record_fields newer = fields_of(*tested.record_of(9));
   newer.epoch = make_epoch(2, 1);
   update item;
   item.subject = make_record(newer);
   item.incarnation = 1;
-  s.hear(1, item);
-  s.datagrams.clear();
-  packet old = s.saying(9, ping{7, "m0", s.machine.self()->epoch});
-  old.updates.push_back(s.left(8));
-  s.hear(9, old);
-  CHECK(s.state(8) == member_state::alive);
-  CHECK(s.with<ack>().empty());
-  REQUIRE(s.datagrams.size() == 1);
-  REQUIRE(s.datagrams.front().content.updates.size() == 1);
-  CHECK(s.datagrams.front().content.updates.front().subject_epoch() == newer.epoch);
+  tested.receive(1, item);
+  tested.datagrams.clear();
+  packet old = tested.packet_with(9, ping{7, "m0", tested.machine.self()->epoch});
+  old.updates.push_back(tested.left(8));
+  tested.receive(9, old);
+  CHECK(tested.state(8) == member_state::alive);
+  CHECK(tested.with<ack>().empty());
+  REQUIRE(tested.datagrams.size() == 1);
+  REQUIRE(tested.datagrams.front().content.updates.size() == 1);
+  CHECK(tested.datagrams.front().content.updates.front().subject_epoch() == newer.epoch);
 }
 
 TEST_CASE("late copies of old updates change nothing, in whatever order they come",
           "[swim][hostile]") {
-  fixture s(9, papers());
-  s.hear(1, s.failed(9, 1, 9, 1));
-  s.hear(1, s.failed(9, 1, 9, 10));  // the recorded incarnation rises with every evidence
-  const std::size_t events = s.events.size();
+  fixture tested(9, paper_settings());
+  tested.receive(1, tested.failed(9, 1, 9, 1));
+  // the recorded incarnation rises with every evidence
+  tested.receive(1, tested.failed(9, 1, 9, 10));
+  const std::size_t events = tested.events.size();
   const auto copies = [&](std::size_t subject) {
     for (std::uint64_t incarnation = 0; incarnation <= 10; ++incarnation) {
-      s.hear(2, s.alive(subject, incarnation));
-      s.hear(2, s.suspect(subject, 1, incarnation));
-      s.hear(2, s.failed(subject, 1, 9, incarnation));
+      tested.receive(2, tested.alive(subject, incarnation));
+      tested.receive(2, tested.suspect(subject, 1, incarnation));
+      tested.receive(2, tested.failed(subject, 1, 9, incarnation));
     }
   };
   copies(9);
-  CHECK(s.state(9) == member_state::failed);
-  CHECK(s.events.size() == events);
-  s.hear(2, s.alive(9, 11));
-  CHECK(s.state(9) == member_state::alive);
+  CHECK(tested.state(9) == member_state::failed);
+  CHECK(tested.events.size() == events);
+  tested.receive(2, tested.alive(9, 11));
+  CHECK(tested.state(9) == member_state::alive);
   copies(9);
-  CHECK(s.state(9) == member_state::alive);
+  CHECK(tested.state(9) == member_state::alive);
 
-  s.hear(1, s.left(8));
-  const std::size_t before = s.events.size();
+  tested.receive(1, tested.left(8));
+  const std::size_t before = tested.events.size();
   copies(8);
-  s.hear(2, s.alive(8, 1000));
-  CHECK(s.state(8) == member_state::left);
-  CHECK(s.events.size() == before);
-  CHECK(s.machine.stats().dropped_beyond_window == 0);  // they are old, not absurd
+  tested.receive(2, tested.alive(8, 1000));
+  CHECK(tested.state(8) == member_state::left);
+  CHECK(tested.events.size() == before);
+  // The updates are old, but within the limits.
+  CHECK(tested.machine.stats().dropped_beyond_window == 0);
 }
 
 TEST_CASE("only an alive update creates a row for an unknown member", "[swim][hostile]") {
-  fixture s(9, papers());
-  s.hear(1, s.suspect(500, 1));
-  s.hear(1, s.failed(500, 1, 9));
-  s.hear(1, s.left(500));
+  fixture tested(9, paper_settings());
+  tested.receive(1, tested.suspect(500, 1));
+  tested.receive(1, tested.failed(500, 1, 9));
+  tested.receive(1, tested.left(500));
   view_row row;
-  CHECK_FALSE(s.machine.find_member("m500", row));
-  CHECK(s.machine.tombstones() == 0);
-  CHECK(s.machine.queued_updates() == 0);
+  CHECK_FALSE(tested.machine.find_member("m500", row));
+  CHECK(tested.machine.tombstones() == 0);
+  CHECK(tested.machine.queued_updates() == 0);
 }
 
 TEST_CASE("invalid records are refused", "[swim][hostile]") {
-  fixture s(2, papers());
-  const record_fields good = fields_of(*s.alive(50, 1).subject);
+  fixture tested(2, paper_settings());
+  const record_fields good = fields_of(*tested.alive(50, 1).subject);
   std::vector<record_fields> bad(7, good);
   bad[0].name = "";
   bad[1].epoch = 0;
@@ -390,85 +393,88 @@ TEST_CASE("invalid records are refused", "[swim][hostile]") {
   bad[4].address = *endpoint::parse("0.0.0.0:1");
   bad[5].address = *endpoint::parse("[::]:1");
   bad[6].address = *endpoint::parse("224.0.0.1:1");
-  for (const record_fields& said : bad) {
+  for (const record_fields& content : bad) {
     update item;
-    item.subject = make_record(said);
-    item.incarnation = said.incarnation;
-    s.hear(1, item);
+    item.subject = make_record(content);
+    item.incarnation = content.incarnation;
+    tested.receive(1, item);
   }
   update nothing;
-  s.hear(1, nothing);
-  CHECK(s.machine.present_members() == 3);
-  CHECK(s.machine.stats().dropped_bad_record == bad.size());
+  tested.receive(1, nothing);
+  CHECK(tested.machine.present_members() == 3);
+  CHECK(tested.machine.stats().dropped_bad_record == bad.size());
 }
 
 TEST_CASE("probes are relayed for members only, and only so many at once", "[swim][hostile]") {
-  fixture s(9, papers());
-  packet asked = s.saying(1, ping_request{5, "m9", s.part(9)->epoch, s.part(9)->address, 60'000});
+  fixture tested(9, paper_settings());
+  packet asked = tested.packet_with(
+      1, ping_request{5, "m9", tested.record_of(9)->epoch, tested.record_of(9)->address, 60'000});
   asked.from.name = "outsider";
-  s.hear(1, asked);
-  CHECK(s.with<ping>().empty());
-  s.silence();
+  tested.receive(1, asked);
+  CHECK(tested.with<ping>().empty());
+  tested.silence();
   for (std::uint64_t i = 0; i < 2'000; ++i)
-    s.hear(1, s.saying(1, ping_request{i, "m9", s.part(9)->epoch, s.part(9)->address, 60'000}));
-  CHECK(s.with<ping>().size() == 512);
+    tested.receive(1, tested.packet_with(1, ping_request{i, "m9", tested.record_of(9)->epoch,
+                                                         tested.record_of(9)->address, 60'000}));
+  CHECK(tested.with<ping>().size() == 512);
 }
 
 TEST_CASE("frames out of their order are dropped and change nothing", "[swim][hostile]") {
-  fixture s(9, papers());
+  fixture tested(9, paper_settings());
   const stream_id stream{accepted_stream_bit | 1};
-  s.give(stream_accepted{stream, s.part(1)->address});
-  packet rows = s.from(1);
+  tested.handle(stream_accepted{stream, tested.record_of(1)->address});
+  packet rows = tested.packet_from(1);
   view_rows view;
-  view.rows.push_back({s.part(9), 1, member_state::left});
+  view.rows.push_back({tested.record_of(9), 1, member_state::left});
   view.last = true;
   rows.body = view;
-  s.give(stream_received{stream, rows});  // before any request
-  CHECK(s.state(9) == member_state::alive);
-  CHECK(s.machine.stats().dropped_unexpected_frame == 1);
-  s.give(stream_received{stream, s.saying(1, sync_reply{top})});
-  s.give(stream_received{stream, s.saying(1, ack{1})});
-  s.give(stream_received{stream_id{12345}, rows});  // no such stream
-  CHECK(s.state(9) == member_state::alive);
-  CHECK(s.machine.self()->epoch == make_epoch(1, 0));
+  tested.handle(stream_received{stream, rows});  // before any request
+  CHECK(tested.state(9) == member_state::alive);
+  CHECK(tested.machine.stats().dropped_unexpected_frame == 1);
+  tested.handle(stream_received{stream, tested.packet_with(1, sync_reply{top})});
+  tested.handle(stream_received{stream, tested.packet_with(1, ack{1})});
+  tested.handle(stream_received{stream_id{12345}, rows});  // no such stream
+  CHECK(tested.state(9) == member_state::alive);
+  CHECK(tested.machine.self()->epoch == make_epoch(1, 0));
 }
 
 TEST_CASE("streams of unknown senders are bounded", "[swim][hostile]") {
-  config settings = papers();
+  config settings = paper_settings();
   settings.limits.streams = 8;
-  fixture s(9, settings);
+  fixture tested(9, settings);
   for (std::uint64_t i = 0; i < 100; ++i)
-    s.give(stream_accepted{stream_id{accepted_stream_bit | i}, s.part(1)->address});
-  CHECK(s.machine.stats().dropped_stream_limit == 94);
+    tested.handle(
+        stream_accepted{stream_id{accepted_stream_bit | i}, tested.record_of(1)->address});
+  CHECK(tested.machine.stats().dropped_stream_limit == 94);
 }
 
 TEST_CASE("malformed view comparisons do no harm", "[swim][hostile]") {
-  fixture s(40, papers());
-  s.run_for(3s);
-  s.datagrams.clear();
+  fixture tested(40, paper_settings());
+  tested.run_for(3s);
+  tested.datagrams.clear();
   for (const std::size_t count : {0u, 1u, 3u, 100u, 128u, 129u, 1000u})
-    s.hear(1, s.saying(1, view_compare{std::vector<std::uint64_t>(count, 9)}));
+    tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(count, 9)}));
   view_summary summary;
   summary.bucket_count = 128;
   summary.buckets = {0, 127, 128, ~0u};
   summary.names = {1, 2, 3};
-  s.hear(1, s.saying(1, summary));  // names without digests
+  tested.receive(1, tested.packet_with(1, summary));  // names without digests
   summary.digests = {1, 2, 3};
-  s.hear(1, s.saying(1, summary));
+  tested.receive(1, tested.packet_with(1, summary));
   summary.bucket_count = 0;
-  s.hear(1, s.saying(1, summary));
+  tested.receive(1, tested.packet_with(1, summary));
   view_delta delta;
   delta.rows.push_back({nullptr, 1, member_state::alive});
-  delta.rows.push_back({s.part(9), 0, member_state::failed});
+  delta.rows.push_back({tested.record_of(9), 0, member_state::failed});
   delta.wanted.assign(100, 77);
-  s.hear(1, s.saying(1, delta));
-  CHECK(s.machine.present_members() == 41);
-  CHECK(s.count(event_kind::failed) == 0);
+  tested.receive(1, tested.packet_with(1, delta));
+  CHECK(tested.machine.present_members() == 41);
+  CHECK(tested.count(event_kind::failed) == 0);
   for (int i = 0; i < 1000; ++i)
-    s.hear(1, s.saying(1, view_compare{std::vector<std::uint64_t>(128, 9)}));
+    tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(128, 9)}));
   const auto lists_members = [](const fixture::sent& each) {
     const auto* answer = std::get_if<view_summary>(&each.content.body);
     return answer == nullptr || !answer->buckets.empty();
   };
-  CHECK(std::ranges::count_if(s.datagrams, lists_members) <= 64 * 8);
+  CHECK(std::ranges::count_if(tested.datagrams, lists_members) <= 64 * 8);
 }

@@ -10,82 +10,85 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace lifering::swim::test;
 
-TEST_CASE("Lifeguard IV-A: a helper that has no ack at 80 % of the timeout says so",
+TEST_CASE("Lifeguard IV-A: an indirect prober that has no ack at 80 % of the timeout says so",
           "[swim][paper]") {
-  fixture s(4, piggyback_only());
-  s.silent.insert(3);
-  const auto asked = s.now();
-  s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
-  s.run_to(asked + 399ms);
-  CHECK(s.with<nack>().empty());
-  s.run_to(asked + 400ms);
-  REQUIRE(s.with<nack>().size() == 1);
-  CHECK(s.with<nack>().front().to == s.part(1)->address);
-  CHECK(std::get<nack>(s.with<nack>().front().content.body).sequence == 55);
-  s.run_for(5s);
-  CHECK(s.with<nack>().size() == 1);
+  fixture tested(4, piggyback_only());
+  tested.silent.insert(3);
+  const auto asked = tested.now();
+  tested.receive(1, tested.packet_with(1, ping_request{55, "m3", tested.record_of(3)->epoch,
+                                                       tested.record_of(3)->address, 500}));
+  tested.run_to(asked + 399ms);
+  CHECK(tested.with<nack>().empty());
+  tested.run_to(asked + 400ms);
+  REQUIRE(tested.with<nack>().size() == 1);
+  CHECK(tested.with<nack>().front().to == tested.record_of(1)->address);
+  CHECK(std::get<nack>(tested.with<nack>().front().content.body).sequence == 55);
+  tested.run_for(5s);
+  CHECK(tested.with<nack>().size() == 1);
 }
 
 TEST_CASE("Lifeguard IV-A: no nack follows an ack", "[swim][paper]") {
-  fixture s(4, piggyback_only());
-  s.hear(1, s.saying(1, ping_request{55, "m3", s.part(3)->epoch, s.part(3)->address, 500}));
-  s.run_for(5s);
-  CHECK(s.with<ack>().size() == 1);
-  CHECK(s.with<nack>().empty());
+  fixture tested(4, piggyback_only());
+  tested.receive(1, tested.packet_with(1, ping_request{55, "m3", tested.record_of(3)->epoch,
+                                                       tested.record_of(3)->address, 500}));
+  tested.run_for(5s);
+  CHECK(tested.with<ack>().size() == 1);
+  CHECK(tested.with<nack>().empty());
 }
 
 TEST_CASE("Lifeguard IV-A: each missed nack adds one to the local health score, an ack takes one",
           "[swim][paper]") {
   const unsigned nacks = GENERATE(0u, 1u, 2u, 3u);
   // Unlike in the paper the failed probe itself adds nothing, so that a crash slows no prober down.
-  fixture s(9, piggyback_only());
-  s.silence();
-  const fixture::sent direct = s.next_ping();
-  s.run_to(direct.at + 600ms);
-  const auto requests = s.with<ping_request>();
+  fixture tested(9, piggyback_only());
+  tested.silence();
+  const fixture::sent direct = tested.next_ping();
+  tested.run_to(direct.at + 600ms);
+  const auto requests = tested.with<ping_request>();
   REQUIRE(requests.size() == 3);
   for (unsigned i = 0; i < nacks; ++i) {
     const auto& body = std::get<ping_request>(requests[i].content.body);
-    s.hear(s.actor_at(requests[i].to), s.saying(s.actor_at(requests[i].to), nack{body.sequence}));
+    tested.receive(tested.peer_at(requests[i].to),
+                   tested.packet_with(tested.peer_at(requests[i].to), nack{body.sequence}));
   }
-  s.run_to(direct.at + 999ms);
-  CHECK(s.machine.local_health() == 0);
-  s.run_to(direct.at + 1s);
+  tested.run_to(direct.at + 999ms);
+  CHECK(tested.machine.local_health() == 0);
+  tested.run_to(direct.at + 1s);
   const unsigned score = 3 - nacks;
-  CHECK(s.machine.local_health() == score);
-  s.silent.clear();
+  CHECK(tested.machine.local_health() == score);
+  tested.silent.clear();
   if (score > 0) {
-    s.answer_last_ping();  // the next probe began at that moment
-    CHECK(s.machine.local_health() == score - 1);
+    tested.answer_last_ping();  // the next probe began at that moment
+    CHECK(tested.machine.local_health() == score - 1);
   }
 }
 
 TEST_CASE("Lifeguard IV-A: to refute a suspicion adds one to the score", "[swim][paper]") {
-  fixture s(9, piggyback_only());
-  s.hear(1, s.suspect(0, 1, 1));
-  CHECK(s.machine.local_health() == 1);
-  s.hear(2, s.suspect(0, 2, 1));  // refuted already
-  CHECK(s.machine.local_health() == 1);
+  fixture tested(9, piggyback_only());
+  tested.receive(1, tested.suspect(0, 1, 1));
+  CHECK(tested.machine.local_health() == 1);
+  tested.receive(2, tested.suspect(0, 2, 1));  // refuted already
+  CHECK(tested.machine.local_health() == 1);
 }
 
 TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus one, up to nine",
           "[swim][paper]") {
   const unsigned score = GENERATE(0u, 1u, 3u, 8u, 20u);
-  fixture s(9, piggyback_only());
-  s.silence();
+  fixture tested(9, piggyback_only());
+  tested.silence();
   for (unsigned i = 0; i < score; ++i)
-    s.hear(1, s.suspect(0, 1, i + 1));  // each is refuted
-  REQUIRE(s.machine.local_health() == std::min(score, 8u));
+    tested.receive(1, tested.suspect(0, 1, i + 1));  // each is refuted
+  REQUIRE(tested.machine.local_health() == std::min(score, 8u));
   const std::int64_t factor = std::min(score, 8u) + 1;
-  const fixture::sent direct = s.next_ping();
-  s.run_to(direct.at + 500ms * factor - 1ms);
-  CHECK(s.with<ping_request>().empty());
-  s.run_to(direct.at + 500ms * factor);
-  CHECK(s.with<ping_request>().size() == 3);
-  s.run_to(direct.at + 1s * factor - 1ms);
-  CHECK(s.machine.stats().probes == 1);
-  s.run_to(direct.at + 1s * factor);
-  CHECK(s.machine.stats().probes == 2);
+  const fixture::sent direct = tested.next_ping();
+  tested.run_to(direct.at + 500ms * factor - 1ms);
+  CHECK(tested.with<ping_request>().empty());
+  tested.run_to(direct.at + 500ms * factor);
+  CHECK(tested.with<ping_request>().size() == 3);
+  tested.run_to(direct.at + 1s * factor - 1ms);
+  CHECK(tested.machine.stats().probes == 1);
+  tested.run_to(direct.at + 1s * factor);
+  CHECK(tested.machine.stats().probes == 2);
 }
 
 TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independent confirmation",
@@ -99,37 +102,38 @@ TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independen
            {2, 10'187ms, 10'189ms},
            {3, 4'999ms, 5'000ms},
            {5, 4'999ms, 5'000ms}}));
-  fixture s(9, piggyback_only());
-  const auto start = s.now();
-  s.hear(1, s.suspect(9, 1));
+  fixture tested(9, piggyback_only());
+  const auto start = tested.now();
+  tested.receive(1, tested.suspect(9, 1));
   // the timeout still counts from the suspicion's start
-  run_suspicion_to(s, 9, start + 3s);
+  run_suspicion_to(tested, 9, start + 3s);
   for (std::size_t by = 2; by <= 1 + confirmations; ++by)
-    s.hear(by, s.suspect(9, by));
-  s.run_to(start + before);
-  CHECK(s.state(9) == member_state::suspect);
-  s.run_to(start + after);
-  CHECK(s.state(9) == member_state::failed);
+    tested.receive(by, tested.suspect(9, by));
+  tested.run_to(start + before);
+  CHECK(tested.state(9) == member_state::suspect);
+  tested.run_to(start + after);
+  CHECK(tested.state(9) == member_state::failed);
 }
 
 TEST_CASE("Lifeguard IV-B: copies of one accusation are no confirmation", "[swim][paper]") {
-  fixture s(9, piggyback_only());
-  const auto start = s.now();
-  for (std::size_t by = 1; by <= 8; ++by)  // told by all, raised by one
-    s.hear(by, s.suspect(9, 1));
-  run_suspicion_to(s, 9, start + 29'999ms);
-  CHECK(s.state(9) == member_state::suspect);
-  CHECK(s.machine.stats().suspicions_confirmed == 0);
+  fixture tested(9, piggyback_only());
+  const auto start = tested.now();
+  // All peers gossip the suspicion, but only one has raised it.
+  for (std::size_t by = 1; by <= 8; ++by)
+    tested.receive(by, tested.suspect(9, 1));
+  run_suspicion_to(tested, 9, start + 29'999ms);
+  CHECK(tested.state(9) == member_state::suspect);
+  CHECK(tested.machine.stats().suspicions_confirmed == 0);
 }
 
 TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones aren't",
           "[swim][paper]") {
-  fixture s(9, piggyback_only());
+  fixture tested(9, piggyback_only());
   for (std::size_t by = 1; by <= 6; ++by)
-    s.hear(by, s.suspect(9, by));
-  s.drain(7);
+    tested.receive(by, tested.suspect(9, by));
+  tested.drain(7);
   std::set<std::string> accusers;
-  for (const auto& sent : s.with<ack>()) {
+  for (const auto& sent : tested.with<ack>()) {
     for (const update& u : sent.content.updates)
       accusers.insert(u.accuser);
   }
@@ -139,27 +143,29 @@ TEST_CASE("Lifeguard IV-B: the first K confirmations are passed on, later ones a
 TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta times that",
           "[swim][paper]") {
   const bool confirmed = GENERATE(false, true);
-  fixture s(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
-  const auto start = s.now();
+  fixture tested(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
+  const auto start = tested.now();
   for (std::size_t by = 1; by <= (confirmed ? 4u : 1u); ++by)
-    s.hear(by, s.suspect(9, by));
+    tested.receive(by, tested.suspect(9, by));
   const base::duration expected = confirmed ? 10'535ms : 63'210ms;
-  run_suspicion_to(s, 9, start + expected - 1ms);
-  CHECK(s.state(9) == member_state::suspect);
-  s.run_to(start + expected);
-  CHECK(s.state(9) == member_state::failed);
+  run_suspicion_to(tested, 9, start + expected - 1ms);
+  CHECK(tested.state(9) == member_state::suspect);
+  tested.run_to(start + expected);
+  CHECK(tested.state(9) == member_state::failed);
 }
 
-TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, gossiped out or not",
-          "[swim][paper]") {
-  fixture s(9, piggyback_only());
-  s.hear(1, s.suspect(9, 1));
-  s.drain(2);
-  s.datagrams.clear();
-  s.run_for(29s);
+TEST_CASE(
+    "Lifeguard IV-C: every ping to a suspected member tells it so first, even after its gossip has "
+    "ended",
+    "[swim][paper]") {
+  fixture tested(9, piggyback_only());
+  tested.receive(1, tested.suspect(9, 1));
+  tested.drain(2);
+  tested.datagrams.clear();
+  tested.run_for(29s);
   std::size_t pings = 0, told = 0;
-  for (const auto& sent : s.with<ping>()) {
-    if (s.actor_at(sent.to) != 9) continue;
+  for (const auto& sent : tested.with<ping>()) {
+    if (tested.peer_at(sent.to) != 9) continue;
     ++pings;
     const auto& updates = sent.content.updates;
     told += !updates.empty() && updates.front().kind == update_kind::suspect &&
@@ -171,13 +177,14 @@ TEST_CASE("Lifeguard IV-C: every ping to a suspected member tells it so first, g
 
 TEST_CASE("Lifeguard IV-C: a ping on behalf of another tells a suspected target as well",
           "[swim][paper]") {
-  fixture s(9, piggyback_only());
-  s.hear(1, s.suspect(9, 1));
-  s.drain(2);
-  s.datagrams.clear();
-  s.hear(3, s.saying(3, ping_request{55, "m9", s.part(9)->epoch, s.part(9)->address, 500}));
-  REQUIRE(s.with<ping>().size() == 1);
-  const auto updates = s.with<ping>().front().content.updates;
+  fixture tested(9, piggyback_only());
+  tested.receive(1, tested.suspect(9, 1));
+  tested.drain(2);
+  tested.datagrams.clear();
+  tested.receive(3, tested.packet_with(3, ping_request{55, "m9", tested.record_of(9)->epoch,
+                                                       tested.record_of(9)->address, 500}));
+  REQUIRE(tested.with<ping>().size() == 1);
+  const auto updates = tested.with<ping>().front().content.updates;
   REQUIRE_FALSE(updates.empty());
   CHECK(updates.front().kind == update_kind::suspect);
   CHECK(updates.front().subject_name() == "m9");

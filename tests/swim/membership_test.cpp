@@ -11,128 +11,129 @@ using namespace lifering::swim::test;
 
 TEST_CASE("members that join one seed see each other once") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{10}, std::size_t{30});
-  test_cluster v(size);
+  test_cluster cluster(size);
   for (std::size_t i = 1; i < size; ++i)
-    v.join(i, 0);
-  REQUIRE(v.run_until([&] { return v.all_see(size) && v.same_view(); }, 2s));
+    cluster.join(i, 0);
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(size) && cluster.same_view(); }, 2s));
   for (std::size_t i = 0; i < size; ++i) {
-    CHECK(v.count(i, event_kind::joined, "") == size - 1);
-    CHECK(v.count(i, event_kind::suspected, "") == 0);
+    CHECK(cluster.count(i, event_kind::joined, "") == size - 1);
+    CHECK(cluster.count(i, event_kind::suspected, "") == 0);
   }
-  CHECK(v.at(1).done.size() == 1);
-  CHECK_FALSE(v.at(1).done.front().error);
+  CHECK(cluster.at(1).done.size() == 1);
+  CHECK_FALSE(cluster.at(1).done.front().error);
 }
 
 TEST_CASE("nothing happens in a quiet cluster") {
-  test_cluster v(10);
-  v.form();
+  test_cluster cluster(10);
+  cluster.form();
   for (std::size_t i = 0; i < 10; ++i)
-    v.at(i).events.clear();
-  v.run_for(120s);
+    cluster.at(i).events.clear();
+  cluster.run_for(120s);
   for (std::size_t i = 0; i < 10; ++i) {
-    CHECK(v.at(i).events.empty());
-    CHECK(v.machine(i).local_health() == 0);
-    CHECK(v.machine(i).queued_updates() == 0);
+    CHECK(cluster.at(i).events.empty());
+    CHECK(cluster.machine(i).local_health() == 0);
+    CHECK(cluster.machine(i).queued_updates() == 0);
   }
 }
 
 TEST_CASE("a crashed process is suspected, then failed, once everywhere") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
   const bool host_answers = GENERATE(true, false);
-  test_cluster v(size);
-  v.form();
+  test_cluster cluster(size);
+  cluster.form();
   if (host_answers)
-    v.crash(size - 1);
+    cluster.crash(size - 1);
   else
-    v.vanish(size - 1);
-  const std::string gone = v.at(size - 1).name;
-  REQUIRE(v.run_until([&] { return v.everywhere(gone, member_state::failed); }, 15s));
-  v.run_for(20s);
+    cluster.vanish(size - 1);
+  const std::string gone = cluster.at(size - 1).name;
+  REQUIRE(cluster.run_until([&] { return cluster.everywhere(gone, member_state::failed); }, 15s));
+  cluster.run_for(20s);
   for (std::size_t i = 0; i + 1 < size; ++i) {
-    CHECK(v.count(i, event_kind::failed, gone) == 1);
-    CHECK(v.count(i, event_kind::left, gone) == 0);
-    CHECK(v.count(i, event_kind::failed, "") == 1);
-    CHECK(v.machine(i).local_health() == 0);
+    CHECK(cluster.count(i, event_kind::failed, gone) == 1);
+    CHECK(cluster.count(i, event_kind::left, gone) == 0);
+    CHECK(cluster.count(i, event_kind::failed, "") == 1);
+    CHECK(cluster.machine(i).local_health() == 0);
   }
 }
 
 TEST_CASE("a refused packet makes a crash known sooner than silence does") {
   base::duration times[2];
   for (const bool host_answers : {false, true}) {
-    test_cluster v(10, {}, 7);
-    v.form();
-    const auto start = v.now();
+    test_cluster cluster(10, {}, 7);
+    cluster.form();
+    const auto start = cluster.now();
     if (host_answers)
-      v.crash(9);
+      cluster.crash(9);
     else
-      v.vanish(9);
-    REQUIRE(v.run_until([&] { return v.everywhere("m10", member_state::failed); }, 15s));
-    times[host_answers] = v.now() - start;
+      cluster.vanish(9);
+    REQUIRE(
+        cluster.run_until([&] { return cluster.everywhere("m10", member_state::failed); }, 15s));
+    times[host_answers] = cluster.now() - start;
   }
   CHECK(times[true] < times[false]);
 }
 
 TEST_CASE("a leave is acknowledged, seen as left everywhere, and never as failed") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
-  test_cluster v(size);
-  v.form();
-  v.at(size - 1).done.clear();
-  v.leave(size - 1);
-  REQUIRE(v.run_until([&] { return !v.at(size - 1).done.empty(); }, 1s));
-  CHECK_FALSE(v.at(size - 1).done.back().error);
-  CHECK(v.at(size - 1).done.back().count == std::min<std::size_t>(3, size - 1));
-  v.crash(size - 1);
-  const std::string gone = v.at(size - 1).name;
-  REQUIRE(v.run_until([&] { return v.everywhere(gone, member_state::left); }, 1s));
-  v.run_for(30s);
+  test_cluster cluster(size);
+  cluster.form();
+  cluster.at(size - 1).done.clear();
+  cluster.leave(size - 1);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(size - 1).done.empty(); }, 1s));
+  CHECK_FALSE(cluster.at(size - 1).done.back().error);
+  CHECK(cluster.at(size - 1).done.back().count == std::min<std::size_t>(3, size - 1));
+  cluster.crash(size - 1);
+  const std::string gone = cluster.at(size - 1).name;
+  REQUIRE(cluster.run_until([&] { return cluster.everywhere(gone, member_state::left); }, 1s));
+  cluster.run_for(30s);
   for (std::size_t i = 0; i + 1 < size; ++i) {
-    CHECK(v.count(i, event_kind::left, gone) == 1);
-    CHECK(v.count(i, event_kind::failed, "") == 0);
+    CHECK(cluster.count(i, event_kind::left, gone) == 1);
+    CHECK(cluster.count(i, event_kind::failed, "") == 0);
   }
 }
 
 TEST_CASE("a member alone leaves at once") {
-  test_cluster v(1);
-  v.leave(0);
-  REQUIRE(v.at(0).done.size() == 1);
-  CHECK_FALSE(v.at(0).done.front().error);
+  test_cluster cluster(1);
+  cluster.leave(0);
+  REQUIRE(cluster.at(0).done.size() == 1);
+  CHECK_FALSE(cluster.at(0).done.front().error);
 }
 
 TEST_CASE("a leave is final") {
-  test_cluster v(4);
-  v.form();
-  v.leave(3);
-  v.run_for(GENERATE(0s, 1s));
-  v.join(3, 0);
-  CHECK(v.at(3).done.back().error == errc::stopped);
-  v.run_for(30s);
-  CHECK(v.everywhere("m4", member_state::left));
+  test_cluster cluster(4);
+  cluster.form();
+  cluster.leave(3);
+  cluster.run_for(GENERATE(0s, 1s));
+  cluster.join(3, 0);
+  CHECK(cluster.at(3).done.back().error == errc::stopped);
+  cluster.run_for(30s);
+  CHECK(cluster.everywhere("m4", member_state::left));
 }
 
 TEST_CASE("a running member refutes a suspicion and is alive again") {
-  test_cluster v(6);
-  v.form();
-  packet lie;
-  lie.from.name = "m2";
-  lie.from.epoch = v.machine(1).self()->epoch;
+  test_cluster cluster(6);
+  cluster.form();
+  packet forged_item;
+  forged_item.from.name = "m2";
+  forged_item.from.epoch = cluster.machine(1).self()->epoch;
   update item;
   item.kind = update_kind::suspect;
   item.name = "m3";
-  item.epoch = v.machine(2).self()->epoch;
-  item.incarnation = v.machine(2).self()->incarnation;
+  item.epoch = cluster.machine(2).self()->epoch;
+  item.incarnation = cluster.machine(2).self()->incarnation;
   item.accuser = "m2";
-  item.accuser_epoch = lie.from.epoch;
-  lie.updates.push_back(item);
-  v.inject(0, v.at(1).address, lie);
-  REQUIRE(v.state(0, "m3") == member_state::suspect);
-  REQUIRE(
-      v.run_until([&] { return v.everywhere("m3", member_state::alive) && v.same_view(); }, 1s));
-  v.run_for(20s);
-  CHECK(v.count(0, event_kind::suspected, "m3") == 1);
-  CHECK(v.count(0, event_kind::recovered, "m3") == 1);
+  item.accuser_epoch = forged_item.from.epoch;
+  forged_item.updates.push_back(item);
+  cluster.inject(0, cluster.at(1).address, forged_item);
+  REQUIRE(cluster.state(0, "m3") == member_state::suspect);
+  REQUIRE(cluster.run_until(
+      [&] { return cluster.everywhere("m3", member_state::alive) && cluster.same_view(); }, 1s));
+  cluster.run_for(20s);
+  CHECK(cluster.count(0, event_kind::suspected, "m3") == 1);
+  CHECK(cluster.count(0, event_kind::recovered, "m3") == 1);
   for (std::size_t i = 0; i < 6; ++i)
-    CHECK(v.count(i, event_kind::failed, "") == 0);
-  CHECK(v.machine(2).self()->incarnation == item.incarnation + 1);
+    CHECK(cluster.count(i, event_kind::failed, "") == 0);
+  CHECK(cluster.machine(2).self()->incarnation == item.incarnation + 1);
 }
 
 TEST_CASE("a restart is one event everywhere, at the same or at another address") {
@@ -140,103 +141,103 @@ TEST_CASE("a restart is one event everywhere, at the same or at another address"
   const bool noticed = GENERATE(false, true);
   const bool joins = GENERATE(true, false);
   if (moved && !joins) return;  // nobody could know the new address
-  test_cluster v(6);
-  v.form();
-  const auto before = v.machine(5).self()->epoch;
-  v.crash(5);
+  test_cluster cluster(6);
+  cluster.form();
+  const auto before = cluster.machine(5).self()->epoch;
+  cluster.crash(5);
   if (noticed) {
-    REQUIRE(v.run_until([&] { return v.everywhere("m6", member_state::failed); }, 10s));
+    REQUIRE(cluster.run_until([&] { return cluster.everywhere("m6", member_state::failed); }, 10s));
   }
   for (std::size_t i = 0; i < 5; ++i)
-    v.at(i).events.clear();
-  v.restart(5, moved ? "10.0.9.9:7946" : "");
-  if (joins) v.join(5, 0);
+    cluster.at(i).events.clear();
+  cluster.restart(5, moved ? "10.0.9.9:7946" : "");
+  if (joins) cluster.join(5, 0);
   const auto accepted = [&] {
     for (std::size_t i = 0; i < 5; ++i) {
       view_row row;
-      if (!v.machine(i).find_member("m6", row) || row.subject->epoch <= before ||
+      if (!cluster.machine(i).find_member("m6", row) || row.subject->epoch <= before ||
           row.state != member_state::alive) {
         return false;
       }
     }
-    return v.same_view();
+    return cluster.same_view();
   };
   CAPTURE(moved, noticed, joins);
-  REQUIRE(v.run_until(accepted, joins ? 2s : 15s));
-  v.run_for(10s);
+  REQUIRE(cluster.run_until(accepted, joins ? 2s : 15s));
+  cluster.run_for(10s);
   for (std::size_t i = 0; i < 5; ++i) {
-    CHECK(v.count(i, noticed ? event_kind::joined : event_kind::updated, "m6") == 1);
-    CHECK(v.count(i, event_kind::failed, "") == 0);
-    CHECK(v.count(i, event_kind::left, "") == 0);
+    CHECK(cluster.count(i, noticed ? event_kind::joined : event_kind::updated, "m6") == 1);
+    CHECK(cluster.count(i, event_kind::failed, "") == 0);
+    CHECK(cluster.count(i, event_kind::left, "") == 0);
   }
-  CHECK(v.machine(5).self()->epoch > before);
+  CHECK(cluster.machine(5).self()->epoch > before);
 }
 
-TEST_CASE("all restarted at once come together") {
-  test_cluster v(12);
-  v.form();
+TEST_CASE("members that all restart at once form one cluster again") {
+  test_cluster cluster(12);
+  cluster.form();
   for (std::size_t i = 0; i < 12; ++i)
-    v.crash(i);
-  v.run_for(100ms);
+    cluster.crash(i);
+  cluster.run_for(100ms);
   for (std::size_t i = 0; i < 12; ++i)
-    v.restart(i);
+    cluster.restart(i);
   for (std::size_t i = 0; i < 12; ++i)
-    v.join(i, (i + 5) % 12);
-  REQUIRE(v.run_until([&] { return v.all_see(12) && v.same_view(); }, 3s));
+    cluster.join(i, (i + 5) % 12);
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(12) && cluster.same_view(); }, 3s));
 }
 
 TEST_CASE("a change of one's own record reaches everybody, once") {
-  test_cluster v(8);
-  v.form();
+  test_cluster cluster(8);
+  cluster.form();
   effects out;
   update_command change{command_id{99}, weight{}, std::nullopt, std::string("v2"), std::nullopt};
-  v.machine(2).handle(v.now(), change, out);
-  v.run_for(2s);
+  cluster.machine(2).handle(cluster.now(), change, out);
+  cluster.run_for(2s);
   for (std::size_t i = 0; i < 8; ++i) {
     view_row row;
-    REQUIRE(v.machine(i).find_member("m3", row));
+    REQUIRE(cluster.machine(i).find_member("m3", row));
     CHECK(row.subject->metadata() == "v2");
-    if (i != 2) CHECK(v.count(i, event_kind::updated, "m3") == 1);
+    if (i != 2) CHECK(cluster.count(i, event_kind::updated, "m3") == 1);
   }
 }
 
 TEST_CASE("a leaving member doesn't flood a peer whose host refuses packets") {
-  test_cluster v(3);
-  v.form();
-  v.crash(2);
-  v.cut(0, 1);
-  v.cut(1, 0);
+  test_cluster cluster(3);
+  cluster.form();
+  cluster.crash(2);
+  cluster.cut(0, 1);
+  cluster.cut(1, 0);
   std::size_t sent = 0;
-  v.filter = [&](std::size_t from, std::size_t to, const packet&) {
+  cluster.filter = [&](std::size_t from, std::size_t to, const packet&) {
     sent += from == 0 && to == 2;
     return true;
   };
-  v.leave(0);
-  v.run_for(5s);
-  CHECK(v.at(0).done.back().error == errc::timed_out);
+  cluster.leave(0);
+  cluster.run_for(5s);
+  CHECK(cluster.at(0).done.back().error == errc::timed_out);
   CHECK(sent > 0);
   CHECK(sent < 400);  // two notices each 50 ms at the most
 }
 
 TEST_CASE("a packet that reports no known members says nothing about agreement", "[swim]") {
-  fixture s(3);
-  s.run_for(10s);
+  fixture tested(3);
+  tested.run_for(10s);
   const auto differing = [&] {
-    const auto peers = s.machine.peers();
+    const auto peers = tested.machine.peers();
     return std::count_if(peers.begin(), peers.end(), [](const peer_observation& each) {
       return each.agreement == peer_agreement::differs;
     });
   };
   REQUIRE(differing() == 0);
-  packet other = s.saying(1, ack{1});
+  packet other = tested.packet_with(1, ack{1});
   other.from.ring_fingerprint ^= 1;
   other.from.known_members = 0;
-  s.hear(1, other);
+  tested.receive(1, other);
   CHECK(differing() == 0);
   other.from.known_members = 4;
-  s.hear(1, other);
+  tested.receive(1, other);
   CHECK(differing() == 1);
   other.from.known_members = 0;
-  s.hear(1, other);
+  tested.receive(1, other);
   CHECK(differing() == 1);
 }

@@ -17,9 +17,9 @@ constexpr auto suspect = member_state::suspect;
 constexpr auto failed = member_state::failed;
 constexpr auto left = member_state::left;
 
-/// All updates about two instances with two incarnations each, from the weakest to the strongest.
-/// What stands on one line is equally strong: leaving is final whatever incarnation it names.
-const std::vector<std::vector<precedence>> ladder{
+/// All updates about two epochs with two incarnations each, from the weakest to the strongest. The
+/// updates on one line have equal precedence: leaving is final whatever incarnation it names.
+const std::vector<std::vector<precedence>> ascending{
     {{7, 1, alive}},
     {{7, 1, suspect}},
     {{7, 1, failed}},
@@ -39,10 +39,10 @@ const std::vector<std::vector<precedence>> ladder{
 }  // namespace
 
 TEST_CASE("of any two updates, the one with higher precedence wins", "[swim]") {
-  for (std::size_t a = 0; a < ladder.size(); ++a) {
-    for (std::size_t b = 0; b < ladder.size(); ++b) {
-      for (const precedence& left_hand : ladder[a]) {
-        for (const precedence& right_hand : ladder[b]) {
+  for (std::size_t a = 0; a < ascending.size(); ++a) {
+    for (std::size_t b = 0; b < ascending.size(); ++b) {
+      for (const precedence& left_hand : ascending[a]) {
+        for (const precedence& right_hand : ascending[b]) {
           CAPTURE(a, b);
           CHECK((left_hand <=> right_hand) == (a <=> b));
         }
@@ -67,9 +67,8 @@ TEST_CASE("a suspicion overrides suspicions of lower and alive updates of no hig
   CHECK_FALSE(precedence{1, 5, suspect} > precedence{1, 6, alive});
 }
 
-TEST_CASE(
-    "unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new instance",
-    "[swim]") {
+TEST_CASE("unlike SWIM's, a failure is overridden by a higher incarnation; a leave by a new epoch",
+          "[swim]") {
   CHECK(precedence{1, 5, failed} > precedence{1, 5, suspect});
   CHECK(precedence{1, 6, alive} > precedence{1, 5, failed});
   CHECK_FALSE(precedence{1, 5, alive} > precedence{1, 5, failed});
@@ -79,8 +78,8 @@ TEST_CASE(
 
 TEST_CASE("in whatever order updates arrive, the same one is held at the end", "[swim]") {
   std::vector<precedence> updates;
-  for (const auto& rung : ladder)
-    updates.push_back(rung.front());
+  for (const auto& equals : ascending)
+    updates.push_back(equals.front());
   base::rng random(1);
   for (int round = 0; round < 200; ++round) {
     random.shuffle(std::span(updates));

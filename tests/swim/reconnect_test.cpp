@@ -47,15 +47,15 @@ struct pauses {
 std::vector<pauses> pauses_of(bool is_there, std::size_t tries) {
   std::vector<pauses> found(tries);
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
-    test_cluster v(2, with_interval(), seed);
-    if (!is_there) v.crash(0);
+    test_cluster cluster(2, with_interval(), seed);
+    if (!is_there) cluster.crash(0);
     std::vector<base::time_point> asked;
-    v.resolver = [&](const std::string& text) {
-      asked.push_back(v.now());
+    cluster.resolver = [&](const std::string& text) {
+      asked.push_back(cluster.now());
       return seed_resolved{text, {*endpoint::parse(text)}, {}};
     };
-    v.join(1, 0);
-    REQUIRE(v.run_until([&] { return asked.size() > tries; }, 1h));
+    cluster.join(1, 0);
+    REQUIRE(cluster.run_until([&] { return asked.size() > tries; }, 1h));
     for (std::size_t i = 0; i < tries; ++i)
       found[i].add(asked[i + 1] - asked[i]);
   }
@@ -63,7 +63,7 @@ std::vector<pauses> pauses_of(bool is_there, std::size_t tries) {
 }
 
 /// Each pause lies between a half and three halves of what is given here.
-void check_healing(bool is_there, const std::vector<base::duration>& full) {
+void check_reconnect_pauses(bool is_there, const std::vector<base::duration>& full) {
   const auto found = pauses_of(is_there, full.size());
   REQUIRE(found.size() == full.size());
   for (std::size_t i = 0; i < found.size(); ++i) {
@@ -77,38 +77,38 @@ void check_healing(bool is_there, const std::vector<base::duration>& full) {
 
 TEST_CASE("with no peer missing, a seed is asked after four intervals, doubling up to 64",
           "[swim]") {
-  check_healing(true, {4s, 8s, 16s, 32s, 64s, 64s});
+  check_reconnect_pauses(true, {4s, 8s, 16s, 32s, 64s, 64s});
 }
 
 TEST_CASE("a member that is alone asks its seeds every four to twelve intervals, however long",
           "[swim]") {
-  check_healing(false, {4s, 8s, 8s, 8s, 8s, 8s});
+  check_reconnect_pauses(false, {4s, 8s, 8s, 8s, 8s, 8s});
 }
 
 TEST_CASE("a seed that didn't answer in time is asked again, for as long as the join may take",
           "[swim]") {
-  fixture s(1, with_interval());
-  s.silence();
+  fixture tested(1, with_interval());
+  tested.silence();
   const endpoint there = *endpoint::parse("10.9.9.9:7946");
-  const auto began = s.now();
-  s.give(join_command{command_id{1}, {"seed"}, 60s});
-  s.give(seed_resolved{"seed", {there}, {}});
+  const auto began = tested.now();
+  tested.handle(join_command{command_id{1}, {"seed"}, 60s});
+  tested.handle(seed_resolved{"seed", {there}, {}});
   const auto calls = [&] {
-    return std::count_if(s.streams.begin(), s.streams.end(),
+    return std::count_if(tested.streams.begin(), tested.streams.end(),
                          [&](const auto& each) { return each.to == there; });
   };
   for (int tries = 1; tries <= 3; ++tries) {
     REQUIRE(calls() == tries);
-    const auto last = std::find_if(s.streams.rbegin(), s.streams.rend(),
+    const auto last = std::find_if(tested.streams.rbegin(), tested.streams.rend(),
                                    [&](const auto& each) { return each.to == there; });
-    s.give(stream_ended{last->stream, errc::timed_out});
-    REQUIRE(s.run_until([&] { return calls() > tries; }, 20s));
-    CHECK(s.done.empty());
+    tested.handle(stream_ended{last->stream, errc::timed_out});
+    REQUIRE(tested.run_until([&] { return calls() > tries; }, 20s));
+    CHECK(tested.done.empty());
   }
-  REQUIRE(s.run_until([&] { return !s.done.empty(); }, 2min));
-  CHECK(s.now() - began == base::duration(60s));
-  CHECK(s.done.front().error == errc::no_seed_answered);
-  CHECK(s.done.front().detail.find(there.to_string()) != std::string::npos);
+  REQUIRE(tested.run_until([&] { return !tested.done.empty(); }, 2min));
+  CHECK(tested.now() - began == base::duration(60s));
+  CHECK(tested.done.front().error == errc::no_seed_answered);
+  CHECK(tested.done.front().detail.find(there.to_string()) != std::string::npos);
 }
 
 TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]") {
@@ -117,27 +117,27 @@ TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]"
   config settings = with_interval();
   settings.timing.probe_timeout = 500ms;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
-    fixture s(1, settings, seed);
-    s.silence();  // Nobody else ends the join by agreeing with us.
+    fixture tested(1, settings, seed);
+    tested.silence();  // Nobody else ends the join by agreeing with us.
     const endpoint there = *endpoint::parse("10.9.9.9:7946");
-    s.give(join_command{command_id{1}, {"seed"}, 1h});
-    s.give(seed_resolved{"seed", {there}, {}});
+    tested.handle(join_command{command_id{1}, {"seed"}, 1h});
+    tested.handle(seed_resolved{"seed", {there}, {}});
     const auto calls = [&] {
       std::vector<fixture::opened> made;
-      std::copy_if(s.streams.begin(), s.streams.end(), std::back_inserter(made),
+      std::copy_if(tested.streams.begin(), tested.streams.end(), std::back_inserter(made),
                    [&](const auto& each) { return each.to == there; });
       return made;
     };
     REQUIRE(calls().size() == 1);
     for (std::size_t i = 0; i < tries; ++i) {
-      s.give(stream_opened{calls().back().stream});
-      s.give(stream_received{calls().back().stream,
-                             s.saying(1, refusal{refusal_reason::busy, "no room"})});
-      const auto refused = s.now();
-      REQUIRE(s.run_until([&] { return calls().size() == i + 2; }, 1h));
+      tested.handle(stream_opened{calls().back().stream});
+      tested.handle(stream_received{
+          calls().back().stream, tested.packet_with(1, refusal{refusal_reason::busy, "no room"})});
+      const auto refused = tested.now();
+      REQUIRE(tested.run_until([&] { return calls().size() == i + 2; }, 1h));
       found[i].add(calls().back().at - refused);
     }
-    CHECK(s.done.empty());
+    CHECK(tested.done.empty());
   }
   constexpr base::duration full[] = {500ms, 1s, 2s, 4s, 8s, 8s};
   for (std::size_t i = 0; i < tries; ++i) {
@@ -147,11 +147,11 @@ TEST_CASE("a seed that is busy is asked later and later during a join", "[swim]"
 }
 
 TEST_CASE("a seed is contacted however late its lookup ends", "[swim]") {
-  test_cluster v(2);
-  v.resolver = [](const std::string&) { return seed_resolved{"another", {}, {}}; };
-  v.command(1, join_command{command_id{900}, {"slow"}, 10s});
-  v.run_for(GENERATE(10'001ms, 15'000ms, 60'000ms));
-  REQUIRE(v.at(1).done.back().error == errc::no_seed_answered);
-  v.command(1, seed_resolved{"slow", {v.at(0).address}, {}});
-  CHECK(v.run_until([&] { return v.all_see(2); }, 1s));
+  test_cluster cluster(2);
+  cluster.resolver = [](const std::string&) { return seed_resolved{"another", {}, {}}; };
+  cluster.command(1, join_command{command_id{900}, {"slow"}, 10s});
+  cluster.run_for(GENERATE(10'001ms, 15'000ms, 60'000ms));
+  REQUIRE(cluster.at(1).done.back().error == errc::no_seed_answered);
+  cluster.command(1, seed_resolved{"slow", {cluster.at(0).address}, {}});
+  CHECK(cluster.run_until([&] { return cluster.all_see(2); }, 1s));
 }

@@ -11,7 +11,7 @@ using namespace lifering::swim::test;
 
 namespace {
 
-std::vector<record_ptr> bystanders(std::uint32_t count) {
+std::vector<record_ptr> other_members(std::uint32_t count) {
   std::vector<record_ptr> all;
   for (std::uint32_t i = 0; i < count; ++i) {
     record_fields made;
@@ -29,59 +29,59 @@ std::vector<record_ptr> bystanders(std::uint32_t count) {
 TEST_CASE("datagrams repair a single difference between two views of any size", "[swim]") {
   const auto [size, budget, differences] = GENERATE(table<std::uint32_t, std::size_t, unsigned>(
       {{1000, 1255, 5}, {8000, 800, 5}, {16000, 1255, 40}}));  // 1255 is left with encryption.
-  const std::vector<record_ptr> older = bystanders(size);
+  const std::vector<record_ptr> older = other_members(size);
   for (unsigned odd = 0; odd < differences; ++odd) {
     config settings;
     settings.datagram_budget = budget;
-    test_cluster v(2, settings, odd);
-    v.form();
-    v.run_for(2s);
+    test_cluster cluster(2, settings, odd);
+    cluster.form();
+    cluster.run_for(2s);
     auto newer = older;
     newer[odd] = with_state(older[odd], 2, member_state::alive);
-    v.machine(0).adopt_view(v.now(), older);
-    v.machine(1).adopt_view(v.now(), newer);
+    cluster.machine(0).adopt_view(cluster.now(), older);
+    cluster.machine(1).adopt_view(cluster.now(), newer);
     std::size_t streams = 0;
-    v.refuses_stream = [&streams](std::size_t, std::size_t) { return ++streams > 0; };
-    v.command(odd % 2, probe_command{v.name(1 - odd % 2)});
-    v.run_for(20ms);
+    cluster.refuses_stream = [&streams](std::size_t, std::size_t) { return ++streams > 0; };
+    cluster.command(odd % 2, probe_command{cluster.name(1 - odd % 2)});
+    cluster.run_for(20ms);
     CAPTURE(size, budget, odd);
-    CHECK(v.same_view());
+    CHECK(cluster.same_view());
     CHECK(streams == 0);
   }
 }
 
 TEST_CASE("a comparison is answered even if nothing differs, or we are too busy to look",
           "[swim]") {
-  fixture s(5);
-  s.hear(1, s.saying(1, view_compare{{s.machine.view_digest()}}));
-  REQUIRE(s.with<view_summary>().size() == 1);
-  CHECK(std::get<view_summary>(s.with<view_summary>().back().content.body).buckets.empty());
+  fixture tested(5);
+  tested.receive(1, tested.packet_with(1, view_compare{{tested.machine.view_digest()}}));
+  REQUIRE(tested.with<view_summary>().size() == 1);
+  CHECK(std::get<view_summary>(tested.with<view_summary>().back().content.body).buckets.empty());
   for (int i = 0; i < 500; ++i)
-    s.hear(1, s.saying(1, view_compare{{1}}));
-  REQUIRE(s.with<view_summary>().size() == 501);
-  CHECK(std::get<view_summary>(s.with<view_summary>()[1].content.body).names.size() == 6);
-  CHECK(std::get<view_summary>(s.with<view_summary>().back().content.body).buckets.empty());
+    tested.receive(1, tested.packet_with(1, view_compare{{1}}));
+  REQUIRE(tested.with<view_summary>().size() == 501);
+  CHECK(std::get<view_summary>(tested.with<view_summary>()[1].content.body).names.size() == 6);
+  CHECK(std::get<view_summary>(tested.with<view_summary>().back().content.body).buckets.empty());
 }
 
 TEST_CASE("an empty summary ends a comparison, while silence leads to whole views", "[swim]") {
   const bool is_answered = GENERATE(true, false);
-  fixture s(5);
-  s.run_for(1s);
-  packet differing = s.from(1);
+  fixture tested(5);
+  tested.run_for(1s);
+  packet differing = tested.packet_from(1);
   differing.from.view_digest += 1;
-  differing.set_ping(1, "m0", s.machine.self()->epoch);
-  s.hear(1, differing);
-  REQUIRE(s.with<view_compare>().size() == 1);
-  s.silence();  // An ack with our digest would end the comparison too.
-  if (is_answered) s.hear(1, s.saying(1, view_summary{1, {}, {}, {}}));
-  s.run_for(2s);
-  CHECK((s.with<view_compare>().size() == 1) == is_answered);
+  differing.set_ping(1, "m0", tested.machine.self()->epoch);
+  tested.receive(1, differing);
+  REQUIRE(tested.with<view_compare>().size() == 1);
+  tested.silence();  // An ack with our digest would end the comparison too.
+  if (is_answered) tested.receive(1, tested.packet_with(1, view_summary{1, {}, {}, {}}));
+  tested.run_for(2s);
+  CHECK((tested.with<view_compare>().size() == 1) == is_answered);
 }
 
 TEST_CASE("whole views are exchanged if a datagram has no room for a summary", "[swim]") {
-  config settings = papers();
+  config settings = paper_settings();
   settings.datagram_budget = 80;
-  fixture s(5, settings);
-  s.hear(1, s.saying(1, view_compare{{1}}));
-  CHECK(s.streams.size() == 1);
+  fixture tested(5, settings);
+  tested.receive(1, tested.packet_with(1, view_compare{{1}}));
+  CHECK(tested.streams.size() == 1);
 }

@@ -13,155 +13,158 @@ using namespace lifering::swim::test;
 TEST_CASE("a member frozen for 20 s is failed meanwhile, and comes back by itself",
           "[swim][stall]") {
   const auto size = GENERATE(std::size_t{2}, std::size_t{3}, std::size_t{5}, std::size_t{20});
-  test_cluster v(size);
-  v.form();
-  v.freeze(0);
-  v.run_for(20s);
+  test_cluster cluster(size);
+  cluster.form();
+  cluster.freeze(0);
+  cluster.run_for(20s);
   CAPTURE(size);
   for (std::size_t i = 1; i < size; ++i)
-    REQUIRE(v.state(i, "m1") == member_state::failed);
-  v.thaw(0);
-  CHECK(v.machine(0).stats().stalls == 1);
-  REQUIRE(v.run_until([&] { return v.all_see(size) && v.same_view(); }, 2s));
-  v.run_for(60s);
+    REQUIRE(cluster.state(i, "m1") == member_state::failed);
+  cluster.thaw(0);
+  CHECK(cluster.machine(0).stats().stalls == 1);
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(size) && cluster.same_view(); }, 2s));
+  cluster.run_for(60s);
   for (std::size_t i = 1; i < size; ++i) {
-    CHECK(v.count(i, event_kind::failed, "m1") == 1);
-    CHECK(v.count(i, event_kind::failed, "") == 1);
-    CHECK(v.count(i, event_kind::joined, "m1") == 2);  // when the cluster formed, and now
-    CHECK(v.count(i, event_kind::suspected, "") == 1);
+    CHECK(cluster.count(i, event_kind::failed, "m1") == 1);
+    CHECK(cluster.count(i, event_kind::failed, "") == 1);
+    CHECK(cluster.count(i, event_kind::joined, "m1") == 2);  // when the cluster formed, and now
+    CHECK(cluster.count(i, event_kind::suspected, "") == 1);
   }
-  CHECK(v.count(0, event_kind::suspected, "") == 0);
-  CHECK(v.count(0, event_kind::failed, "") == 0);
+  CHECK(cluster.count(0, event_kind::suspected, "") == 0);
+  CHECK(cluster.count(0, event_kind::failed, "") == 0);
 }
 
-TEST_CASE("a pause shorter than the shortest suspicion costs nobody anything", "[swim][stall]") {
-  test_cluster v(10);
-  v.form();
-  v.freeze(3);
-  v.run_for(800ms);
-  v.thaw(3);
-  v.run_for(30s);
+TEST_CASE("a pause shorter than the shortest suspicion causes no failure", "[swim][stall]") {
+  test_cluster cluster(10);
+  cluster.form();
+  cluster.freeze(3);
+  cluster.run_for(800ms);
+  cluster.thaw(3);
+  cluster.run_for(30s);
   for (std::size_t i = 0; i < 10; ++i)
-    CHECK(v.count(i, event_kind::failed, "") == 0);
-  REQUIRE(v.same_view());
+    CHECK(cluster.count(i, event_kind::failed, "") == 0);
+  REQUIRE(cluster.same_view());
 }
 
-TEST_CASE("half of a cluster frozen and thawed together blames nobody of the other half",
+TEST_CASE("when half of a cluster is paused, no member of the other half is declared failed",
           "[swim][stall]") {
-  test_cluster v(12);
-  v.form();
+  test_cluster cluster(12);
+  cluster.form();
   for (std::size_t i = 0; i < 6; ++i)
-    v.freeze(i);
-  v.run_for(15s);
+    cluster.freeze(i);
+  cluster.run_for(15s);
   for (std::size_t i = 0; i < 6; ++i)
-    v.thaw(i);
-  REQUIRE(v.run_until([&] { return v.all_see(12) && v.same_view(); }, 10s));
-  v.run_for(30s);
+    cluster.thaw(i);
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(12) && cluster.same_view(); }, 10s));
+  cluster.run_for(30s);
   for (std::size_t i = 0; i < 12; ++i) {
     for (std::size_t healthy = 6; healthy < 12; ++healthy)
-      CHECK(v.count(i, event_kind::failed, v.name(healthy)) == 0);
+      CHECK(cluster.count(i, event_kind::failed, cluster.name(healthy)) == 0);
   }
 }
 
-TEST_CASE("all frozen together, as on a laptop that slept, blame nobody", "[swim][stall]") {
-  test_cluster v(6);
-  v.form();
+TEST_CASE("members that are all paused together, as on a sleeping laptop, suspect nobody",
+          "[swim][stall]") {
+  test_cluster cluster(6);
+  cluster.form();
   for (std::size_t i = 0; i < 6; ++i)
-    v.freeze(i);
-  v.run_for(3600s);
+    cluster.freeze(i);
+  cluster.run_for(3600s);
   for (std::size_t i = 0; i < 6; ++i)
-    v.thaw(i);
-  v.run_for(30s);
-  REQUIRE(v.all_see(6));
-  REQUIRE(v.same_view());
+    cluster.thaw(i);
+  cluster.run_for(30s);
+  REQUIRE(cluster.all_see(6));
+  REQUIRE(cluster.same_view());
   for (std::size_t i = 0; i < 6; ++i) {
-    CHECK(v.count(i, event_kind::failed, "") == 0);
-    CHECK(v.count(i, event_kind::suspected, "") == 0);
+    CHECK(cluster.count(i, event_kind::failed, "") == 0);
+    CHECK(cluster.count(i, event_kind::suspected, "") == 0);
   }
 }
 
 TEST_CASE("lateness of two probe intervals is a stall, less is not", "[swim][stall]") {
   const bool stalled = GENERATE(false, true);
-  fixture s(5);
-  s.next_ping();
-  const auto due = s.machine.next_deadline();
-  s.skip_to(due + 2s - (stalled ? 0ns : 1ns));
-  s.run_for(0s);
-  CHECK(s.machine.stats().stalls == (stalled ? 1 : 0));
+  fixture tested(5);
+  tested.next_ping();
+  const auto due = tested.machine.next_deadline();
+  tested.skip_to(due + 2s - (stalled ? 0ns : 1ns));
+  tested.run_for(0s);
+  CHECK(tested.machine.stats().stalls == (stalled ? 1 : 0));
 }
 
 TEST_CASE(
     "a member refutes unprompted after a stall long enough to fail it, else only if suspected",
     "[swim][stall]") {
-  const bool given_up = GENERATE(false, true);
-  fixture s(5);  // Six members: failed after 5 s at the soonest.
-  s.next_ping();
-  s.skip_to(s.machine.next_deadline() + 5s - (given_up ? 0ns : 1ns));
-  s.run_for(0s);
-  REQUIRE(s.machine.stats().stalls == 1);
-  CHECK(s.machine.self()->incarnation == (given_up ? 2 : 1));
-  s.hear(1, s.suspect(0, 1));
-  CHECK(s.machine.self()->incarnation == 2);
+  const bool may_be_failed = GENERATE(false, true);
+  fixture tested(5);  // Six members: failed after 5 s at the soonest.
+  tested.next_ping();
+  tested.skip_to(tested.machine.next_deadline() + 5s - (may_be_failed ? 0ns : 1ns));
+  tested.run_for(0s);
+  REQUIRE(tested.machine.stats().stalls == 1);
+  CHECK(tested.machine.self()->incarnation == (may_be_failed ? 2 : 1));
+  tested.receive(1, tested.suspect(0, 1));
+  CHECK(tested.machine.self()->incarnation == 2);
 }
 
 TEST_CASE("after a stall a member refutes first, and accuses no peer for an interval",
           "[swim][stall]") {
-  fixture s(5);
-  s.run_for(3s);
-  s.silence();
-  s.next_ping();
-  s.run_for(700ms);  // helpers were asked, and will seem to have stayed silent as well
-  s.skip_to(s.now() + 60s);
-  s.datagrams.clear();
-  s.run_for(20ms);
-  CHECK(s.machine.local_health() == 0);
-  CHECK(s.machine.stats().stalls == 1);
-  CHECK(s.mentions(0, update_kind::alive) >= 1);  // with a higher incarnation
-  CHECK(s.machine.self()->incarnation == 2);
-  const auto woke = s.now();
-  for (std::size_t actor = 1; actor <= 5; ++actor)  // their hosts refuse, even
-    s.give(peer_refused{s.part(actor)->address});
-  s.run_to(woke + 979ms);
-  CHECK(s.count(event_kind::suspected) == 0);
-  CHECK(s.run_until([&] { return s.count(event_kind::suspected) > 0; }, 5s));
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.silence();
+  tested.next_ping();
+  // indirect probers were asked, and will seem to have stayed silent as well
+  tested.run_for(700ms);
+  tested.skip_to(tested.now() + 60s);
+  tested.datagrams.clear();
+  tested.run_for(20ms);
+  CHECK(tested.machine.local_health() == 0);
+  CHECK(tested.machine.stats().stalls == 1);
+  CHECK(tested.mentions(0, update_kind::alive) >= 1);  // with a higher incarnation
+  CHECK(tested.machine.self()->incarnation == 2);
+  const auto woke = tested.now();
+  // Not even a closed port leads to an accusation now.
+  for (std::size_t peer = 1; peer <= 5; ++peer)
+    tested.handle(peer_refused{tested.record_of(peer)->address});
+  tested.run_to(woke + 979ms);
+  CHECK(tested.count(event_kind::suspected) == 0);
+  CHECK(tested.run_until([&] { return tested.count(event_kind::suspected) > 0; }, 5s));
 }
 
 TEST_CASE("a stall extends a running suspicion by more than the stall's length", "[swim][stall]") {
   // Six members: 5 s to 30 s; confirmed by three: 5 s.
-  fixture s(5);
-  const auto start = s.now();
-  s.silent.insert(5);
+  fixture tested(5);
+  const auto start = tested.now();
+  tested.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
-    s.hear(by, s.suspect(5, by));
-  s.run_to(start + 1s);
-  const auto late = s.machine.next_deadline();
-  s.skip_to(start + 61s);
-  s.run_for(0s);
-  REQUIRE(s.machine.stats().stalls == 1);
+    tested.receive(by, tested.suspect(5, by));
+  tested.run_to(start + 1s);
+  const auto late = tested.machine.next_deadline();
+  tested.skip_to(start + 61s);
+  tested.run_for(0s);
+  REQUIRE(tested.machine.stats().stalls == 1);
   const auto length = start + 61s - late;
-  s.run_to(start + 5s + length + 5s - 1ms);
-  CHECK(s.state(5) == member_state::suspect);
-  s.run_to(start + 5s + length + 5s);
-  CHECK(s.state(5) == member_state::failed);
+  tested.run_to(start + 5s + length + 5s - 1ms);
+  CHECK(tested.state(5) == member_state::suspect);
+  tested.run_to(start + 5s + length + 5s);
+  CHECK(tested.state(5) == member_state::failed);
 }
 
 TEST_CASE("a refusal while accusations are suspended starts no storm of pings", "[swim][stall]") {
-  fixture s(5);
-  s.run_for(3s);
-  s.skip_to(s.now() + 60s);
-  s.run_for(1ms);
-  REQUIRE(s.machine.stats().stalls == 1);
-  s.silent.insert(3);
-  s.datagrams.clear();
-  s.give(peer_refused{s.part(3)->address});
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.skip_to(tested.now() + 60s);
+  tested.run_for(1ms);
+  REQUIRE(tested.machine.stats().stalls == 1);
+  tested.silent.insert(3);
+  tested.datagrams.clear();
+  tested.handle(peer_refused{tested.record_of(3)->address});
   std::size_t refused = 0;  // its host refuses whatever it is sent
   for (int ms = 0; ms < 900; ++ms) {
     const auto sent = static_cast<std::size_t>(
-        std::count_if(s.datagrams.begin(), s.datagrams.end(),
-                      [&](const auto& d) { return s.actor_at(d.to) == 3; }));
+        std::count_if(tested.datagrams.begin(), tested.datagrams.end(),
+                      [&](const auto& d) { return tested.peer_at(d.to) == 3; }));
     for (; refused < sent; ++refused)
-      s.give(peer_refused{s.part(3)->address});
-    s.run_for(1ms);
+      tested.handle(peer_refused{tested.record_of(3)->address});
+    tested.run_for(1ms);
   }
   CHECK(refused < 20);
 }
@@ -169,111 +172,113 @@ TEST_CASE("a refusal while accusations are suspended starts no storm of pings", 
 TEST_CASE("after a late wake-up, expired timers wait until buffered packets are read",
           "[swim][stall]") {
   // Six members: suspicions of 5 s, confirmed by three.
-  fixture s(5);
-  const auto start = s.now();
-  s.silent.insert(5);
+  fixture tested(5);
+  const auto start = tested.now();
+  tested.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
-    s.hear(by, s.suspect(5, by));
-  s.run_to(start + 4900ms);
-  REQUIRE(s.state(5) == member_state::suspect);
-  s.skip_to(start + 5800ms);  // less than a stall
-  s.run_for(0s);
-  CHECK(s.machine.stats().stalls == 0);
-  CHECK(s.machine.stats().late_wakes == 1);
-  CHECK(s.state(5) == member_state::suspect);
-  s.hear(5, s.alive(5, 2));  // it lay in the buffer
-  s.run_for(10s);
-  CHECK(s.count(event_kind::failed) == 0);
+    tested.receive(by, tested.suspect(5, by));
+  tested.run_to(start + 4900ms);
+  REQUIRE(tested.state(5) == member_state::suspect);
+  tested.skip_to(start + 5800ms);  // less than a stall
+  tested.run_for(0s);
+  CHECK(tested.machine.stats().stalls == 0);
+  CHECK(tested.machine.stats().late_wakes == 1);
+  CHECK(tested.state(5) == member_state::suspect);
+  tested.receive(5, tested.alive(5, 2));  // This refutation waited in the socket's buffer.
+  tested.run_for(10s);
+  CHECK(tested.count(event_kind::failed) == 0);
 }
 
 TEST_CASE("a late wake-up postpones a due failure by the same delay", "[swim][stall]") {
-  fixture s(5);
-  const auto start = s.now();
-  s.silent.insert(5);
+  fixture tested(5);
+  const auto start = tested.now();
+  tested.silent.insert(5);
   for (std::size_t by = 1; by <= 4; ++by)
-    s.hear(by, s.suspect(5, by));
-  s.run_to(start + 4900ms);
-  s.skip_to(start + 5800ms);
-  s.run_to(start + 5s + 500ms);
-  CHECK(s.state(5) == member_state::suspect);
-  s.run_to(start + 8s);
-  CHECK(s.state(5) == member_state::failed);
+    tested.receive(by, tested.suspect(5, by));
+  tested.run_to(start + 4900ms);
+  tested.skip_to(start + 5800ms);
+  tested.run_to(start + 5s + 500ms);
+  CHECK(tested.state(5) == member_state::suspect);
+  tested.run_to(start + 8s);
+  CHECK(tested.state(5) == member_state::failed);
 }
 
 TEST_CASE("an answer that waited while we were late still counts", "[swim][stall]") {
-  fixture s(5);
-  s.run_for(3s);
-  s.silence();
-  const auto asked = s.next_ping();
-  s.run_for(900ms);  // of the second that the probe may take
-  s.skip_to(s.now() + 900ms);
-  s.run_for(0s);  // The next member's probe begins.
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.silence();
+  const auto asked = tested.next_ping();
+  tested.run_for(900ms);  // of the second that the probe may take
+  tested.skip_to(tested.now() + 900ms);
+  tested.run_for(0s);  // The next member's probe begins.
   const bool answered = GENERATE(true, false);
   if (answered) {
-    const std::size_t actor = s.actor_at(asked.to);
-    s.hear(actor, s.saying(actor, ack{std::get<ping>(asked.content.body).sequence}));
+    const std::size_t peer = tested.peer_at(asked.to);
+    tested.receive(peer,
+                   tested.packet_with(peer, ack{std::get<ping>(asked.content.body).sequence}));
   }
-  s.run_for(500ms);
-  CHECK(s.count(event_kind::suspected) == (answered ? 0 : 1));
+  tested.run_for(500ms);
+  CHECK(tested.count(event_kind::suspected) == (answered ? 0 : 1));
 }
 
 TEST_CASE("during failure detection, a pause of a quarter of the probe timeout is noticed",
           "[swim][stall]") {
-  fixture s(5);
-  s.run_for(3s);
-  s.silence();
-  s.next_ping();
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.silence();
+  tested.next_ping();
   for (int i = 0; i < 50; ++i) {
-    REQUIRE(s.machine.next_deadline() <= s.now() + 125ms);
-    s.run_for(7ms);
+    REQUIRE(tested.machine.next_deadline() <= tested.now() + 125ms);
+    tested.run_for(7ms);
   }
 }
 
 TEST_CASE("accusations that may have been buffered during a stall are verified first",
           "[swim][stall]") {
-  fixture s(5);
-  s.run_for(3s);
-  s.skip_to(s.now() + 20s);
-  s.run_for(0s);
-  REQUIRE(s.machine.stats().stalls == 1);
-  const bool verdict = GENERATE(false, true);
-  s.datagrams.clear();
-  if (verdict) {
-    s.hear(1, s.failed(5, 1, 3));
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.skip_to(tested.now() + 20s);
+  tested.run_for(0s);
+  REQUIRE(tested.machine.stats().stalls == 1);
+  const bool is_failure = GENERATE(false, true);
+  tested.datagrams.clear();
+  if (is_failure) {
+    tested.receive(1, tested.failed(5, 1, 3));
   } else {
     for (std::size_t by = 1; by <= 4; ++by)
-      s.hear(by, s.suspect(5, by));
+      tested.receive(by, tested.suspect(5, by));
   }
-  CHECK(s.state(5) == member_state::alive);
-  const auto pings = s.with<ping>();
+  CHECK(tested.state(5) == member_state::alive);
+  const auto pings = tested.with<ping>();
   CHECK(std::any_of(pings.begin(), pings.end(),
-                    [&](const auto& p) { return s.actor_at(p.to) == 5; }));
-  s.run_for(1100ms);
-  s.hear(1, s.suspect(5, 1));  // what is said from then on counts
-  CHECK(s.state(5) == member_state::suspect);
+                    [&](const auto& p) { return tested.peer_at(p.to) == 5; }));
+  tested.run_for(1100ms);
+  tested.receive(1, tested.suspect(5, 1));  // Accusations count again from now on.
+  CHECK(tested.state(5) == member_state::suspect);
 }
 
 TEST_CASE(
     "after a stall a member syncs with a peer: by datagram, or by stream if it may have failed",
     "[swim][stall]") {
-  const bool given_up = GENERATE(false, true);
-  fixture s(5);
-  s.run_for(3s);
-  s.streams.clear();
-  s.datagrams.clear();
-  s.skip_to(s.machine.next_deadline() + (given_up ? 60s : 4s));  // The shortest suspicion: 5 s.
-  s.run_for(0s);
-  REQUIRE(s.machine.stats().stalls == 1);
-  CHECK(s.with<view_compare>().size() == (given_up ? 0 : 1));
-  REQUIRE(s.streams.size() == (given_up ? 1 : 0));
+  const bool may_be_failed = GENERATE(false, true);
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.streams.clear();
+  tested.datagrams.clear();
+  // The shortest suspicion: 5 s.
+  tested.skip_to(tested.machine.next_deadline() + (may_be_failed ? 60s : 4s));
+  tested.run_for(0s);
+  REQUIRE(tested.machine.stats().stalls == 1);
+  CHECK(tested.with<view_compare>().size() == (may_be_failed ? 0 : 1));
+  REQUIRE(tested.streams.size() == (may_be_failed ? 1 : 0));
 
   // As long as nobody has answered that, no other stream is opened for it.
   for (int again = 0; again < 3; ++again) {
-    s.skip_to(s.machine.next_deadline() + (given_up ? 6s : 4s));
-    s.run_for(0s);
-    CHECK(s.streams.size() == (given_up ? 1 : 0));
+    tested.skip_to(tested.machine.next_deadline() + (may_be_failed ? 6s : 4s));
+    tested.run_for(0s);
+    CHECK(tested.streams.size() == (may_be_failed ? 1 : 0));
   }
-  CHECK(s.machine.stats().stalls == 4);
+  CHECK(tested.machine.stats().stalls == 4);
 }
 
 TEST_CASE("a late member suspends view comparisons for twice its delay, up to a bound",
@@ -281,23 +286,23 @@ TEST_CASE("a late member suspends view comparisons for twice its delay, up to a 
   const base::duration late =
       GENERATE(base::duration(200ms), base::duration(1500ms), base::duration(10min));
   const base::duration behind = std::min(2 * late, base::duration(4s));  // Of two probe intervals.
-  fixture s(5);
-  s.run_for(3s);
-  s.skip_to(s.machine.next_deadline() + late);
-  s.run_for(0s);
-  const auto woke = s.now();
+  fixture tested(5);
+  tested.run_for(3s);
+  tested.skip_to(tested.machine.next_deadline() + late);
+  tested.run_for(0s);
+  const auto woke = tested.now();
   std::uint64_t sequence = 100;
   const auto is_told_of_another_view = [&] {
-    packet differs = s.saying(1, ping{++sequence, "m0", s.machine.self()->epoch});
+    packet differs = tested.packet_with(1, ping{++sequence, "m0", tested.machine.self()->epoch});
     differs.from.view_digest ^= 1;
-    s.hear(1, differs);
+    tested.receive(1, differs);
   };
-  while (s.now() + 50ms < woke + behind) {
+  while (tested.now() + 50ms < woke + behind) {
     is_told_of_another_view();
-    CHECK(s.with<view_compare>().empty());
-    s.run_for(50ms);
+    CHECK(tested.with<view_compare>().empty());
+    tested.run_for(50ms);
   }
-  s.run_to(woke + behind);
+  tested.run_to(woke + behind);
   is_told_of_another_view();
-  CHECK(s.with<view_compare>().size() == 1);
+  CHECK(tested.with<view_compare>().size() == 1);
 }

@@ -10,106 +10,104 @@ using namespace lifering::swim;
 using namespace lifering::swim::test;
 
 TEST_CASE(
-    "an instance reported by an unknown sender must answer a ping; one reported by a member "
-    "needn't",
+    "a process reported by an unknown sender must answer a ping; one reported by a member needn't",
     "[swim]") {
-  quiet_fixture s;
+  quiet_fixture tested;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
   const update item = update_of(other);
-  packet said = said_by(s, newcomer());
-  said.updates = {item};
-  s.datagrams.clear();
-  s.give(packet_received{newcomer().address, said});
-  CHECK(s.events.empty());
-  CHECK(pings_for(s, other).size() == 1);
+  packet content = packet_of(tested, newcomer());
+  content.updates = {item};
+  tested.datagrams.clear();
+  tested.handle(packet_received{newcomer().address, content});
+  CHECK(tested.events.empty());
+  CHECK(pings_for(tested, other).size() == 1);
   const bool by_member = GENERATE(true, false);
   if (by_member) {
-    s.hear(2, item);
-  } else {  // Or it shows that it holds a key.
-    s.give(packet_received{newcomer().address, said, true});
+    tested.receive(2, item);
+  } else {  // An encrypted packet lets an unknown sender vouch too.
+    tested.handle(packet_received{newcomer().address, content, true});
   }
-  CHECK(s.count(event_kind::joined, "other") == 1);
+  CHECK(tested.count(event_kind::joined, "other") == 1);
 }
 
-TEST_CASE("a member's next instance is an unknown sender until it is admitted", "[swim]") {
-  quiet_fixture s;
+TEST_CASE("a member's next epoch is an unknown sender until it is admitted", "[swim]") {
+  quiet_fixture tested;
   record_fields next = newcomer();
-  next.name = s.part(2)->name();
+  next.name = tested.record_of(2)->name();
   next.epoch = make_epoch(2, 1);
   const record_fields other = newcomer("other", "10.0.0.78:7946");
-  packet said = said_by(s, next);
-  said.updates.push_back(update_of(other));
-  s.give(packet_received{next.address, said});
-  CHECK(s.events.empty());
+  packet content = packet_of(tested, next);
+  content.updates.push_back(update_of(other));
+  tested.handle(packet_received{next.address, content});
+  CHECK(tested.events.empty());
 }
 
 TEST_CASE("an unknown sender that invents members causes few pings and no admission", "[swim]") {
-  quiet_fixture s;
-  s.datagrams.clear();
+  quiet_fixture tested;
+  tested.datagrams.clear();
   std::size_t asked = 0;
   for (int i = 0; i < 1000; ++i) {
     const record_fields made = newcomer("ghost-" + std::to_string(i), "10.0.0.78:7946");
-    packet said = said_by(s, newcomer());
-    said.updates.push_back(update_of(made));
-    s.give(packet_received{newcomer().address, said});
-    asked += pings_for(s, made).size();
+    packet content = packet_of(tested, newcomer());
+    content.updates.push_back(update_of(made));
+    tested.handle(packet_received{newcomer().address, content});
+    asked += pings_for(tested, made).size();
   }
   CHECK(asked == 64);
-  CHECK(s.machine.stats().dropped_bad_sender == 1000 - 64);
-  CHECK(s.events.empty());
+  CHECK(tested.machine.stats().dropped_bad_sender == 1000 - 64);
+  CHECK(tested.events.empty());
 }
 
 TEST_CASE(
-    "an instance reported by an unknown sender isn't pinged if it is invalid or already a "
-    "candidate",
+    "a process reported by an unknown sender isn't pinged if it is invalid or already a candidate",
     "[swim]") {
-  quiet_fixture s;
+  quiet_fixture tested;
   record_fields other = newcomer("other", "10.0.0.78:7946");
   const bool is_asked = GENERATE(false, true);
   if (is_asked) {
-    request_by_stream(s, other);
-    REQUIRE(pings_for(s, other).size() == 1);
+    request_by_stream(tested, other);
+    REQUIRE(pings_for(tested, other).size() == 1);
   } else {
     other.address = endpoint::v4({224, 0, 0, 1}, 7946);  // A multicast address.
   }
-  packet said = said_by(s, newcomer());
-  said.updates.push_back(update_of(other));
-  s.datagrams.clear();
-  s.give(packet_received{newcomer().address, said});
-  CHECK(pings_for(s, other).empty());
-  CHECK(s.machine.stats().dropped_bad_record == (is_asked ? 0 : 1));
+  packet content = packet_of(tested, newcomer());
+  content.updates.push_back(update_of(other));
+  tested.datagrams.clear();
+  tested.handle(packet_received{newcomer().address, content});
+  CHECK(pings_for(tested, other).empty());
+  CHECK(tested.machine.stats().dropped_bad_record == (is_asked ? 0 : 1));
 }
 
 TEST_CASE("an unknown sender's gossip on a stream admits no member either", "[swim]") {
-  quiet_fixture s;
+  quiet_fixture tested;
   const record_fields other = newcomer("other", "10.0.0.78:7946");
-  request_by_stream(s, newcomer());
-  s.datagrams.clear();
-  packet said = said_by(s, newcomer());
-  said.updates.push_back(update_of(other));
-  s.give(stream_received{accepted_stream, said});
-  CHECK(s.events.empty());
-  CHECK(pings_for(s, other).size() == 1);
+  request_by_stream(tested, newcomer());
+  tested.datagrams.clear();
+  packet content = packet_of(tested, newcomer());
+  content.updates.push_back(update_of(other));
+  tested.handle(stream_received{accepted_stream, content});
+  CHECK(tested.events.empty());
+  CHECK(pings_for(tested, other).size() == 1);
 }
 
 TEST_CASE("a peer that answers our join request is admitted, and its updates are trusted at once",
           "[swim]") {
-  quiet_fixture s;
-  s.silence();
+  quiet_fixture tested;
+  tested.silence();
   const record_fields seed = newcomer("seed", "10.0.0.78:7946");
   const record_fields other = newcomer("other", "10.0.0.79:7946");
-  s.give(join_command{command_id{1}, {"seed"}, 60s});
-  s.give(seed_resolved{"seed", {seed.address}, {}});
+  tested.handle(join_command{command_id{1}, {"seed"}, 60s});
+  tested.handle(seed_resolved{"seed", {seed.address}, {}});
   const auto has_requested = [&] {
-    const auto join_requests = s.with<view_compare>();
+    const auto join_requests = tested.with<view_compare>();
     return std::any_of(join_requests.begin(), join_requests.end(),
                        [&](const auto& each) { return each.to == seed.address; });
   };
-  REQUIRE(s.run_until(has_requested, 20s));
-  packet told = said_by(s, seed);
+  REQUIRE(tested.run_until(has_requested, 20s));
+  packet told = packet_of(tested, seed);
   told.body = view_summary{};
   told.updates = {update_of(seed), update_of(other)};
-  s.give(packet_received{seed.address, told});
-  CHECK(s.count(event_kind::joined, "seed") == 1);
-  CHECK(s.count(event_kind::joined, "other") == 1);
+  tested.handle(packet_received{seed.address, told});
+  CHECK(tested.count(event_kind::joined, "seed") == 1);
+  CHECK(tested.count(event_kind::joined, "other") == 1);
 }

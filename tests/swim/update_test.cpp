@@ -11,106 +11,107 @@ using namespace lifering::swim::test;
 
 namespace {
 
-/// A row of a peer's view: that actor's record at an incarnation, in a state.
-packet view(const fixture& s, std::size_t actor, std::uint64_t incarnation, member_state state) {
-  record_fields said = fields_of(*s.part(actor));
-  said.incarnation = incarnation;
+/// A row of a peer's view: that peer's record at an incarnation, in a state.
+packet view(const fixture& tested, std::size_t peer, std::uint64_t incarnation,
+            member_state state) {
+  record_fields content = fields_of(*tested.record_of(peer));
+  content.incarnation = incarnation;
   view_delta rows;
-  rows.rows.push_back({make_record(said), incarnation, state});
-  return s.saying(1, rows);
+  rows.rows.push_back({make_record(content), incarnation, state});
+  return tested.packet_with(1, rows);
 }
 
 }  // namespace
 
 TEST_CASE("a view that says failed at a higher incarnation revives no failed member", "[swim]") {
-  fixture s(9);
-  s.hear(1, s.failed(9, 1, 9));
-  s.events.clear();
-  s.hear(1, view(s, 9, 2, member_state::failed));
-  CHECK(s.state(9) == member_state::failed);
-  CHECK(s.events.empty());
+  fixture tested(9);
+  tested.receive(1, tested.failed(9, 1, 9));
+  tested.events.clear();
+  tested.receive(1, view(tested, 9, 2, member_state::failed));
+  CHECK(tested.state(9) == member_state::failed);
+  CHECK(tested.events.empty());
 }
 
-TEST_CASE("a view that says left makes no detour through joined", "[swim]") {
-  fixture s(9);
-  s.hear(1, s.failed(9, 1, 9));
-  s.events.clear();
-  s.hear(1, view(s, 9, 2, member_state::left));
-  CHECK(s.state(9) == member_state::left);
-  CHECK(s.events.empty());
+TEST_CASE("a view that lists a failed member as left causes no joined event", "[swim]") {
+  fixture tested(9);
+  tested.receive(1, tested.failed(9, 1, 9));
+  tested.events.clear();
+  tested.receive(1, view(tested, 9, 2, member_state::left));
+  CHECK(tested.state(9) == member_state::left);
+  CHECK(tested.events.empty());
 }
 
-TEST_CASE("a view that lists a present member as failed is verified, not believed", "[swim]") {
+TEST_CASE("a view that lists a present member as failed is verified, not trusted", "[swim]") {
   const bool is_gone = GENERATE(false, true);
-  fixture s(30);  // Its turn to be probed is far away.
-  if (is_gone) s.silent.insert(9);
-  s.datagrams.clear();
-  s.hear(1, view(s, 9, 1, member_state::failed));
-  CHECK(s.state(9) == member_state::alive);
-  CHECK(s.events.empty());
-  REQUIRE_FALSE(s.datagrams.empty());
-  for (const auto& asked : s.datagrams)
-    CHECK(s.actor_at(asked.to) == 9);
-  CHECK(s.mentions(9, update_kind::suspect) == 1);
-  s.run_for(1500ms);
-  CHECK(s.state(9) == (is_gone ? member_state::suspect : member_state::alive));
+  fixture tested(30);  // Its turn to be probed is far away.
+  if (is_gone) tested.silent.insert(9);
+  tested.datagrams.clear();
+  tested.receive(1, view(tested, 9, 1, member_state::failed));
+  CHECK(tested.state(9) == member_state::alive);
+  CHECK(tested.events.empty());
+  REQUIRE_FALSE(tested.datagrams.empty());
+  for (const auto& asked : tested.datagrams)
+    CHECK(tested.peer_at(asked.to) == 9);
+  CHECK(tested.mentions(9, update_kind::suspect) == 1);
+  tested.run_for(1500ms);
+  CHECK(tested.state(9) == (is_gone ? member_state::suspect : member_state::alive));
 }
 
-TEST_CASE("a newer view brings what we lack, once", "[swim]") {
-  fixture s(9);
-  s.hear(1, view(s, 9, 7, member_state::alive));
-  s.hear(1, view(s, 9, 7, member_state::alive));
-  CHECK(s.count(event_kind::updated) == 0);  // nothing of its content changed
+TEST_CASE("a newer row in a view raises the incarnation without an event", "[swim]") {
+  fixture tested(9);
+  tested.receive(1, view(tested, 9, 7, member_state::alive));
+  tested.receive(1, view(tested, 9, 7, member_state::alive));
+  CHECK(tested.count(event_kind::updated) == 0);  // nothing of its content changed
   view_row row;
-  REQUIRE(s.machine.find_member("m9", row));
+  REQUIRE(tested.machine.find_member("m9", row));
   CHECK(row.incarnation == 7);
 }
 
 TEST_CASE("a record overtaken by a suspicion causes an event only if its content changed",
           "[swim]") {
   const std::string metadata = GENERATE("", "new");
-  fixture s(9);
-  s.hear(1, s.suspect(9, 1, 8));
-  REQUIRE(s.state(9) == member_state::suspect);
-  s.events.clear();
+  fixture tested(9);
+  tested.receive(1, tested.suspect(9, 1, 8));
+  REQUIRE(tested.state(9) == member_state::suspect);
+  tested.events.clear();
 
-  record_fields said = fields_of(*s.part(9));
-  said.incarnation += 1;
-  said.metadata = metadata;
+  record_fields content = fields_of(*tested.record_of(9));
+  content.incarnation += 1;
+  content.metadata = metadata;
   update refutation;
-  refutation.subject = make_record(said);
-  refutation.incarnation = said.incarnation;
-  s.hear(2, refutation);
-  CHECK(s.state(9) == member_state::suspect);
-  CHECK(s.events.size() == (metadata.empty() ? 0 : 1));
-  CHECK(s.count(event_kind::updated) == s.events.size());
-  CHECK(s.renewed.size() == (metadata.empty() ? 1 : 0));
+  refutation.subject = make_record(content);
+  refutation.incarnation = content.incarnation;
+  tested.receive(2, refutation);
+  CHECK(tested.state(9) == member_state::suspect);
+  CHECK(tested.events.size() == (metadata.empty() ? 0 : 1));
+  CHECK(tested.count(event_kind::updated) == tested.events.size());
+  CHECK(tested.renewed.size() == (metadata.empty() ? 1 : 0));
   view_row row;
-  REQUIRE(s.machine.find_member("m9", row));
-  CHECK(row.subject->incarnation == said.incarnation);
+  REQUIRE(tested.machine.find_member("m9", row));
+  CHECK(row.subject->incarnation == content.incarnation);
   CHECK(row.incarnation == 8);
 }
 
-TEST_CASE("a confirmation that comes when the suspicion was gossiped out is gossiped too",
+TEST_CASE("a confirmation that comes when the suspicion is no longer gossiped is gossiped too",
           "[swim]") {
-  fixture s(9);
-  s.hear(1, s.suspect(9, 1));
-  s.drain(2);
-  s.datagrams.clear();
-  s.hear(2, s.suspect(9, 2));
-  s.ping_machine(3, 5);
-  REQUIRE(s.mentions(9, update_kind::suspect) == 1);
-  CHECK(s.with<ack>().front().content.updates.front().accuser == "m2");
+  fixture tested(9);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.drain(2);
+  tested.datagrams.clear();
+  tested.receive(2, tested.suspect(9, 2));
+  tested.ping_machine(3, 5);
+  REQUIRE(tested.mentions(9, update_kind::suspect) == 1);
+  CHECK(tested.with<ack>().front().content.updates.front().accuser == "m2");
 }
 
 TEST_CASE("a suspicion that was only heard of is never passed on in our name", "[swim]") {
-  fixture s(9);
-  s.hear(1, s.suspect(9, 1));
-  s.silent.insert(9);
-  REQUIRE(s.run_until([&] { return !s.with<ping_request>().empty(); }, 20s));
-  REQUIRE(s.machine.stats().suspicions_raised == 0);
-  for (const auto& sent : s.datagrams) {
-    if (s.actor_at(sent.to) == 9) continue;  // it must only know that it is suspected
+  fixture tested(9);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.silent.insert(9);
+  REQUIRE(tested.run_until([&] { return !tested.with<ping_request>().empty(); }, 20s));
+  REQUIRE(tested.machine.stats().suspicions_raised == 0);
+  for (const auto& sent : tested.datagrams) {
+    if (tested.peer_at(sent.to) == 9) continue;  // it must only know that it is suspected
     for (const update& u : sent.content.updates)
       CHECK(u.accuser != "m0");
   }
@@ -119,159 +120,159 @@ TEST_CASE("a suspicion that was only heard of is never passed on in our name", "
 TEST_CASE("a member that still suspects a failed member is told, and needn't wait alone",
           "[swim]") {
   // One member misses both suspicion and failure of another.
-  test_cluster v(10);
-  v.form();
+  test_cluster cluster(10);
+  cluster.form();
   bool deafened = true;
-  v.filter = [&](std::size_t, std::size_t to, const packet& content) {
+  cluster.filter = [&](std::size_t, std::size_t to, const packet& content) {
     return !deafened || to != 0 ||
            std::none_of(content.updates.begin(), content.updates.end(), [](const update& u) {
              return u.kind == update_kind::failed || u.kind == update_kind::suspect;
            });
   };
-  v.vanish(9);
+  cluster.vanish(9);
   const auto others_know = [&] {
     for (std::size_t i = 1; i < 9; ++i) {
-      if (v.state(i, "m10") != member_state::failed) return false;
+      if (cluster.state(i, "m10") != member_state::failed) return false;
     }
     return true;
   };
-  REQUIRE(v.run_until(others_know, 15s));
-  v.run_for(1s);
-  REQUIRE(v.state(0, "m10") != member_state::failed);
+  REQUIRE(cluster.run_until(others_know, 15s));
+  cluster.run_for(1s);
+  REQUIRE(cluster.state(0, "m10") != member_state::failed);
   deafened = false;
-  CHECK(v.run_until([&] { return v.state(0, "m10") == member_state::failed; }, 7s));
+  CHECK(cluster.run_until([&] { return cluster.state(0, "m10") == member_state::failed; }, 7s));
 }
 
-/// The second actor repeats an accusation that was refuted: at once, then after `pause`.
-void repeat(fixture& s, std::size_t subject, const update& accusation, base::duration pause) {
-  s.drain(3);
-  s.datagrams.clear();
-  s.hear(2, accusation);  // it crossed the refutation
-  CHECK(s.datagrams.empty());
-  s.run_for(pause);
-  s.drain(3);
-  s.datagrams.clear();
-  s.hear(2, accusation);  // the refutation never got there
-  REQUIRE(s.datagrams.size() == 1);
-  CHECK(s.actor_at(s.datagrams.front().to) == 2);
-  const auto& told = s.datagrams.front().content;
+/// The second peer repeats an accusation that was refuted: at once, then after `pause`.
+void repeat(fixture& tested, std::size_t subject, const update& accusation, base::duration pause) {
+  tested.drain(3);
+  tested.datagrams.clear();
+  tested.receive(2, accusation);  // This copy was sent before the refutation arrived.
+  CHECK(tested.datagrams.empty());
+  tested.run_for(pause);
+  tested.drain(3);
+  tested.datagrams.clear();
+  tested.receive(2, accusation);  // the refutation never got there
+  REQUIRE(tested.datagrams.size() == 1);
+  CHECK(tested.peer_at(tested.datagrams.front().to) == 2);
+  const auto& told = tested.datagrams.front().content;
   CHECK(fixture::mentions(told, fixture::name(subject), update_kind::alive) == 1);
 }
 
 TEST_CASE("a member that repeats an accusation that we refuted is told again, after a moment",
           "[swim]") {
-  fixture s(9);
-  s.hear(1, s.suspect(0, 1));
-  REQUIRE(s.machine.stats().refutations == 1);
-  repeat(s, 0, s.suspect(0, 1), 2s);
-  CHECK(s.machine.self()->incarnation == 2);
+  fixture tested(9);
+  tested.receive(1, tested.suspect(0, 1));
+  REQUIRE(tested.machine.stats().refutations == 1);
+  repeat(tested, 0, tested.suspect(0, 1), 2s);
+  CHECK(tested.machine.self()->incarnation == 2);
 }
 
 TEST_CASE("a member that still suspects a member that refuted is told by others too", "[swim]") {
-  fixture s(9);
-  s.hear(1, s.suspect(9, 1));
-  s.hear(9, s.alive(9, 2));
-  REQUIRE(s.state(9) == member_state::alive);
-  repeat(s, 9, s.suspect(9, 2), 3s);
-  CHECK(s.state(9) == member_state::alive);
+  fixture tested(9);
+  tested.receive(1, tested.suspect(9, 1));
+  tested.receive(9, tested.alive(9, 2));
+  REQUIRE(tested.state(9) == member_state::alive);
+  repeat(tested, 9, tested.suspect(9, 2), 3s);
+  CHECK(tested.state(9) == member_state::alive);
 }
 
-TEST_CASE("a lone machine keeps its updates for its first peer, and sleeps", "[swim]") {
-  test_cluster v(2);
-  v.command(
+TEST_CASE("a lone member keeps its updates for its first peer, and sleeps", "[swim]") {
+  test_cluster cluster(2);
+  cluster.command(
       0, update_command{command_id{1}, std::nullopt, std::nullopt, std::string("x"), std::nullopt});
-  v.run_for(1s);
-  CHECK(v.machine(0).queued_updates() == 1);
-  CHECK(v.machine(0).next_deadline() > v.now() + 20ms);
-  v.join(1, 0);
-  REQUIRE(v.run_until([&] { return v.all_see(2) && v.same_view(); }, 2s));
-  v.run_for(3s);
-  CHECK(v.machine(0).queued_updates() == 0);
+  cluster.run_for(1s);
+  CHECK(cluster.machine(0).queued_updates() == 1);
+  CHECK(cluster.machine(0).next_deadline() > cluster.now() + 20ms);
+  cluster.join(1, 0);
+  REQUIRE(cluster.run_until([&] { return cluster.all_see(2) && cluster.same_view(); }, 2s));
+  cluster.run_for(3s);
+  CHECK(cluster.machine(0).queued_updates() == 0);
 }
 
 TEST_CASE("a record too large for a datagram causes no endless wake-ups, and travels in views",
           "[swim]") {
   config narrow;
   narrow.datagram_budget = 500;
-  test_cluster v(4, narrow);
-  v.form();
-  v.command(1, update_command{command_id{1}, std::nullopt, std::nullopt,
-                              std::string(metadata_max, 'x'), std::nullopt});
-  REQUIRE(v.run_until([&] { return v.same_view(); }, 10s));
+  test_cluster cluster(4, narrow);
+  cluster.form();
+  cluster.command(1, update_command{command_id{1}, std::nullopt, std::nullopt,
+                                    std::string(metadata_max, 'x'), std::nullopt});
+  REQUIRE(cluster.run_until([&] { return cluster.same_view(); }, 10s));
   std::size_t sent = 0;
-  v.filter = [&](std::size_t, std::size_t, const packet&) {
+  cluster.filter = [&](std::size_t, std::size_t, const packet&) {
     ++sent;
     return true;
   };
-  v.run_for(10s);
+  cluster.run_for(10s);
   CHECK(sent < 4 * 20 * 3);  // two probes a second and member, with some room
   for (std::size_t i = 0; i < 4; ++i) {
-    CHECK(v.machine(i).queued_updates() == 0);
+    CHECK(cluster.machine(i).queued_updates() == 0);
     view_row row;
-    REQUIRE(v.machine(i).find_member("m2", row));
+    REQUIRE(cluster.machine(i).find_member("m2", row));
     CHECK(row.subject->metadata().size() == metadata_max);
   }
 }
 
 TEST_CASE("a suspicion of the only other member isn't sent to it without a pause", "[swim]") {
-  fixture s(1);
-  s.silent.insert(1);
-  REQUIRE(s.run_until([&] { return s.state(1) == member_state::suspect; }, 5s));
-  s.datagrams.clear();
-  s.run_for(2s);
-  REQUIRE(s.state(1) == member_state::suspect);
-  CHECK(s.mentions(1, update_kind::suspect) > 0);
-  CHECK(s.datagrams.size() < 30);  // a gossip round each 200 ms, and probes
+  fixture tested(1);
+  tested.silent.insert(1);
+  REQUIRE(tested.run_until([&] { return tested.state(1) == member_state::suspect; }, 5s));
+  tested.datagrams.clear();
+  tested.run_for(2s);
+  REQUIRE(tested.state(1) == member_state::suspect);
+  CHECK(tested.mentions(1, update_kind::suspect) > 0);
+  CHECK(tested.datagrams.size() < 30);  // a gossip round each 200 ms, and probes
 
   // Once the suspect is told, the next update is as urgent as any.
-  s.silent.erase(1);
-  s.hear(1, s.alive(1, 2));
-  REQUIRE(s.state(1) == member_state::alive);
-  s.run_for(2s);
-  s.datagrams.clear();
+  tested.silent.erase(1);
+  tested.receive(1, tested.alive(1, 2));
+  REQUIRE(tested.state(1) == member_state::alive);
+  tested.run_for(2s);
+  tested.datagrams.clear();
   update_command asked;
   asked.id = command_id{1};
   asked.metadata = "new";
-  s.give(asked);
-  s.run_for(2ms);
-  CHECK(s.mentions(0, update_kind::alive) > 0);
+  tested.handle(asked);
+  tested.run_for(2ms);
+  CHECK(tested.mentions(0, update_kind::alive) > 0);
 }
 
 TEST_CASE("an update that replaces one without recipients is as urgent as any", "[swim]") {
   // One member a round: with some seeds it is the suspect, which isn't told of itself.
-  config settings = papers();
+  config settings = paper_settings();
   settings.timing.gossip_peers = 1;
   const auto seed = GENERATE(range(1u, 9u));
-  fixture s(2, settings, seed);
-  s.run_for(3s);
-  s.hear(2, s.suspect(1, 2));
-  s.run_for(12ms);
-  s.datagrams.clear();
-  s.hear(2, s.left(1));
-  s.run_for(12ms);
-  CHECK(s.mentions(1, update_kind::left) > 0);
+  fixture tested(2, settings, seed);
+  tested.run_for(3s);
+  tested.receive(2, tested.suspect(1, 2));
+  tested.run_for(12ms);
+  tested.datagrams.clear();
+  tested.receive(2, tested.left(1));
+  tested.run_for(12ms);
+  CHECK(tested.mentions(1, update_kind::left) > 0);
 }
 
-TEST_CASE("an instance raises its epoch above a later instance's tombstone of any age", "[swim]") {
-  fixture s(9);
-  s.run_for(GENERATE(3s, 600s));
-  update tombstone = s.failed(0, 1, 3);
+TEST_CASE("a process raises its epoch above a later process's tombstone of any age", "[swim]") {
+  fixture tested(9);
+  tested.run_for(GENERATE(3s, 600s));
+  update tombstone = tested.failed(0, 1, 3);
   tombstone.epoch = make_epoch(2, 9);
-  s.hear(1, tombstone);
-  CHECK(s.count(event_kind::superseded) == 0);
-  CHECK(s.machine.self()->epoch > tombstone.epoch);
+  tested.receive(1, tombstone);
+  CHECK(tested.count(event_kind::superseded) == 0);
+  CHECK(tested.machine.self()->epoch > tombstone.epoch);
 }
 
 TEST_CASE("updates that overflow a packet each spread as fast as a single one", "[swim]") {
   // A hundred joins at once: sent in turn, the last ones would be known only seconds later.
   const auto time_to_go_round = [](std::size_t pieces) {
-    fixture s(50);
+    fixture tested(50);
     for (std::size_t i = 0; i < pieces; ++i)
-      s.hear(1, s.alive(51 + i, 1));
-    const base::time_point heard = s.now();
-    while (s.machine.queued_updates() > 0 && s.now() < heard + 1min)
-      s.run_for(1ms);
-    return s.now() - heard;
+      tested.receive(1, tested.alive(51 + i, 1));
+    const base::time_point heard = tested.now();
+    while (tested.machine.queued_updates() > 0 && tested.now() < heard + 1min)
+      tested.run_for(1ms);
+    return tested.now() - heard;
   };
   const base::duration one = time_to_go_round(1);
   const base::duration many = time_to_go_round(200);

@@ -13,28 +13,28 @@ void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
   restart_idle_rounds();
 }
 
-void agreement_tracker::on_new_instance(row_id id) noexcept {
-  if (id < in_rings_.size()) in_rings_[id] = 0;
+void agreement_tracker::on_new_epoch(row_id id) noexcept {
+  if (id < confirmed_incarnations_.size()) confirmed_incarnations_[id] = 0;
   restart_idle_rounds();
 }
 
 void agreement_tracker::restart_idle_rounds() noexcept {
-  pings_left_ = shared_.others() <= idle_peers_max ? 3 * shared_.others() : 0;
+  pings_left_ = shared_.peer_count() <= idle_peers_max ? 3 * shared_.peer_count() : 0;
 }
 
 peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
   if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
-  // The fingerprint covers names, not instances. A peer that does not count us as a member has the
-  // same fingerprint if it still holds an earlier instance of our name, perhaps at another address.
+  // The fingerprint covers names, not epochs. A peer that does not count us as a member has the
+  // same fingerprint if it still lists an earlier epoch of our name, perhaps at another address.
   return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
                                                   : peer_agreement::agrees;
 }
 
 std::vector<peer_observation> agreement_tracker::peers() const {
   std::vector<peer_observation> all;
-  all.reserve(shared_.others());
+  all.reserve(shared_.peer_count());
   for (const row_id id : shared_.table.others()) {
     const row& peer = shared_.table.at(id);
     all.push_back({peer.subject, {}, {}, peer.fingerprint, agreement_of(id)});
@@ -46,43 +46,47 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 
 // Commands.
 
-/// Incarnations begin anew in each epoch, so those of an earlier one say nothing.
+/// Incarnations begin anew in each epoch, so we forget what peers have confirmed when our epoch
+/// changes.
 void agreement_tracker::follow_epoch() {
   if (epoch_ == shared_.self->epoch) return;
   epoch_ = shared_.self->epoch;
-  in_rings_.clear();
-  for (waiter& each : waiters_)
-    each.incarnation = shared_.self->incarnation;
+  confirmed_incarnations_.clear();
+  for (waiter& waiting : waiters_)
+    waiting.incarnation = shared_.self->incarnation;
 }
 
-void agreement_tracker::on_packet(row_id by, const packet& content) {
-  if (waiters_.empty() || by == no_row) return;
+void agreement_tracker::on_packet(row_id sent_by, const packet& content) {
+  if (waiters_.empty() || sent_by == no_row) return;
   const auto* request = std::get_if<ping>(&content.body);
   if (request != nullptr && request->target_epoch != epoch_) return;
-  in_rings_.resize(shared_.table.id_limit());
-  in_rings_[by] = std::max(in_rings_[by], content.from.ring_incarnation);
+  confirmed_incarnations_.resize(shared_.table.id_limit());
+  confirmed_incarnations_[sent_by] =
+      std::max(confirmed_incarnations_[sent_by], content.from.ring_incarnation);
 }
 
-bool agreement_tracker::has_confirmed(row_id id, const waiter& to) const noexcept {
+bool agreement_tracker::has_confirmed(row_id id, const waiter& waiting) const noexcept {
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
-  // No peer has a record of a member that is held down or refused.
+  // No peer has a record of a member that is refused or under flap damping.
   if (shared_.out_of_ring()) return agrees;
-  return id < in_rings_.size() && in_rings_[id] >= to.incarnation &&
-         (agrees || to.wanted == confirmation::own_record);
+  return id < confirmed_incarnations_.size() &&
+         confirmed_incarnations_[id] >= waiting.incarnation &&
+         (agrees || waiting.wanted == confirmation::own_record);
 }
 
 bool agreement_tracker::needs_ping(row_id id) const noexcept {
   if (waiters_.empty()) return agreement_of(id) != peer_agreement::agrees;
-  return std::ranges::any_of(waiters_, [&](const waiter& to) { return !has_confirmed(id, to); });
+  return std::ranges::any_of(waiters_,
+                             [&](const waiter& waiting) { return !has_confirmed(id, waiting); });
 }
 
 template <class Predicate>
-void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
-  for (const waiter& each : waiters_) {
-    if (!is_meant(each)) continue;
-    completed result{each.id, error};
+void agreement_tracker::complete_if(std::error_code error, Predicate should_complete) {
+  for (const waiter& waiting : waiters_) {
+    if (!should_complete(waiting)) continue;
+    completed result{waiting.id, error};
     for (const row_id id : shared_.table.others()) {
-      if (has_confirmed(id, each)) {
+      if (has_confirmed(id, waiting)) {
         ++result.count;
       } else {
         result.names.emplace_back(shared_.table.at(id).subject->name());
@@ -91,7 +95,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate is_meant) {
     std::ranges::sort(result.names);
     shared_.out->push(std::move(result));
   }
-  std::erase_if(waiters_, is_meant);
+  std::erase_if(waiters_, should_complete);
 }
 
 void agreement_tracker::wait(const agree_command& command) {
@@ -105,25 +109,25 @@ void agreement_tracker::wait(const agree_command& command) {
 }
 
 void agreement_tracker::cancel(command_id target) {
-  complete_if(errc::canceled, [target](const waiter& each) { return each.id == target; });
+  complete_if(errc::canceled, [target](const waiter& waiting) { return waiting.id == target; });
 }
 
 void agreement_tracker::stop() {
   complete_if(errc::stopped, [](const waiter&) { return true; });
 }
 
-void agreement_tracker::check() {
+void agreement_tracker::complete_confirmed() {
   if (waiters_.empty()) return;
   follow_epoch();
-  complete_if({}, [this](const waiter& each) {
+  complete_if({}, [this](const waiter& waiting) {
     return std::ranges::all_of(shared_.table.others(),
-                               [&](row_id id) { return has_confirmed(id, each); });
+                               [&](row_id id) { return has_confirmed(id, waiting); });
   });
 }
 
 // Extra pings.
 
-std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
+std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
   last_round_ = shared_.now;
   sequence_ = shared_.next_sequence();
   // Each member starts at a random row, so that no peer is pinged by everybody at once.
@@ -132,15 +136,15 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
   const bool is_overdue =
       !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
   std::size_t sent = 0;
-  for (std::size_t i = 0; i < rows && sent < most; ++i) {
+  for (std::size_t i = 0; i < rows && sent < limit; ++i) {
     const auto id = static_cast<row_id>((first + i) % rows);
     const row& peer = shared_.table.at(id);
     if (id == shared_.self_row || !peer.present() || !needs_ping(id)) continue;
     ++sent;
-    packet& made = shared_.send_ping(*peer.subject, sequence_);
+    packet& outgoing = shared_.send_ping(*peer.subject, sequence_);
     // A command usually waits for peers to learn of a change of our own record. Attaching the
     // record is faster than gossip.
-    if (!waiters_.empty()) shared_.attach(made, shared_.update_of(shared_.self_row));
+    if (!waiters_.empty()) shared_.attach(outgoing, shared_.update_of(shared_.self_row));
     // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
     if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())
       shared_.urgent_probes.push_back(id);
@@ -148,21 +152,23 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t most) {
   return sent;
 }
 
-bool agreement_tracker::on_ack(std::uint64_t sequence, row_id by) noexcept {
-  if (sequence != sequence_ || by == no_row) return false;
-  shared_.table.mark_round_trip(by, shared_.now - last_round_);
+bool agreement_tracker::on_ack(std::uint64_t sequence, row_id sent_by) noexcept {
+  if (sequence != sequence_ || sent_by == no_row) return false;
+  shared_.table.mark_round_trip(sent_by, shared_.now - last_round_);
   return true;
 }
 
 void agreement_tracker::advance() {
-  complete_if(errc::timed_out, [this](const waiter& each) { return each.deadline <= shared_.now; });
+  complete_if(errc::timed_out,
+              [this](const waiter& waiting) { return waiting.deadline <= shared_.now; });
   if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
   if (!waiters_.empty()) return;
   // Idle rounds set no timer of their own; they run when the prober wakes us anyway. They begin one
   // probe interval after the last change, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();
   const bool is_quiet =
-      shared_.now - std::max(ring_changed_, shared_.view_changed) >= interval && !shared_.is_late();
+      shared_.now - std::max(ring_changed_, shared_.view_changed_at) >= interval &&
+      !shared_.is_late();
   if (pings_left_ == 0 || !is_quiet || shared_.now - last_round_ < interval * 3 / 4) return;
   const std::size_t sent = ping_unconfirmed(std::min(pings_left_, pings_per_idle_round));
   pings_left_ = sent == 0 ? 0 : pings_left_ - sent;
@@ -170,8 +176,8 @@ void agreement_tracker::advance() {
 
 base::time_point agreement_tracker::next_deadline() const noexcept {
   base::time_point next = base::never;
-  for (const waiter& each : waiters_)
-    next = std::min({next, each.deadline, last_round_ + shared_.probe_timeout() / 4});
+  for (const waiter& waiting : waiters_)
+    next = std::min({next, waiting.deadline, last_round_ + shared_.probe_timeout() / 4});
   return next;
 }
 

@@ -3,11 +3,12 @@
 //
 //  - Its rings have our current record. Each of its pings and acks says which incarnation of our
 //    record they have reached. That stays true whatever other members do, so this wait ends also in
-//    a cluster that never rests. A leave needs no more.
-//  - Its rings are equal to ours. Every packet carries a fingerprint (a hash) of its sender's
+//    a cluster that never stops changing. A leave waits only for this.
+//  - Its rings are equal to ours. Every packet carries a checksum (`fingerprint`) of its sender's
 //    rings, and a peer agrees if its last packet had ours and arrived after our rings last changed.
-//    A command asks for this only together with the first. After a change and its reversal, a peer
-//    that has built neither has our fingerprint too, and is about to build the first.
+//    A command always waits for our record as well, because equal checksums can mislead: if we make
+//    a change and undo it, a peer that has applied neither has our checksum, but is about to apply
+//    the change.
 //
 // Regular probes would take minutes to reach every peer of a large cluster. So peers that have not
 // yet confirmed get extra pings, in rounds. An idle round has a few pings, once per probe interval
@@ -29,22 +30,23 @@ class agreement_tracker {
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
   std::vector<peer_observation> peers() const;
 
-  /// We have not heard from this instance yet, so what an earlier one in its row has confirmed is
-  /// void. Idle rounds run again, although the ring may be the same as before.
-  void on_new_instance(row_id id) noexcept;
+  /// Called when row `id` has an epoch that we have not heard from yet. What an earlier process in
+  /// that row has confirmed no longer counts. Idle rounds run again, although the ring may be the
+  /// same as before.
+  void on_new_epoch(row_id id) noexcept;
 
   /// Notes which of our records the sender's rings have.
-  void on_packet(row_id by, const packet& content);
+  void on_packet(row_id sent_by, const packet& content);
 
   void wait(const agree_command& command);
   void cancel(command_id target);
   void stop();
 
   /// True if the ack answers one of our extra pings.
-  bool on_ack(std::uint64_t sequence, row_id by) noexcept;
+  bool on_ack(std::uint64_t sequence, row_id sent_by) noexcept;
 
   /// Completes the waiting commands if all peers agree. Called after each input.
-  void check();
+  void complete_confirmed();
 
   void advance();
   base::time_point next_deadline() const noexcept;
@@ -54,27 +56,27 @@ class agreement_tracker {
     command_id id;
     base::time_point deadline;
     confirmation wanted;
-    std::uint64_t incarnation;  ///< Of our record when the command began to wait.
+    std::uint64_t incarnation;  ///< The incarnation of our record when the command began to wait.
   };
 
   peer_agreement agreement_of(row_id id) const noexcept;
-  bool has_confirmed(row_id id, const waiter& to) const noexcept;
+  bool has_confirmed(row_id id, const waiter& waiting) const noexcept;
   bool needs_ping(row_id id) const noexcept;
   void follow_epoch();
   void restart_idle_rounds() noexcept;
-  std::size_t ping_unconfirmed(std::size_t most);
+  std::size_t ping_unconfirmed(std::size_t limit);
   template <class Predicate>
-  void complete_if(std::error_code error, Predicate is_meant);
+  void complete_if(std::error_code error, Predicate should_complete);
 
   shared_state& shared_;
   std::vector<waiter> waiters_;
   /// By row: the highest of our incarnations in `epoch_` that the peer's rings are known to have.
-  std::vector<std::uint64_t> in_rings_;
+  std::vector<std::uint64_t> confirmed_incarnations_;
   std::uint64_t epoch_ = 0;
   base::time_point ring_changed_ = shared_.now;
   base::time_point waiting_since_{};
   base::time_point last_round_{};
-  std::uint64_t sequence_ = 0;  ///< Shared by the pings of the last round.
+  std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
   /// The pings that idle rounds may still send. They are limited, because a peer may never answer.
   std::size_t pings_left_ = 0;
 

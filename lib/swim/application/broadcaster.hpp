@@ -16,16 +16,16 @@ class broadcaster {
  public:
   broadcaster(shared_state& shared, local_member& local) : shared_(shared), local_(local) {}
 
-  /// The longest payload that a datagram of any member takes.
+  /// The longest payload that every member can relay in a datagram.
   std::size_t payload_max() const;
 
   /// Sends to all members. False if the payload is longer than payload_max().
   bool send(const std::string& payload);
 
-  void on_broadcast(const broadcast& heard);
+  void on_broadcast(const broadcast& received);
   /// A request that may be forged (see judged_sender::is_proven) is answered with one broadcast
   /// only.
-  void on_pull(row_id by, const broadcast_pull& asked, bool is_proven);
+  void on_pull(row_id sent_by, const broadcast_pull& request, bool is_proven);
 
   /// A record was accepted; `unknown` if its name was not in the table before.
   void on_record(row_id id, bool unknown);
@@ -34,14 +34,15 @@ class broadcaster {
   base::time_point next_deadline() const noexcept { return next_pull_; }
 
  private:
-  /// Which broadcasts of one instance (their origin) we have delivered to the application.
-  struct progress {
+  /// Which broadcasts of one member and epoch (their origin) we have delivered to the application.
+  struct delivery_state {
     /// The hash of the origin's name, to notice when its row has been reused.
-    std::uint64_t name = 0;
+    std::uint64_t name_hash = 0;
     std::uint64_t epoch = 0;
     std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
-    std::uint64_t later = 0;      ///< Bit i is set if number `delivered` + 1 + i was delivered too.
-    std::uint64_t sent = 0;       ///< The number in the origin's latest record.
+    /// Bit i is set if number `delivered` + 1 + i was delivered too.
+    std::uint64_t delivered_ahead = 0;
+    std::uint64_t latest = 0;  ///< The sequence number in the origin's latest record.
     unsigned pulls = 0;
     base::time_point pull_at = base::never;
 
@@ -49,21 +50,23 @@ class broadcaster {
     void skip_to(std::uint64_t sequence) noexcept;
   };
 
-  progress& progress_of(row_id id);
-  void schedule_pull(progress& of);
-  void pull(row_id id, progress& of);
+  delivery_state& delivery_state_of(row_id id);
+  void schedule_pull(delivery_state& delivery);
+  void pull(row_id id, delivery_state& delivery);
 
   shared_state& shared_;
   local_member& local_;
-  std::map<row_id, progress> progress_;  ///< Of the members that have broadcast anything.
+  /// Has an entry for each member that has broadcast anything.
+  std::map<row_id, delivery_state> deliveries_;
   base::time_point next_pull_ = base::never;
 
-  /// How far a broadcast's number may be ahead of the first missing one; the bits of `later`.
+  /// How far a broadcast's number may be ahead of the first missing one; the bits of
+  /// `delivered_ahead`.
   static constexpr unsigned window = 64;
-  /// A missing broadcast is given up after this many pulls.
+  /// We stop asking for a missing broadcast after this many pulls.
   static constexpr unsigned pulls_max = 16;
   /// The most datagrams that we send in answer to one pull.
-  static constexpr std::size_t answer_max = 8;
+  static constexpr std::size_t answer_datagrams_max = 8;
 };
 
 }  // namespace lifering::swim

@@ -39,23 +39,23 @@ class inspector {
     command_id id;
     endpoint address;
     inspection found{};
-    base::time_point next_try{};  ///< `never` once UDP has a result.
+    base::time_point next_try{};  ///< When the next datagram is due; `never` once UDP has a result.
     unsigned tries = 0;
     bool stream_is_open = false;
     bool asked_again = false;
   };
 
-  void send_datagram(std::uint64_t sequence, attempt& at);
-  void open_stream(std::uint64_t sequence, attempt& at);
-  void take(attempt& at, const sender& from, const inspect_reply& reply) const;
-  void conclude();
+  void send_datagram(std::uint64_t sequence, attempt& pending);
+  void open_stream(std::uint64_t sequence, attempt& pending);
+  void record_reply(attempt& pending, const sender& from, const inspect_reply& reply) const;
+  void end_finished();
 
   shared_state& shared_;
   stream_handler& streams_;
   const joiner& joiner_;
-  std::map<std::uint64_t, attempt> attempts_;  ///< By sequence number.
+  std::map<std::uint64_t, attempt> attempts_;  ///< The pending inspections, by sequence number.
   /// The sequence numbers of the latest requests that reached us by UDP.
-  std::array<std::uint64_t, 16> heard_{};
+  std::array<std::uint64_t, 16> recent_requests_{};
 
   /// The datagrams of one inspection, sent half a probe timeout apart. Together they must span more
   /// than a second, because Linux reports a closed port to the same host only once a second.

@@ -21,16 +21,16 @@ bool querier::needs_stream(const query_request& request) const {
 // Asking.
 
 template <class Predicate>
-void querier::complete_if(std::error_code error, Predicate is_meant) {
+void querier::complete_if(std::error_code error, Predicate should_complete) {
   for (pending_query& query : pending_) {
-    if (!is_meant(query)) continue;
+    if (!should_complete(query)) continue;
     for (const auto& [name, state] : query.waiting)
       query.result.silent.push_back(name);
     std::ranges::sort(query.result.silent);
     std::ranges::sort(query.result.declined);
     shared_.out->push(query_ended{query.id, error, std::move(query.result)});
   }
-  pending_.remove_if(is_meant);
+  pending_.remove_if(should_complete);
 }
 
 void querier::ask(const query_command& command) {
@@ -57,7 +57,8 @@ void querier::send_round(pending_query& query) {
   query.next_round = shared_.now + shared_.probe_timeout() / 8;
   auto next = query.waiting.upper_bound(query.last_asked);
   std::size_t sent = 0;
-  for (auto left = query.waiting.size(); left > 0 && sent < requests_per_round; --left) {
+  for (auto remaining = query.waiting.size(); remaining > 0 && sent < requests_per_round;
+       --remaining) {
     if (next == query.waiting.end()) next = query.waiting.begin();
     const auto current = next++;
     auto& [name, state] = *current;
@@ -73,7 +74,7 @@ void querier::send_round(pending_query& query) {
   }
 }
 
-void querier::send_request(const pending_query& query, row_id to, addressee& state) {
+void querier::send_request(const pending_query& query, row_id to, target_state& state) {
   const record& target = *shared_.table.at(to).subject;
   query_request request = query.request;
   request.target = hash_bytes(target.name());
@@ -88,15 +89,16 @@ void querier::send_request(const pending_query& query, row_id to, addressee& sta
     state.stream_after = 0;
   }
   if (state.tries <= state.stream_after || open_streams_ == streams_max) return;
-  const auto done = [this](const stream_outcome& how) {
+  const auto done = [this](const stream_outcome& outcome) {
     --open_streams_;
-    if (const auto* reply = how.reply ? std::get_if<query_reply>(&how.reply->body) : nullptr)
-      on_reply(how.reply->from.name, *reply);
+    if (const auto* reply =
+            outcome.reply ? std::get_if<query_reply>(&outcome.reply->body) : nullptr)
+      on_reply(outcome.reply->from.name, *reply);
   };
   if (!streams_.request(target.address, std::move(request), query.deadline - shared_.now, done))
     return;
   ++open_streams_;
-  // If this stream fails, we open another after as many tries again.
+  // If this stream fails, we open another when the number of tries has doubled.
   state.stream_after = 2 * state.tries;
 }
 
@@ -137,17 +139,17 @@ base::time_point querier::next_deadline() const noexcept {
 
 // Answering.
 
-void querier::on_request(row_id by, const endpoint& source, const query_request& request,
+void querier::on_request(row_id sent_by, const endpoint& source, const query_request& request,
                          std::optional<stream_id> stream) {
   if (request.target != hash_bytes(shared_.self->name())) {
     ++shared_.counters.dropped_not_for_us;
     return;
   }
-  if (!stream && by != shared_.self_row && needs_stream(request)) {
-    ++shared_.counters.dropped_bad_sender;  // If a member has sent it, that will try TCP next.
+  if (!stream && sent_by != shared_.self_row && needs_stream(request)) {
+    ++shared_.counters.dropped_bad_sender;  // A real member will repeat the query over TCP.
     return;
   }
-  const record_ptr& asker = shared_.table.at(by).subject;
+  const record_ptr& asker = shared_.table.at(sent_by).subject;
   for (received_query& known : received_) {
     if (known.sequence != request.sequence || known.asker->name() != asker->name()) continue;
     if (stream) known.stream = stream;

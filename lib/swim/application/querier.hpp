@@ -5,8 +5,8 @@
 // directly and repeat the question until it has answered. A member that stays silent is asked over
 // TCP as well.
 //
-// A question that changes its receiver goes only over TCP unless a key authenticates it, so that no
-// forged datagram has a lasting effect; see config::needs_stream.
+// A question that changes its receiver goes only over TCP unless encryption authenticates it, so
+// that no forged datagram has a lasting effect; see config::needs_stream.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,7 @@ class querier {
   void cancel(command_id target);
 
   // Answering. `stream` is the one that the request came on.
-  void on_request(row_id by, const endpoint& source, const query_request& request,
+  void on_request(row_id sent_by, const endpoint& source, const query_request& request,
                   std::optional<stream_id> stream = {});
   void answer(const answer_command& command);
 
@@ -50,7 +50,7 @@ class querier {
   static constexpr std::size_t remembered_max = 256;
 
  private:
-  struct addressee {
+  struct target_state {
     unsigned tries = 0;
     base::time_point next_try{};
     unsigned stream_after = tries_before_stream;  ///< The tries after which a stream is opened.
@@ -61,7 +61,7 @@ class querier {
     query_request request;
     base::time_point deadline;
     base::time_point next_round{};
-    std::map<std::string, addressee> waiting{};
+    std::map<std::string, target_state> waiting{};
     std::string last_asked{};  ///< The next round goes on after this name.
     query_result result{};
   };
@@ -76,10 +76,10 @@ class querier {
 
   bool needs_stream(const query_request& request) const;
   void send_round(pending_query& query);
-  void send_request(const pending_query& query, row_id to, addressee& state);
+  void send_request(const pending_query& query, row_id to, target_state& state);
   void send_reply(received_query& query);
   template <class Predicate>
-  void complete_if(std::error_code error, Predicate is_meant);
+  void complete_if(std::error_code error, Predicate should_complete);
 
   shared_state& shared_;
   stream_handler& streams_;

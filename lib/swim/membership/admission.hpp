@@ -1,26 +1,24 @@
-// Admission is the one place that decides whether a sender is believed, and which instances become
-// members. (An instance is one run of a member's process; it is identified by name and epoch.) SWIM
-// believes every update. We don't, because one misconfigured or invented member would get a share
-// of the keys. So every packet is judged here first, and every record passes through here on its
-// way to the member table. The code refers to these rules by number:
+// Admission is the one place that decides whether a sender is trusted, and which processes become
+// members. SWIM trusts every update. We don't, because one misconfigured or invented member would
+// get a share of the keys. So every packet is judged here first, and every record passes through
+// here on its way to the member table. The code refers to these rules by number:
 //
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
-//   2. An instance becomes a member only after it has answered at its address, by UDP or TCP. It
-//      must have answered either us or a sender that has the right to vouch for it. The same holds
-//      for a failed member that returns.
-//      Anybody can write a member's name into a packet, so a sender vouches only from its own
-//      address.
-//   3. A name belongs to the instance that answers. A new instance at another address replaces an
+//   2. A process becomes a member only after it has answered at its address, by UDP or TCP. It must
+//      have answered either us or a sender that has the right to vouch for it. The same holds for a
+//      failed member that returns. Anybody can write a member's name into a packet, so a sender
+//      vouches only from its own address.
+//   3. A name belongs to the process that answers. A new process at another address replaces an
 //      alive member only after a probe of that member has failed.
 //   4. Loopback addresses are accepted only while all members run on a single host.
 //   5. An unverified address gets no more bytes in reply than came from it, so that nobody can
-//      flood a third party by forging its address.
-//      While the view is quiet, an address that an unencrypted datagram merely names gets one
-//      ping for that datagram, or four if the sender gives it as its own.
+//      flood a third party by forging its address. While the view is not changing, an address that
+//      an unencrypted datagram merely names gets one ping for that datagram, or four if the sender
+//      gives it as its own.
 //   6. Every sender whose packets can be read may ask who we are (see inspector.hpp).
 //   7. An address is no identity. A packet to a member names the process that it is meant for, and
-//      no other process believes it. That other process may belong to another installation, which
+//      every other process ignores it. That other process may belong to another installation, which
 //      has been given the address of a dead member.
 #pragma once
 
@@ -38,37 +36,39 @@ namespace lifering::swim {
 
 /// How the sender of a packet relates to our member table. This decides what it may do.
 enum class sender_state : std::uint8_t {
-  invalid,  ///< It places keys by another rule, lacks a name or an epoch, or is this very instance.
-  misdirected,     ///< Its packet is meant for a process that had our address before us (rule 7).
-  replaced,        ///< The table has a newer instance of its name.
-  namesake,        ///< It is another instance of our own name.
-  unknown_sender,  ///< It is not in the table.
-  key_holder,      ///< It is not in the table, but it has the cluster's encryption key.
-  tombstone,       ///< It is in the table as failed or left.
-  member,          ///< It is in the table as alive or suspect.
+  /// The sender places keys by another rule, lacks a name or an epoch, or is this very process.
+  invalid,
+  misdirected,     ///< The packet is meant for a process that had our address before us (rule 7).
+  replaced,        ///< The table has its name with a higher epoch.
+  same_name,       ///< The sender is another process with our own name.
+  unknown_sender,  ///< The sender is not in the table.
+  authenticated,   ///< The sender is not in the table, but it has the cluster's encryption key.
+  tombstone,       ///< The sender is in the table as failed or left.
+  member,          ///< The sender is in the table as alive or suspect.
 };
 
 /// What a sender is allowed to cause. rights_of() is the table of who has which right.
 struct sender_rights {
-  bool answered;  ///< We acknowledge its pings, and its acks count for our probes.
-  bool gossips;   ///< We apply its updates about known members, and ping the new ones it names.
-  bool vouches;   ///< We admit the new members that it names without pinging them first.
-  /// We send it gossip, make indirect probes for it, compare views with it, and accept its messages
-  /// to the application.
-  bool served;
+  bool is_answered;  ///< We acknowledge the sender's pings, and its acks count for our probes.
+  /// We apply the sender's updates about known members, and ping the new ones it names.
+  bool may_gossip;
+  bool may_vouch;  ///< We admit the new members that the sender names without pinging them first.
+  /// We send the sender gossip, make indirect probes for it, compare views with it, and accept its
+  /// messages to the application.
+  bool is_served;
 };
 
 constexpr sender_rights rights_of(sender_state state) noexcept {
   // clang-format off
-  switch (state) {                          // answered gossips vouches served
-    case sender_state::invalid:        return {false,   false,  false,  false};
-    case sender_state::misdirected:    return {true,    false,  false,  false};
-    case sender_state::replaced:       return {false,   false,  false,  false};
-    case sender_state::namesake:       return {true,    false,  false,  false};
-    case sender_state::unknown_sender: return {true,    true,   false,  false};
-    case sender_state::key_holder:     return {true,    true,   true,   false};
-    case sender_state::tombstone:      return {true,    true,   true,   true};
-    case sender_state::member:         return {true,    true,   true,   true};
+  switch (state) {                          // is_answered may_gossip may_vouch is_served
+    case sender_state::invalid:        return {false,      false,     false,    false};
+    case sender_state::misdirected:    return {true,       false,     false,    false};
+    case sender_state::replaced:       return {false,      false,     false,    false};
+    case sender_state::same_name:      return {true,       false,     false,    false};
+    case sender_state::unknown_sender: return {true,       true,      false,    false};
+    case sender_state::authenticated:  return {true,       true,      true,     false};
+    case sender_state::tombstone:      return {true,       true,      true,     true};
+    case sender_state::member:         return {true,       true,      true,     true};
   }
   // clang-format on
   return {};
@@ -89,45 +89,49 @@ struct judged_sender {
   bool is_fetched = false;  ///< The packet is part of a view that we have asked for over TCP.
 
   /// Whether the record describes the sender itself.
-  bool is(const record& instance) const noexcept {
-    return instance.epoch == epoch && instance.name() == name;
+  bool is(const record& subject) const noexcept {
+    return subject.epoch == epoch && subject.name() == name;
   }
 };
 
-/// An instance that we have heard of, and that is being checked before it enters the member table.
+/// A process that we have heard of, and that is being checked before it enters the member table.
 struct candidate {
   enum class step : std::uint8_t {
-    pinging,         ///< Rule 2: it has not answered at its address yet.
-    probing_holder,  ///< Rule 3: it has answered, and we probe the member that holds its name.
+    pinging,  ///< Rule 2: the candidate has not answered at its address yet.
+    /// Rule 3: the candidate has answered, and we probe the incumbent, which is the member that has
+    /// its name now.
+    probing_incumbent,
     admitted,
     refused,
   };
 
-  record_ptr instance;
+  record_ptr subject;
   /// If the candidate joins over TCP, its stream, which waits for our decision.
   std::optional<stream_id> stream{};
-  /// We have only heard of it from a third party, so it gets fewer pings.
-  bool is_hearsay = false;
+  /// We have only heard of the candidate from a third party, so it gets fewer pings.
+  bool is_third_party = false;
   /// The member that last told us of the candidate. If our direct ping gets no answer, we ask this
   /// member to ping the candidate for us.
-  record_ptr voucher{};
+  record_ptr reported_by{};
   /// The candidate is a new process that has not yet learned which epoch we remember for its name,
   /// so its epoch is too low. We verify its address now, but store its record only when it has
   /// raised its epoch and sends the record again.
   bool is_provisional = false;
-  /// We have pinged it over TCP, which is done at most once.
+  /// We have pinged the candidate over TCP, which is done at most once.
   bool tried_stream = false;
-  step at = step::pinging;
+  step stage = step::pinging;
   std::uint64_t sequence = 0;
   base::time_point next_try{};
   unsigned tries = 0;
-  /// Rule 5: the pings that we may still send. A try that finds none left passes without a ping.
+  /// Rule 5: the pings that we may still send. When none is left, a try sends nothing.
   unsigned pings_allowed = ~0u;
-  base::time_point last_named{};
+  base::time_point last_reported{};
   unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
-  swim::refusal refusal{};    ///< Why it was refused.
+  swim::refusal refusal{};    ///< Why the candidate was refused.
 
-  bool pending() const noexcept { return at == step::pinging || at == step::probing_holder; }
+  bool pending() const noexcept {
+    return stage == step::pinging || stage == step::probing_incumbent;
+  }
 };
 
 class admission {
@@ -149,25 +153,25 @@ class admission {
   /// right to make. `is_reply` says that the datagram answers one that we sent to its source
   /// address, which shows that the sender can be reached there.
   judged_sender receive(const packet_received& datagram, bool is_reply);
-  /// The same for a stream frame.
+  /// Judges the sender of a stream frame and applies its updates, as for a datagram.
   judged_sender receive(const stream_received& frame);
 
   /// Merges one row of the sender's member table into ours, if the sender has the right to. Returns
   /// true if our row is newer, in which case the caller should send ours back.
-  bool take(const view_row& theirs, const judged_sender& by);
+  bool merge_row(const view_row& incoming, const judged_sender& sent_by);
 
   /// Rule 5: among the effects from index `first` on, marks the datagrams that go to unverified
-  /// addresses. The shell enforces the limit, since only it knows the encoded sizes.
+  /// addresses. The I/O driver enforces the limit, since only it knows the encoded sizes.
   void mark_recipients(std::size_t first);
   /// Whether the member table has this name at this address, in whatever state.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
 
   /// When an encryption key is rotated in the wrong order, we can no longer decrypt the packets of
-  /// a healthy member. To leave the operator time to repair the keyring, presumes_alive() lets such
-  /// packets stand in for acks until one minute after the member's last readable packet. Somebody
-  /// who forges them can hide a failure for that minute and no longer.
-  void on_unopened(const endpoint& from);
-  bool presumes_alive(row_id id) noexcept;
+  /// a healthy member. To leave the operator time to repair the keyring, such packets count as
+  /// acks: sends_undecryptable() is true until one minute after the member's last readable packet.
+  /// Somebody who forges them can hide a failure for that minute and no longer.
+  void on_undecryptable(const endpoint& from);
+  bool sends_undecryptable(row_id id) noexcept;
 
   // View exchanges.
 
@@ -177,14 +181,14 @@ class admission {
   /// Merges the rows of a view that came on a stream. The sender's own row makes the sender a
   /// candidate, once per stream. `peer` is the address at the other end of the connection, and
   /// `fresh` is the flag of that name in the sender's sync_request.
-  void take(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
-            const view_rows& view);
+  void merge_view(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
+                  const view_rows& view);
 
   /// The candidate at the other end of a stream, or null.
   const candidate* candidate_on(stream_id stream) const noexcept;
   void on_stream_closed(stream_id stream);
 
-  // Evidence about candidates.
+  // Answers from candidates, and their probes.
 
   /// If the ack answers our ping to a candidate, counts that candidate's address as verified and
   /// returns the candidate. Otherwise returns null.
@@ -198,7 +202,7 @@ class admission {
   bool is_pinging(const endpoint& address) const noexcept;
 
   /// Whether any candidate was admitted or refused since the last call.
-  bool take_decisions();
+  bool collect_decisions();
 
   void advance();
   base::time_point next_deadline() const noexcept;
@@ -207,7 +211,7 @@ class admission {
   /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
   /// lost with probability 0.64, and 0.64^28 is below 10^-5.
   static constexpr unsigned tries_max = 28;
-  static constexpr unsigned hearsay_tries_max = 6;
+  static constexpr unsigned third_party_tries_max = 6;
   /// After this many pings, about a second, a candidate that came by stream is pinged over TCP.
   static constexpr unsigned tries_before_stream = 12;
   /// A candidate gets only this many pings once `closed_ports_needed` of them were answered by
@@ -216,25 +220,26 @@ class admission {
   static constexpr unsigned closed_ports_needed = 4;
 
  private:
-  judged_sender judge(const sender& from, bool holds_key) const noexcept;
-  judged_sender receive(const packet& content, bool holds_key, bool is_reply,
+  judged_sender judge(const sender& from, bool is_authenticated) const noexcept;
+  judged_sender receive(const packet& content, bool is_authenticated, bool is_reply,
                         const endpoint& source);
-  bool passes(const record_ptr& instance, const judged_sender& by);
-  bool is_valid(const record& instance, bool is_fetched = false);
-  bool is_new(const record& instance) const noexcept;
-  bool is_doubtful() const noexcept;
-  bool has_moved(const record& instance) const noexcept;
+  bool may_store(const record_ptr& subject, const judged_sender& sent_by);
+  bool is_valid(const record& subject, bool is_fetched = false);
+  bool is_new(const record& subject) const noexcept;
+  bool may_be_forged() const noexcept;
+  bool has_moved(const record& subject) const noexcept;
   std::string_view address_problem(const endpoint& address) const;
-  void take_own_row(stream_id stream, const endpoint& peer, const record_ptr& instance,
-                    bool is_provisional);
+  void merge_own_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
+                     bool is_provisional);
 
-  void nominate(const record_ptr& instance, const judged_sender& by, bool has_answered = false);
+  void add_candidate(const record_ptr& subject, const judged_sender& sent_by,
+                     bool has_answered = false);
   void start_pinging(candidate& waiting);
   void send_ping(candidate& waiting);
   void on_verified(candidate& waiting);
-  row_id holder_of_name(const record& instance) const noexcept;
+  row_id incumbent_of(const record& subject) const noexcept;
   void admit(candidate& waiting);
-  void refuse(candidate& waiting, refusal why);
+  void refuse(candidate& waiting, refusal reason);
   void refuse_address(candidate& waiting, std::string_view problem);
   refusal cluster_is_full() const;
 
@@ -246,7 +251,7 @@ class admission {
   std::vector<candidate> candidates_;
   /// The sources of the latest datagrams that we could not decrypt, each with the time of its last
   /// one.
-  std::vector<std::pair<endpoint, base::time_point>> unopened_;
+  std::vector<std::pair<endpoint, base::time_point>> undecryptable_;
   /// The source address of the datagram that is being handled, if rule 5 applies to it.
   std::optional<endpoint> unverified_source_;
   bool is_forgeable_ = false;  ///< The packet that is being handled is an unencrypted datagram.
@@ -256,11 +261,11 @@ class admission {
   static constexpr std::size_t candidates_max = 1024;
   /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
   /// candidates than this. Otherwise invented members could crowd out real ones.
-  static constexpr std::size_t hearsay_max = 64;
-  static constexpr std::size_t unopened_max = 128;
+  static constexpr std::size_t third_party_max = 64;
+  static constexpr std::size_t undecryptable_max = 128;
 };
 
-/// The error message for a process that wants to join under the name that `holder` has.
-std::string name_in_use_message(const record& holder);
+/// The error message for a process that wants to join under the name that `incumbent` has.
+std::string name_in_use_message(const record& incumbent);
 
 }  // namespace lifering::swim

@@ -22,43 +22,43 @@ std::size_t bucket_count(std::size_t bytes) noexcept {
 }  // namespace
 
 std::size_t anti_entropy::body_budget() const {
-  // The body gets what is left of a datagram after the sender part and the body's own field
+  // The body gets what is left of a datagram after the `sender` header and the body's own field
   // headers.
   constexpr std::size_t framing = 40;
   const std::size_t budget = shared_.settings.datagram_budget;
   return budget - std::min(budget, shared_.sender_size() + framing);
 }
 
-void anti_entropy::digest_differs(row_id peer, std::uint64_t their_members) {
+void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   // A refused member gets no gossip, so this is how it follows the cluster.
   if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
-  const std::uint64_t our_members = shared_.table.present();
-  if (our_members > their_members + mass_join_size) return;  // It will fetch our view.
-  const bool is_far_behind = shared_.is_large() && their_members > our_members + mass_join_size / 2;
+  const std::uint64_t own_members = shared_.table.present();
+  if (own_members > peer_members + mass_join_size) return;  // The peer will fetch our view.
+  const bool is_far_behind = shared_.is_large() && peer_members > own_members + mass_join_size / 2;
   // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
   // until things are quiet, but only briefly, because on a lossy network they never are.
   const base::duration gossip = shared_.gossip_interval();
-  const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed >= gossip;
+  const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed_at >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
   // While many members join, the peers' views are still growing, so only a much larger one is
   // fetched at once.
-  if (is_far_behind && 2 * their_members > 3 * our_members) return catch_up_with(peer);
+  if (is_far_behind && 2 * peer_members > 3 * own_members) return catch_up_with(peer);
   // An overloaded member or network should not add to the load by comparing views. But under a CPU
-  // quota the overload never ends, so it waits only for so long.
+  // quota the overload never ends, so a comparison waits for at most ten probe intervals.
   differs_since_ = std::min(differs_since_, shared_.now);
   if ((shared_.is_late() || shared_.is_congested()) &&
       shared_.now - differs_since_ < 10 * shared_.probe_interval())
     return;
   differs_since_ = base::never;
-  if (next_compare_ < shared_.view_changed) compares_without_change_ = 0;
+  if (next_compare_ < shared_.view_changed_at) compares_without_change_ = 0;
   next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
   if (is_far_behind) return catch_up_with(peer);
   // Whole views are exchanged if one side knows at most half as many members as the other, or if
   // several comparisons in a row have changed nothing.
   const bool far_apart =
-      2 * their_members <= our_members || 2 * our_members <= their_members || shared_.is_refused();
+      2 * peer_members <= own_members || 2 * own_members <= peer_members || shared_.is_refused();
   const bool needs_whole_views = far_apart || ++compares_without_change_ % 4 == 0;
   if (needs_whole_views && exchange_or_introduce(peer, false)) return;
   tries_ = 0;
@@ -77,12 +77,12 @@ bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
   // A refused member keeps applying for admission, and that exchange brings it no view.
   if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
   const endpoint address = shared_.address_of(peer);
-  const std::uint32_t process = shared_.process_of(peer);
+  const std::uint32_t process = shared_.addressee_of(peer);
   // A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
   // whether the stream was connected, since a proxy may have accepted it.
-  const auto done = [this, address, process](const stream_outcome& how) {
-    const bool is_dropped = how.error == errc::timed_out && !shared_.is_late();
-    if (how.error == errc::unreachable || is_dropped) introduce_to(address, process);
+  const auto done = [this, address, process](const stream_outcome& outcome) {
+    const bool is_dropped = outcome.error == errc::timed_out && !shared_.is_late();
+    if (outcome.error == errc::unreachable || is_dropped) introduce_to(address, process);
   };
   return streams_.exchange(address, process, done, own_row_only);
 }
@@ -93,12 +93,12 @@ void anti_entropy::send_compare(row_id peer) {
 }
 
 void anti_entropy::compare_with(row_id peer) {
-  // A retry carries our record: the peer may be silent because it does not know this instance.
+  // A retry carries our record: the peer may be silent because it does not know our epoch.
   if (tries_ == 0)
     send_compare(peer);
   else
     introduce_to(peer);
-  awaited_ = peer;
+  awaited_peer_ = peer;
   ++tries_;
   retry_at_ = shared_.now + shared_.ping_timeout(peer);
 }
@@ -115,13 +115,13 @@ base::duration anti_entropy::push_pull_period() noexcept {
 void anti_entropy::advance() {
   if (shared_.view_outdated && shared_.now >= next_refresh_) {
     next_refresh_ = shared_.now + shared_.probe_interval();
-    if (shared_.others() > 0) {
+    if (shared_.peer_count() > 0) {
       const row_id peer = shared_.random_peer();
-      streams_.exchange(shared_.address_of(peer), shared_.process_of(peer));
+      streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
     }
   }
-  if (awaited_ != no_row && shared_.now >= retry_at_) {
-    const row_id peer = std::exchange(awaited_, no_row);
+  if (awaited_peer_ != no_row && shared_.now >= retry_at_) {
+    const row_id peer = std::exchange(awaited_peer_, no_row);
     const bool can_ask = shared_.table.at(peer).present() && !shared_.view_outdated;
     if (can_ask && tries_ < tries_max) {
       compare_with(peer);
@@ -141,32 +141,32 @@ void anti_entropy::compare_with_random_peer() {
 
 void anti_entropy::after_stall(bool may_be_failed) {
   if (!may_be_failed) return compare_with_random_peer();
-  if (shared_.others() > 0) exchange_whole_views(shared_.random_peer());
+  if (shared_.peer_count() > 0) exchange_whole_views(shared_.random_peer());
 }
 
 /// One exchange at a time, since whole views are expensive.
 void anti_entropy::exchange_whole_views(row_id peer) {
   if (streams_.exchanges() == 0)
-    streams_.exchange(shared_.address_of(peer), shared_.process_of(peer));
+    streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
 }
 
 base::time_point anti_entropy::next_deadline() const noexcept {
   return std::min({shared_.view_outdated ? next_refresh_ : base::never,
-                   awaited_ != no_row ? retry_at_ : base::never,
+                   awaited_peer_ != no_row ? retry_at_ : base::never,
                    periodic() ? next_push_pull_ : base::never});
 }
 
 view_compare anti_entropy::compare_of(std::size_t bytes) const {
   const std::size_t count = bucket_count(bytes);
-  view_compare ours;
+  view_compare result;
   for (std::size_t bucket = 0; bucket < count; ++bucket) {
-    ours.buckets.push_back(shared_.table.bucket_digest(bucket, count));
+    result.buckets.push_back(shared_.table.bucket_digest(bucket, count));
   }
-  return ours;
+  return result;
 }
 
-void anti_entropy::introduce_to(const endpoint& at, std::uint32_t addressee) {
-  packet& sent = shared_.datagram(at);
+void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee) {
+  packet& sent = shared_.datagram(address);
   sent.from.addressee = addressee;
   sent.updates.push_back(shared_.update_of(shared_.self_row));
   const std::size_t taken = size_bound(sent.updates.back());
@@ -174,26 +174,28 @@ void anti_entropy::introduce_to(const endpoint& at, std::uint32_t addressee) {
   ++shared_.counters.compares_started;
 }
 
-void anti_entropy::welcome(row_id peer, std::uint64_t their_members) {
+void anti_entropy::send_summary_to_new_member(row_id peer, std::uint64_t peer_members) {
   // The peer may have asked for our view before it was admitted, and was ignored then. So we answer
   // as if it had now sent the view_compare of an empty view.
-  if (their_members == 0 || 2 * their_members > shared_.table.present()) return;
-  on_compare(peer, their_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
+  if (peer_members == 0 || 2 * peer_members > shared_.table.present()) return;
+  on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-// Until a member has accepted our epoch we start no comparisons, which is the case if we founded
+// We start no comparisons until a member has accepted our epoch, and none has if we bootstrapped
 // the cluster. If the first peer that we admitted has missed our record, nothing would repair that,
 // so we introduce ourselves again.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
-  if (shared_.is_refused()) return;  // The joiner applies again; digest_differs() needs the turn.
+  // The joiner asks for admission again. We leave the rate limit of comparisons to
+  // digest_differs().
+  if (shared_.is_refused()) return;
   next_compare_ = shared_.now + shared_.gossip_interval();
   introduce_to(peer);
 }
 
-void anti_entropy::check_tombstone(row_id gone) {
+void anti_entropy::check_tombstone(row_id tombstone) {
   const row_id peer = shared_.random_peer();
-  if (peer != no_row && !shared_.view_outdated) send_delta(peer, {gone}, {});
+  if (peer != no_row && !shared_.view_outdated) send_delta(peer, {tombstone}, {});
 }
 
 /// Counts one more request of a peer, and returns false if we have done enough for this interval.
@@ -221,86 +223,91 @@ std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool
 
 /// Which buckets we list in answer to a view_compare. In a large cluster each of the peer's buckets
 /// is divided into several, so that the members of one fill half a datagram on average.
-std::vector<bool> anti_entropy::differing_buckets(const view_compare& theirs) const {
-  const std::size_t given = theirs.buckets.size();
+std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) const {
+  const std::size_t peer_buckets = received.buckets.size();
   const std::size_t budget = std::max<std::size_t>(body_budget(), 1);
   const std::size_t needed = shared_.table.present() * 4 * bytes_per_hash / budget;
-  std::vector<bool> differs(std::clamp(std::bit_ceil(needed), given, summary_buckets_max));
-  for (std::size_t bucket = 0; bucket < given; ++bucket) {
-    if (shared_.table.bucket_digest(bucket, given) == theirs.buckets[bucket]) continue;
-    for (std::size_t part = bucket; part < differs.size(); part += given)
-      differs[part] = true;
+  std::vector<bool> differs(std::clamp(std::bit_ceil(needed), peer_buckets, summary_buckets_max));
+  for (std::size_t bucket = 0; bucket < peer_buckets; ++bucket) {
+    if (shared_.table.bucket_digest(bucket, peer_buckets) == received.buckets[bucket]) continue;
+    for (std::size_t finer = bucket; finer < differs.size(); finer += peer_buckets)
+      differs[finer] = true;
   }
   return differs;
 }
 
-void anti_entropy::on_compare(row_id peer, std::uint64_t their_members,
-                              const view_compare& theirs) {
-  const std::size_t given = theirs.buckets.size();
-  if (!std::has_single_bit(given) || given > view_buckets_max || shared_.view_outdated) return;
-  const std::vector<bool> differs = differing_buckets(theirs);
+void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
+                              const view_compare& received) {
+  const std::size_t peer_buckets = received.buckets.size();
+  if (!std::has_single_bit(peer_buckets) || peer_buckets > view_buckets_max ||
+      shared_.view_outdated)
+    return;
+  const std::vector<bool> differs = differing_buckets(received);
   const std::size_t count = differs.size();
-  // The peer would take silence for loss, and then exchange whole views with us.
+  // We answer even if we have nothing to list. The peer would take silence for loss, and then
+  // exchange whole views with us.
   if (std::find(differs.begin(), differs.end(), true) == differs.end() || !may_answer()) {
     shared_.datagram(peer).body = view_summary{1, {}, {}, {}};
     return;
   }
   const auto members = members_of(differs);
-  std::vector<view_summary> parts(1);
+  std::vector<view_summary> datagrams(1);
   // A peer that knows only itself would ignore a summary from us, so we attach our record.
-  const bool introduce = their_members <= 1;
-  std::size_t used = introduce ? size_bound(shared_.update_of(shared_.self_row)) : 0;
+  const bool attaches_own_record = peer_members <= 1;
+  std::size_t used = attaches_own_record ? size_bound(shared_.update_of(shared_.self_row)) : 0;
   const auto first = static_cast<std::size_t>(shared_.random.below(count));
   for (std::size_t i = 0; i < count; ++i) {
     const std::size_t bucket = (first + i) % count;
     if (!differs[bucket]) continue;
     const std::size_t bytes = 3 + 2 * bytes_per_hash * members[bucket].size();
     if (used + bytes > body_budget() && used > 0) {
-      if (parts.size() == datagrams_max) {
-        if (2 * their_members <= shared_.table.present()) return exchange_whole_views(peer);
-        break;  // Most differences are updates on their way. A later comparison finds the others.
+      if (datagrams.size() == datagrams_max) {
+        if (2 * peer_members <= shared_.table.present()) return exchange_whole_views(peer);
+        // Most differences are updates that gossip is still spreading. A later comparison finds the
+        // others.
+        break;
       }
-      parts.emplace_back();
+      datagrams.emplace_back();
       used = 0;
     }
     if (bytes > body_budget()) return exchange_whole_views(peer);
     used += bytes;
-    view_summary& part = parts.back();
-    part.bucket_count = static_cast<std::uint32_t>(count);
-    part.buckets.push_back(static_cast<std::uint32_t>(bucket));
+    view_summary& content = datagrams.back();
+    content.bucket_count = static_cast<std::uint32_t>(count);
+    content.buckets.push_back(static_cast<std::uint32_t>(bucket));
     for (const row_id id : members[bucket]) {
-      part.names.push_back(hash_bytes(shared_.table.at(id).subject->name()));
-      part.digests.push_back(shared_.table.at(id).digest());
+      content.names.push_back(hash_bytes(shared_.table.at(id).subject->name()));
+      content.digests.push_back(shared_.table.at(id).digest());
     }
   }
-  for (view_summary& part : parts) {
+  for (view_summary& content : datagrams) {
     packet& sent = shared_.datagram(peer);
-    sent.body = std::move(part);
-    if (introduce && &part == &parts.front()) {
+    sent.body = std::move(content);
+    if (attaches_own_record && &content == &datagrams.front()) {
       sent.updates.push_back(shared_.update_of(shared_.self_row));
     }
   }
 }
 
-void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
-  if (peer == awaited_) awaited_ = no_row;
-  const std::size_t count = theirs.bucket_count;
-  if (!std::has_single_bit(count) || count > summary_buckets_max || theirs.buckets.empty() ||
-      theirs.names.size() != theirs.digests.size() || !may_answer()) {
+void anti_entropy::on_summary(row_id peer, const view_summary& received) {
+  if (peer == awaited_peer_) awaited_peer_ = no_row;
+  const std::size_t count = received.bucket_count;
+  if (!std::has_single_bit(count) || count > summary_buckets_max || received.buckets.empty() ||
+      received.names.size() != received.digests.size() || !may_answer()) {
     return;
   }
   std::vector<bool> covered(count);
-  for (const std::uint32_t bucket : theirs.buckets) {
+  for (const std::uint32_t bucket : received.buckets) {
     if (bucket < count) covered[bucket] = true;
   }
   std::map<std::uint64_t, std::uint64_t> listed;  // The digest of each member, by its name's hash.
-  for (std::size_t i = 0; i < theirs.names.size(); ++i) {
-    if (covered[theirs.names[i] % count]) listed.emplace(theirs.names[i], theirs.digests[i]);
+  for (std::size_t i = 0; i < received.names.size(); ++i) {
+    if (covered[received.names[i] % count]) listed.emplace(received.names[i], received.digests[i]);
   }
 
   // `lacking` are our rows that the peer needs, and `wanted` the names whose rows we need. Where
-  // both have a member but the hashes differ, we cannot tell whose row is newer, so it goes into
-  // both.
+  // both have a member but the hashes differ, we cannot tell whose row is newer, so the member goes
+  // into both lists.
   std::vector<row_id> lacking;
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {
@@ -319,45 +326,45 @@ void anti_entropy::on_summary(row_id peer, const view_summary& theirs) {
   if (!lacking.empty() || !wanted.empty()) send_delta(peer, lacking, wanted);
 }
 
-void anti_entropy::on_delta(const judged_sender& by, const view_delta& theirs) {
+void anti_entropy::on_delta(const judged_sender& sent_by, const view_delta& received) {
   if (!may_answer()) return;
   std::set<row_id> answer;
-  for (const view_row& row : theirs.rows) {
-    if (admission_.take(row, by)) answer.insert(shared_.table.find(row.subject->name()));
+  for (const view_row& row : received.rows) {
+    if (admission_.merge_row(row, sent_by)) answer.insert(shared_.table.find(row.subject->name()));
     if (!shared_.running()) return;
   }
-  for (const std::uint64_t name : theirs.wanted) {
+  for (const std::uint64_t name : received.wanted) {
     const row_id id = shared_.table.find_hash(name);
     if (id != no_row) answer.insert(id);
   }
-  if (!answer.empty()) send_delta(by.row, {answer.begin(), answer.end()}, {});
+  if (!answer.empty()) send_delta(sent_by.row, {answer.begin(), answer.end()}, {});
 }
 
 void anti_entropy::send_delta(row_id peer, const std::vector<row_id>& rows,
                               const std::vector<std::uint64_t>& wanted) {
-  std::vector<view_delta> parts(1);
+  std::vector<view_delta> datagrams(1);
   std::size_t used = 0;
   const auto make_room = [&](std::size_t bytes) {
     if (used > 0 && used + bytes > body_budget()) {
-      parts.emplace_back();
+      datagrams.emplace_back();
       used = 0;
     }
     used += bytes;
   };
   for (const std::uint64_t name : wanted) {
     make_room(bytes_per_hash);
-    parts.back().wanted.push_back(name);
+    datagrams.back().wanted.push_back(name);
   }
   for (const row_id id : rows) {
     view_row row = shared_.row_of(id);
     if (size_bound(row) > body_budget()) return exchange_whole_views(peer);
     make_room(size_bound(row));
-    parts.back().rows.push_back(std::move(row));
+    datagrams.back().rows.push_back(std::move(row));
   }
-  if (parts.size() > datagrams_max) return exchange_whole_views(peer);
-  for (view_delta& part : parts) {
-    shared_.counters.delta_rows_sent += part.rows.size();
-    shared_.datagram(peer).body = std::move(part);
+  if (datagrams.size() > datagrams_max) return exchange_whole_views(peer);
+  for (view_delta& content : datagrams) {
+    shared_.counters.delta_rows_sent += content.rows.size();
+    shared_.datagram(peer).body = std::move(content);
   }
 }
 

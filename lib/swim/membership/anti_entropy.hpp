@@ -23,44 +23,44 @@ namespace lifering::swim {
 
 class anti_entropy {
  public:
-  anti_entropy(shared_state& shared, admission& gate, stream_handler& streams)
-      : shared_(shared), admission_(gate), streams_(streams) {}
+  anti_entropy(shared_state& shared, admission& gatekeeper, stream_handler& streams)
+      : shared_(shared), admission_(gatekeeper), streams_(streams) {}
 
-  /// A peer's packet carried a digest that differs from ours. `their_members` is the number of
+  /// A peer's packet carried a digest that differs from ours. `peer_members` is the number of
   /// alive and suspect members in the peer's view.
-  void digest_differs(row_id peer, std::uint64_t their_members);
+  void digest_differs(row_id peer, std::uint64_t peer_members);
 
   /// A peer's packet carried the same digest as ours.
   void digest_agrees() noexcept {
-    awaited_ = no_row;
+    awaited_peer_ = no_row;
     differs_since_ = base::never;
   }
 
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
   /// datagrams, for when TCP is slow or blocked.
-  void introduce_to(const endpoint& at, std::uint32_t addressee = 0);
-  /// The same for a member of our view.
+  void introduce_to(const endpoint& address, std::uint32_t addressee = 0);
+  /// Sends our record and a view_compare to a member of our view.
   void introduce_to(row_id peer) {
-    introduce_to(shared_.address_of(peer), shared_.process_of(peer));
+    introduce_to(shared_.address_of(peer), shared_.addressee_of(peer));
   }
 
   /// Sends a summary of our view to a newly admitted member that knows few others.
-  void welcome(row_id peer, std::uint64_t their_members);
+  void send_summary_to_new_member(row_id peer, std::uint64_t peer_members);
   /// A member's ack has said that it does not count us as a member.
   void on_denial(row_id peer);
 
   /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row. The
   /// member may in fact have left, and we would go on trying to reconnect to it. Digests cannot
   /// reveal that, because they cover only alive and suspect members.
-  void check_tombstone(row_id gone);
+  void check_tombstone(row_id tombstone);
 
   /// Catches up after our process has stalled. If we may have been declared failed meanwhile, whole
   /// views are exchanged.
   void after_stall(bool may_be_failed);
 
-  void on_compare(row_id peer, std::uint64_t their_members, const view_compare& theirs);
-  void on_summary(row_id peer, const view_summary& theirs);
-  void on_delta(const judged_sender& by, const view_delta& theirs);
+  void on_compare(row_id peer, std::uint64_t peer_members, const view_compare& received);
+  void on_summary(row_id peer, const view_summary& received);
+  void on_delta(const judged_sender& sent_by, const view_delta& received);
 
   /// Compares views with a random peer periodically, whatever the digests on probes say.
   void advance();
@@ -74,7 +74,7 @@ class anti_entropy {
   void compare_with(row_id peer);
   void compare_with_random_peer();
   view_compare compare_of(std::size_t bytes) const;
-  std::vector<bool> differing_buckets(const view_compare& theirs) const;
+  std::vector<bool> differing_buckets(const view_compare& received) const;
   std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted) const;
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
@@ -88,10 +88,11 @@ class anti_entropy {
   stream_handler& streams_;
   base::time_point next_compare_ = shared_.now;
   base::time_point next_push_pull_ = shared_.now + push_pull_period();
-  base::time_point differs_since_ = base::never;  ///< Since when overload has put off a comparison.
+  /// Since when we have deferred a comparison because of overload.
+  base::time_point differs_since_ = base::never;
   /// When we next ask for a whole view, while shared_state::view_outdated is set.
   base::time_point next_refresh_{};
-  row_id awaited_ = no_row;  ///< The peer that owes an answer to our view_compare.
+  row_id awaited_peer_ = no_row;  ///< The peer that has not answered our view_compare yet.
   base::time_point retry_at_{};
   unsigned tries_ = 0;
   /// The end of the period for which `scanned_` and `answers_` count our work for peers.

@@ -14,40 +14,42 @@ class disseminator {
   explicit disseminator(shared_state& shared) : shared_(shared) {}
 
   /// Schedules an early round if the queues hold anything that was never sent.
-  void schedule_urgent_round();
+  void schedule_early_round();
 
   void advance();
   base::time_point next_deadline() const noexcept;
 
  private:
-  void round();
+  void gossip_round();
   void send_to(row_id id);
 
   /// The time until the next round. If the queue holds more than fits into one packet, rounds come
   /// more often, so that each update still reaches gossip_peers members per interval.
-  base::duration pace(base::duration interval) const noexcept;
+  base::duration next_round_pause(base::duration interval) const noexcept;
 
   // Sums over the queue of updates and the queue of broadcasts.
-  std::size_t fresh() const noexcept { return shared_.gossip.fresh() + shared_.broadcasts.fresh(); }
+  std::size_t never_sent() const noexcept {
+    return shared_.gossip.never_sent() + shared_.broadcasts.never_sent();
+  }
   std::uint64_t generation() const noexcept {
     return shared_.gossip.generation() + shared_.broadcasts.generation();
   }
   bool waiting() const noexcept { return shared_.gossip.size() + shared_.broadcasts.waiting() > 0; }
 
   /// An early round waits this long, so that updates that arrive together share a packet.
-  static constexpr base::duration gather = std::chrono::milliseconds(1);
+  static constexpr base::duration batching_delay = std::chrono::milliseconds(1);
   /// The shortest time between two early rounds.
-  static constexpr base::duration urgent_gap = std::chrono::milliseconds(10);
+  static constexpr base::duration early_round_gap = std::chrono::milliseconds(10);
 
   shared_state& shared_;
   base::time_point next_round_ = shared_.now + shared_.jitter(shared_.gossip_interval());
-  base::time_point next_urgent_ = base::never;
-  base::time_point last_urgent_ = shared_.now - urgent_gap;
+  base::time_point next_early_round_ = base::never;
+  base::time_point last_early_round_ = shared_.now - early_round_gap;
   /// The value of generation() when an early round last found nothing that it could send. No
   /// further early round starts until something new is queued.
-  std::uint64_t unsendable_ = 0;
+  std::uint64_t unsendable_generation_ = 0;
   std::vector<row_id> targets_;
-  std::size_t carried_ = 0;  ///< The most updates in a packet of the last round.
+  std::size_t updates_per_packet_ = 0;  ///< The most updates in a packet of the last round.
 };
 
 }  // namespace lifering::swim

@@ -23,7 +23,7 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
   if (precedence{known.subject->epoch, item.incarnation, member_state::suspect} <
       known.precedence()) {
-    if (known.state != member_state::suspect) correct(from, id);
+    if (known.state != member_state::suspect) send_outcome(from, id);
     return;
   }
   if (!known.present()) return;
@@ -34,62 +34,63 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
 
 void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
-  const precedence theirs{known.subject->epoch, item.incarnation, member_state::failed};
-  if (theirs == known.precedence() && known.failures >= 2 && item.failures > known.failures) {
-    // The member has extended its hold-down. That decides nothing here, but operators ask for it.
+  const precedence reported{known.subject->epoch, item.incarnation, member_state::failed};
+  if (reported == known.precedence() && known.failures >= 2 && item.failures > known.failures) {
+    // The member has extended its flap damping. We store the count only to show operators when the
+    // member will return.
     shared_.table.mark_failures(id, item.failures, shared_.now);
     if (known.failures == item.failures) gossip_failure(id, item.accuser_count);
   }
-  if (theirs <= known.precedence() || is_too_high(item.incarnation)) return;
+  if (reported <= known.precedence() || is_too_high(item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
-  const row_id by = shared_.table.find(item.accuser);
-  // A member that is held down (flap_damping.hpp) announces its own failure, which needs no
-  // witness.
-  if (by == id && from == id)
-    return declare_failed(id, item.incarnation, witnesses_max, item.failures);
-  if (by == no_row || by == id) {
+  const row_id accused_by = shared_.table.find(item.accuser);
+  // A member under flap damping announces its own failure, which needs no other accuser.
+  if (accused_by == id && from == id)
+    return declare_failed(id, item.incarnation, accusers_needed_max, item.failures);
+  if (accused_by == no_row || accused_by == id) {
     ++shared_.counters.dropped_bad_accuser;
   } else if (may_be_stale(id)) {
-    check_for_ourselves(id, item.incarnation);
-  } else if (item.accuser_count < witnesses_needed(id)) {
-    // With too few witnesses the update counts as a suspicion.
+    verify_accusation(id, item.incarnation);
+  } else if (item.accuser_count < accusers_needed(id)) {
+    // With too few accusers the update counts as a suspicion.
     if (accepts_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
-  } else if (!shared_.table.at(by).present()) {
-    // We hold the accuser as failed, so it was probably on the other side of a partition. It would
-    // have failed everybody on our side, so we don't take its word.
-    check_for_ourselves(id, item.incarnation);
-  } else if (!known.alive() || shared_.now >= merging_until_) {
+  } else if (!shared_.table.at(accused_by).present()) {
+    // Our table lists the accuser as failed, so it was probably on the other side of a partition.
+    // It has declared all members on our side failed, so we verify the accusation.
+    verify_accusation(id, item.incarnation);
+  } else if (!known.alive() || shared_.now >= healing_until_) {
     declare_failed(id, item.incarnation, item.accuser_count, item.failures);
   } else if (accepts_accuser(id, item)) {
-    // A partition is healing: the member gets a short suspicion in which to refute.
+    // A partition is healing: the member gets a short suspicion during which it can refute.
     suspicion& running = suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
-    running.reported_witnesses = item.accuser_count;
+    running.reported_accusers = item.accuser_count;
     running.reported_failures = item.failures;
     set_deadline(running);
-    check_for_ourselves(id, item.incarnation);
+    verify_accusation(id, item.incarnation);
   }
 }
 
-void failure_detector::on_accusing_row(row_id id, const view_row& theirs, row_id from) {
+void failure_detector::on_accusing_row(row_id id, const view_row& incoming, row_id from) {
   const row& known = shared_.table.at(id);
-  request_refutation(id, known.subject, theirs.incarnation);
-  if (theirs.state != member_state::failed) return;
+  request_refutation(id, known.subject, incoming.incarnation);
+  if (incoming.state != member_state::failed) return;
   shared_.urgent_probes.push_back(id);
-  const bool we_suspect = !known.alive() && known.incarnation == theirs.incarnation;
+  const bool we_suspect = !known.alive() && known.incarnation == incoming.incarnation;
   if (we_suspect && from != no_row && shared_.table.at(from).present()) {
-    // We still suspect a member that the peer has failed, so we have missed the `failed` update.
-    // The peer counts as one more accuser. It is marked `unreachable`, because a single accuser
-    // without that mark would rule out the short timeout for a vanished host.
-    const record& by = *shared_.table.at(from).subject;
-    suspect(id, theirs.incarnation, {std::string(by.name()), by.epoch, false, true});
+    // We still suspect a member that the peer lists as failed, so we have missed the `failed`
+    // update. The peer counts as one more accuser. It is marked `unreachable`, because a single
+    // accuser without that mark would rule out the short timeout for a vanished host.
+    const record& accused_by = *shared_.table.at(from).subject;
+    suspect(id, incoming.incarnation,
+            {std::string(accused_by.name()), accused_by.epoch, false, true});
   }
 }
 
 /// Just after a stall, an accusation may be old, and its refutation may have been dropped when our
-/// socket's buffer was full. We then probe the member instead of believing the accusation. Once our
-/// probe has found the member's port closed we believe accusations again, or a process that stalls
-/// again and again would never collect witnesses.
+/// socket's buffer was full. We then probe the member instead of trusting the accusation. Once our
+/// probe has found the member's port closed we trust accusations again, or a process that stalls
+/// again and again would never collect accusers.
 bool failure_detector::may_be_stale(row_id id) noexcept {
   const suspicion* running = find(id);
   return shared_.now < shared_.stale_until && (running == nullptr || running->refusals() == 0);
@@ -99,11 +100,11 @@ bool failure_detector::may_be_stale(row_id id) noexcept {
 /// have raised too many suspicions lately. That limits the harm that one sick or hostile member can
 /// do.
 bool failure_detector::accepts_accuser(row_id id, const update& item) {
-  const row_id by = shared_.find_instance(item.accuser, item.accuser_epoch);
+  const row_id accused_by = shared_.find_epoch(item.accuser, item.accuser_epoch);
   const suspicion* running = find(id);
   const bool is_repeated = running != nullptr && running->accused_by(item.accuser);
-  const bool is_forged = by == id || (by == shared_.self_row && !is_repeated);
-  if (by == no_row || !shared_.table.at(by).present() || is_forged) {
+  const bool is_forged = accused_by == id || (accused_by == shared_.self_row && !is_repeated);
+  if (accused_by == no_row || !shared_.table.at(accused_by).present() || is_forged) {
     ++shared_.counters.dropped_bad_accuser;
     return false;
   }
@@ -114,11 +115,11 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   }
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
-  if (accusations_[by] >= quota) {
+  if (accusations_[accused_by] >= quota) {
     ++shared_.counters.dropped_accuser_limit;
     return false;
   }
-  ++accusations_[by];
+  ++accusations_[accused_by];
   return true;
 }
 
@@ -131,21 +132,21 @@ bool failure_detector::is_too_high(std::uint64_t incarnation) noexcept {
 
 /// A peer gossips a suspicion whose outcome we already know. Unless it is just a late copy, the
 /// peer has missed that outcome and would wrongly declare the member failed, so we tell it.
-void failure_detector::correct(row_id peer, row_id about) {
+void failure_detector::send_outcome(row_id peer, row_id about) {
   if (peer == no_row || !shared_.table.at(peer).present()) return;
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
   if (!is_late_copy) shared_.send_update(peer, about);
 }
 
 /// We don't trust an accusation: we ask the member to refute it, and probe the member ourselves.
-void failure_detector::check_for_ourselves(row_id id, std::uint64_t incarnation) {
+void failure_detector::verify_accusation(row_id id, std::uint64_t incarnation) {
   request_refutation(id, shared_.table.at(id).subject, incarnation);
   shared_.urgent_probes.push_back(id);
 }
 
-void failure_detector::request_refutation(row_id id, const record_ptr& instance,
+void failure_detector::request_refutation(row_id id, const record_ptr& subject,
                                           std::uint64_t incarnation) {
-  update accusation = to_update({instance, incarnation, member_state::suspect});
+  update accusation = to_update({subject, incarnation, member_state::suspect});
   accusation.accuser = shared_.self->name();
   accusation.accuser_epoch = shared_.self->epoch;
   packet& sent = shared_.send_ping(*shared_.table.at(id).subject, shared_.next_sequence());
@@ -162,47 +163,48 @@ suspicion* failure_detector::find(row_id id) noexcept {
 }
 
 void failure_detector::dismiss(row_id id) noexcept {
-  std::erase_if(suspicions_, [id](const suspicion& each) { return each.subject == id; });
+  std::erase_if(suspicions_, [id](const suspicion& running) { return running.subject == id; });
 }
 
 /// Starts a suspicion of this member, or adds an accuser to the one that is running.
-suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation, const accuser& by) {
+suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation,
+                                     const accuser& accused_by) {
   const row& known = shared_.table.at(id);
   LIFERING_CHECK(known.present());
   // A higher incarnation means that the member has refuted the earlier accusers.
   if (incarnation > known.incarnation) dismiss(id);
   if (suspicion* running = find(id)) {
     const auto refusals = running->refusals();
-    const bool added = running->add(by);
+    const bool added = running->add(accused_by);
     if (!added && running->refusals() == refusals) return *running;
     if (added) ++shared_.counters.suspicions_confirmed;
     set_deadline(*running);
     if (running->accusers.size() <= shared_.settings.suspicion_confirmations + 1) {
-      gossip_suspicion(id, by);
+      gossip_suspicion(id, accused_by);
     }
     return *running;
   }
   const bool was_alive = known.alive();
   shared_.set_row(id, nullptr, incarnation, member_state::suspect);
-  suspicions_.push_back({.subject = id, .started = shared_.now, .accusers = {by}});
+  suspicions_.push_back({.subject = id, .started = shared_.now, .accusers = {accused_by}});
   set_deadline(suspicions_.back());
   if (was_alive) shared_.notify(event_kind::suspected, id);
   shared_.gossip.remove(id);  // Any queued suspicion is about an older incarnation.
-  gossip_suspicion(id, by);
+  gossip_suspicion(id, accused_by);
   // Waiting for other members' regular probes to confirm the suspicion would take long. So each
   // member that hears of it probes the suspect at once with a chance that makes about eight in the
   // whole cluster do so.
-  if (!shared_.is_self(by.name) &&
-      shared_.random.chance(8, std::max<std::uint64_t>(8, shared_.others()))) {
+  if (!shared_.is_self(accused_by.name) &&
+      shared_.random.chance(8, std::max<std::uint64_t>(8, shared_.peer_count()))) {
     shared_.urgent_probes.push_back(id);
   }
   return suspicions_.back();
 }
 
-void failure_detector::gossip_suspicion(row_id id, const accuser& by) {
-  if (shared_.gossip.add_accuser(id, by)) return;
+void failure_detector::gossip_suspicion(row_id id, const accuser& accused_by) {
+  if (shared_.gossip.add_accuser(id, accused_by)) return;
   update item = shared_.update_of(id);
-  by.write_to(item);
+  accused_by.write_to(item);
   shared_.gossip.put(id, gossip_class::suspicion, item);
 }
 
@@ -214,8 +216,8 @@ base::duration failure_detector::shortest_suspicion() const noexcept {
                         shared_.probe_interval());
   // In a cluster of two or three, hardly anybody can confirm a suspicion. It lasts longer there, so
   // that our own further probes can take the place of confirmations.
-  if (shared_.others() <= 1) return shortest * 2;
-  return shared_.others() == 2 ? shortest * 3 / 2 : shortest;
+  if (shared_.peer_count() <= 1) return shortest * 2;
+  return shared_.peer_count() == 2 ? shortest * 3 / 2 : shortest;
 }
 
 base::duration failure_detector::longest_suspicion() const noexcept {
@@ -223,26 +225,26 @@ base::duration failure_detector::longest_suspicion() const noexcept {
 }
 
 /// How many different accusers the failure of this member needs: three, or as many as there can be.
-std::size_t failure_detector::witnesses_needed(row_id id) const noexcept {
-  // Possible witnesses are ourselves and the other alive members, without the subject.
+std::size_t failure_detector::accusers_needed(row_id id) const noexcept {
+  // Possible accusers are ourselves and the other alive members, without the subject.
   const std::size_t excluded = suspicions_.size() + (shared_.table.at(id).alive() ? 1 : 0);
   const std::size_t possible =
       shared_.table.present() - std::min(excluded, shared_.table.present());
   // If we have several peers and suspect them all, the fault may well be ours. So our own
   // accusation alone is then not enough.
-  return std::clamp<std::size_t>(possible, shared_.others() >= 2 ? 2 : 1, witnesses_max);
+  return std::clamp<std::size_t>(possible, shared_.peer_count() >= 2 ? 2 : 1, accusers_needed_max);
 }
 
 /// Sets the suspicion's timeout by the table at the top of failure_detector.hpp.
 void failure_detector::set_deadline(suspicion& running) {
   const base::duration interval = shared_.probe_interval();
   const base::duration shortest = shortest_suspicion();
-  const std::size_t needed = witnesses_needed(running.subject);
+  const std::size_t needed = accusers_needed(running.subject);
   // `tolerated_outage` counts from the start of the outage, which was at least one failed probe
   // before the suspicion. The margin gives a host that returns just in time the chance to refute.
   const base::duration margin = interval / 8;
   const base::duration tolerated = shared_.settings.timing.tolerated_outage - interval + margin;
-  if (running.reported_witnesses >= needed || running.refusals() >= needed) {
+  if (running.reported_accusers >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
   } else if (running.host_vanished()) {
     // The deadline never jumps to less than a moment from now, in case an accuser that did reach
@@ -252,14 +254,14 @@ void failure_detector::set_deadline(suspicion& running) {
   } else {
     // Lifeguard expects K confirmations, but a small cluster cannot give that many.
     const auto expected = std::min(shared_.settings.suspicion_confirmations,
-                                   static_cast<unsigned>(shared_.others() - 1));
+                                   static_cast<unsigned>(shared_.peer_count() - 1));
     const auto confirmations = static_cast<unsigned>(running.accusers.size() - 1);
     running.deadline =
         running.started + std::max(tolerated, suspicion_timeout(shortest, longest_suspicion(),
                                                                 confirmations, expected));
   }
   // The suspect may be reachable again before the deadline without ever having heard that it is
-  // suspected. So shortly before the deadline we ping it once more. If we lack witnesses, we make a
+  // suspected. So shortly before the deadline we ping it once more. If we lack accusers, we make a
   // full probe instead, which may add ourselves as one.
   if (running.accuser_count() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
@@ -270,22 +272,22 @@ void failure_detector::set_deadline(suspicion& running) {
   running.deadline = std::max(running.deadline, running.not_before);
 }
 
-void failure_detector::postpone(base::duration by) noexcept {
+void failure_detector::postpone(base::duration delay) noexcept {
   for (suspicion& running : suspicions_) {
     if (!running.postponed.allow_another()) continue;
     // The start must not move into the future, because expire() looks for packets that the suspect
     // has sent since the start.
-    running.started = std::min(running.started + by, shared_.now);
-    running.deadline += by;
+    running.started = std::min(running.started + delay, shared_.now);
+    running.deadline += delay;
     running.not_before =
-        std::min(running.deadline, shared_.now + std::min(by, shared_.probe_interval()));
-    if (running.final_probe != base::never) running.final_probe += by;
+        std::min(running.deadline, shared_.now + std::min(delay, shared_.probe_interval()));
+    if (running.final_probe != base::never) running.final_probe += delay;
   }
 }
 
 void failure_detector::restart(base::duration paused_for) noexcept {
   postpone(paused_for + shortest_suspicion());
-  if (silent_stalls_.allow_another()) shared_.heard_any = shared_.now;
+  if (stalls_since_heard_.allow_another()) shared_.last_peer_heard = shared_.now;
 }
 
 void failure_detector::advance() {
@@ -295,7 +297,7 @@ void failure_detector::advance() {
     if (running.final_probe <= shared_.now) {
       running.final_probe = base::never;
       const row& known = shared_.table.at(running.subject);
-      if (running.accuser_count() < witnesses_needed(running.subject)) {
+      if (running.accuser_count() < accusers_needed(running.subject)) {
         shared_.urgent_probes.push_back(running.subject);
       } else {
         request_refutation(running.subject, known.subject, known.incarnation);
@@ -314,7 +316,7 @@ base::time_point failure_detector::next_deadline() const noexcept {
 }
 
 /// The suspicion's timeout has passed. The member is declared failed, unless we have heard from it
-/// meanwhile, are cut off ourselves, or can still wait for more witnesses.
+/// meanwhile, are cut off ourselves, or can still wait for more accusers.
 void failure_detector::expire(suspicion& running) {
   const row_id id = running.subject;
   const row& known = shared_.table.at(id);
@@ -338,13 +340,13 @@ void failure_detector::expire(suspicion& running) {
       shared_.notify(event_kind::isolated, shared_.self_row);
     }
     running.deadline = shared_.now + longest_suspicion();
-  } else if (running.accuser_count() < witnesses_needed(id) && shared_.now < latest) {
+  } else if (running.accuser_count() < accusers_needed(id) && shared_.now < latest) {
     running.deadline = latest;
     running.final_probe = latest - 2 * shared_.probe_interval();
   } else {
     ++shared_.counters.failures_declared;
     declare_failed(id, known.incarnation, static_cast<std::uint32_t>(running.accuser_count()),
-                   running.reported_witnesses > 0 ? running.reported_failures : count_failure(id));
+                   running.reported_accusers > 0 ? running.reported_failures : count_failure(id));
   }
 }
 
@@ -366,29 +368,30 @@ void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
   shared_.gossip.put(id, gossip_class::failure, item);
 }
 
-/// How often the member has failed lately, including this time. Returns 0 if this failure is not to
-/// count towards a hold-down, because many members have failed together (see flap_damping.hpp).
+/// How often the member has failed recently, including this time. Returns 0 if this failure is not
+/// to count towards flap damping, because many members have failed together (see flap_damping.hpp).
 std::uint32_t failure_detector::count_failure(row_id id) const {
-  const base::duration first = shared_.settings.timing.hold_down;
-  if (first.count() == 0) return 0;
+  const base::duration base_damping = shared_.settings.timing.hold_down;
+  if (base_damping.count() == 0) return 0;
   // Suspects count too, the subject among them. In a partition they are about to fail, and the
   // first of them would otherwise look like a single failure.
-  std::size_t lately = suspicions_.size();
-  for (const row& each : shared_.table.rows()) {
-    lately +=
-        each.state == member_state::failed && shared_.now - each.since < failure_memory(1, first);
+  std::size_t recent_failures = suspicions_.size();
+  for (const row& other : shared_.table.rows()) {
+    recent_failures += other.state == member_state::failed &&
+                       shared_.now - other.since < failure_memory(1, base_damping);
   }
-  if (!is_single_failure(lately, shared_.table.present() - suspicions_.size())) return 0;
+  if (!is_single_failure(recent_failures, shared_.table.present() - suspicions_.size())) return 0;
   const row& known = shared_.table.at(id);
-  const bool again = shared_.now - known.failed_at < failure_memory(known.failures, first);
-  return (again ? known.failures : 0u) + 1;
+  const bool is_repeated =
+      shared_.now - known.failed_at < failure_memory(known.failures, base_damping);
+  return (is_repeated ? known.failures : 0u) + 1;
 }
 
 // Isolation.
 
 bool failure_detector::isolated() const noexcept {
   // With a single peer, its failure and our isolation cannot be told apart.
-  return shared_.others() >= 2 && shared_.now - shared_.heard_any >= longest_suspicion();
+  return shared_.peer_count() >= 2 && shared_.now - shared_.last_peer_heard >= longest_suspicion();
 }
 
 void failure_detector::on_heard(row_id id) {
@@ -401,8 +404,8 @@ void failure_detector::on_heard(row_id id) {
       set_deadline(running);
     }
   }
-  shared_.heard_any = shared_.now;
-  silent_stalls_ = {};
+  shared_.last_peer_heard = shared_.now;
+  stalls_since_heard_ = {};
   isolation_reported_ = false;
 }
 

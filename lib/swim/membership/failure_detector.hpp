@@ -1,17 +1,17 @@
-// The way from a failed probe to a failed member (SWIM 4.2, Lifeguard IV-B): the running
-// suspicions, their timeouts, and the rules for accepting other members' `suspect` and `failed`
-// updates.
+// The failure detector turns failed probes into failed members (SWIM 4.2, Lifeguard IV-B): the
+// running suspicions, their timeouts, and the rules for accepting other members' `suspect` and
+// `failed` updates.
 //
 // A member whose own probe of the suspect has failed is an accuser. We go beyond the papers in two
-// ways. First, a failure normally needs three different accusers (its witnesses), so that one sick
-// member cannot remove a healthy one. Second, the timeout depends on what the accusers found:
+// ways. First, a failure normally needs three different accusers, so that one sick member cannot
+// remove a healthy one. Second, the timeout depends on what the accusers found:
 //
 //   - The suspect's port is closed. The process is dead, so a quarter of the shortest suspicion is
 //     enough.
 //   - Its host accepts no connection. The host is gone or cut off. We wait until the outage has
 //     lasted for the option `tolerated_outage`.
 //   - Anything else. The process may only be slow. We use Lifeguard's timeout, which shrinks with
-//     each accuser, but no less than above.
+//     each accuser, but we wait at least as long as for a host that is gone.
 #pragma once
 
 #include <cstdint>
@@ -27,25 +27,25 @@ class failure_detector {
  public:
   explicit failure_detector(shared_state& shared) noexcept : shared_(shared) {}
 
-  /// Our own probe of this member has failed. `refused` and `unreachable` say how, and mean the
-  /// same as in `update`.
+  /// Our own probe of this member has failed. `refused` and `unreachable` say how it failed, and
+  /// mean the same as in `update`.
   void accuse(row_id id, bool refused, bool unreachable);
 
   /// A `suspect` or `failed` update about row `id`. `from` is the sender's row, or no_row.
   void on_suspect(row_id id, const update& item, row_id from);
   void on_failed(row_id id, const update& item, row_id from);
 
-  /// In an exchange of views, peer `from` lists as suspect or failed a member that we hold as
-  /// present. That view may be old, so we only ask the member to refute. The peer counts as an
+  /// In an exchange of views, peer `from` lists as suspect or failed a member that our table lists
+  /// as present. That view may be old, so we only ask the member to refute. The peer counts as an
   /// accuser only if we suspect the member already.
-  void on_accusing_row(row_id id, const view_row& theirs, row_id from);
+  void on_accusing_row(row_id id, const view_row& incoming, row_id from);
 
   /// A packet of this present member has arrived.
   void on_heard(row_id id);
 
   /// A failed member has come back. That may mean that a partition is healing, so for a while we
   /// are more careful with `failed` updates.
-  void on_return() noexcept { merging_until_ = shared_.now + longest_suspicion(); }
+  void on_failed_member_back() noexcept { healing_until_ = shared_.now + longest_suspicion(); }
 
   /// Ends the suspicion of a member, if one is running.
   void dismiss(row_id id) noexcept;
@@ -54,12 +54,12 @@ class failure_detector {
   void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t accuser_count,
                       std::uint32_t failures);
 
-  /// Sends member `id` a ping that carries a suspicion of `instance`, which is an instance of its
-  /// name. If the member is running, it answers with a higher incarnation or epoch.
-  void request_refutation(row_id id, const record_ptr& instance, std::uint64_t incarnation);
+  /// Sends member `id` a ping that carries a suspicion of `subject`, which is a record with the
+  /// member's name. If the member is running, it answers with a higher incarnation or epoch.
+  void request_refutation(row_id id, const record_ptr& subject, std::uint64_t incarnation);
 
   /// Our process did not run for a moment, so the running suspicions last longer by that much.
-  void postpone(base::duration by) noexcept;
+  void postpone(base::duration delay) noexcept;
   /// Our process did not run for that long. The running suspicions get the lost time and some more,
   /// and the silence of all peers meanwhile does not count as isolation.
   void restart(base::duration paused_for) noexcept;
@@ -77,15 +77,15 @@ class failure_detector {
 
  private:
   suspicion* find(row_id id) noexcept;
-  suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& by);
+  suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& accused_by);
   bool may_be_stale(row_id id) noexcept;
-  void gossip_suspicion(row_id id, const accuser& by);
+  void gossip_suspicion(row_id id, const accuser& accused_by);
   void gossip_failure(row_id id, std::uint32_t accuser_count);
-  void check_for_ourselves(row_id id, std::uint64_t incarnation);
-  void correct(row_id peer, row_id about);
+  void verify_accusation(row_id id, std::uint64_t incarnation);
+  void send_outcome(row_id peer, row_id about);
   bool is_too_high(std::uint64_t incarnation) noexcept;
   bool accepts_accuser(row_id id, const update& item);
-  std::size_t witnesses_needed(row_id id) const noexcept;
+  std::size_t accusers_needed(row_id id) const noexcept;
   void set_deadline(suspicion& running);
   void expire(suspicion& running);
   std::uint32_t count_failure(row_id id) const;
@@ -95,10 +95,11 @@ class failure_detector {
   /// How many suspicions each accuser has raised in the period that ends at `accusations_until_`.
   std::map<row_id, unsigned> accusations_;
   base::time_point accusations_until_{};
-  postponements silent_stalls_;  ///< Our stalls since we last heard a peer.
+  /// Counts the stalls of our process since we last heard a peer.
+  postponements stalls_since_heard_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
-  base::time_point merging_until_{};
+  base::time_point healing_until_{};
   bool isolation_reported_ = false;
 };
 

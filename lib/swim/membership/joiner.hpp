@@ -16,7 +16,7 @@
 //   - With `bootstrap_expect`: that many members with a weight are present.
 //   - Without it: we have met another member, or all seeds have led only to ourselves.
 //
-// The last rule founds a new cluster, which is harmful if one is running already, so it needs
+// The last rule bootstraps a new cluster, which is harmful if one is running already, so it needs
 // repeated evidence. An address that may be a load balancer's is tried many times in a row, and
 // seeds that lead only to ourselves are looked up again and again for some seconds.
 #pragma once
@@ -43,13 +43,13 @@ struct join_attempt {
   std::vector<endpoint> untried;
   /// Addresses that were busy or slow. They are tried again at `retry_at`.
   std::vector<endpoint> busy;
-  /// Has an address once for each time that it refused a TCP connection.
+  /// Lists an address once for each time that it has refused a TCP connection.
   std::vector<endpoint> refused_streams;
   base::time_point retry_at{};
   unsigned retries = 0;
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
   /// The addresses of the seeds that the application gave, without those that lead to ourselves.
-  std::vector<endpoint> given;
+  std::vector<endpoint> given_addresses;
   /// We were in a cluster when the join began. Agreeing with those old peers does not complete the
   /// join; only a seed's answer does.
   bool was_member = false;
@@ -63,13 +63,13 @@ struct join_attempt {
   /// The reason that a seed gave for refusing us; the join's error if no other seed admits us.
   std::error_code refused;
   /// How often we have tried an address again because it may be a load balancer's.
-  unsigned samples = 0;
-  bool admitted = false;  ///< One of those tries has reached a member.
+  unsigned balancer_tries = 0;
+  bool admitted = false;  ///< A try at a load balancer's address has reached a member.
   /// When the first lookup was answered, and when the seeds are looked up again.
   base::time_point first_lookup = base::never;
   base::time_point next_lookup = base::never;
-  std::string lookups;  ///< For the error message: why seeds have no addresses.
-  std::string answers;  ///< For the error message: why addresses did not admit us.
+  std::string lookup_errors;   ///< For the error message: why seeds have no addresses.
+  std::string address_errors;  ///< For the error message: why addresses did not admit us.
 };
 
 class joiner {
@@ -77,16 +77,16 @@ class joiner {
   joiner(shared_state& shared, local_member& local, stream_handler& streams, anti_entropy& views)
       : shared_(shared), local_(local), streams_(streams), anti_entropy_(views) {}
 
-  void join(const join_command& asked);
+  void join(const join_command& command);
   void cancel(command_id target);
   void on_resolved(const seed_resolved& answer);
 
   /// Called when the member at this address has the same view as we do. A join that went by
   /// datagrams is complete at that moment.
-  void on_agreement(const endpoint& with);
+  void on_agreement(const endpoint& peer);
 
   /// Whether a join that the application asked for is under way.
-  bool is_joining() const noexcept { return joining_ && joining_->id; }
+  bool is_joining() const noexcept { return attempt_ && attempt_->id; }
 
   /// Whether a seed of the application's latest join has neither answered nor refused, and the join
   /// began less than `stream_timeout` ago. The join itself may have ended.
@@ -96,7 +96,8 @@ class joiner {
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 
   /// The error with which a seed of our own cluster has lately turned us away, such as wrong_key.
-  /// It outlasts a restart of that seed, but not its disappearance.
+  /// The error is kept while that seed restarts, and cleared after five reconnects without another
+  /// refusal.
   std::error_code recent_refusal() const noexcept { return refusal_; }
 
   /// Whether the pending join has sent a view_compare to this address.
@@ -119,29 +120,29 @@ class joiner {
 
  private:
   void begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
-                  base::duration time);
+                  base::duration timeout);
   void look_up_seeds();
-  void try_more();
+  void try_more_addresses();
   void advance_join();
-  void give_up();
+  void conclude_join();
   base::time_point next_introduction() const noexcept;
   void retry_later(const endpoint& address);
   bool fall_back_to_datagrams(const endpoint& address);
   void try_address(const endpoint& address);
-  void on_tried(const endpoint& address, const stream_outcome& how);
+  void on_exchange_ended(const endpoint& address, const stream_outcome& outcome);
   void introduce();
   void report(const std::string& seed, const std::string& why);
-  void report(const endpoint& address, const stream_outcome& how);
+  void report(const endpoint& address, const stream_outcome& outcome);
   void reconnect_to_seed(const endpoint& address);
   void reconnect_to_failed(row_id id, bool was_alone);
   void finish(std::error_code error, std::uint32_t contacted);
   void reconnect();
-  base::duration pause();
+  base::duration reconnect_pause();
   bool awaits_bootstrap() const noexcept;
   bool has_serving_peer() const noexcept;
-  bool may_be_balancer(const endpoint& address, const stream_outcome& how) const noexcept;
-  bool is_sampling() const noexcept;
-  void gather_evidence();
+  bool may_be_balancer(const endpoint& address, const stream_outcome& outcome) const noexcept;
+  bool is_searching_behind_balancer() const noexcept;
+  void start_background_join();
   void bootstrap();
 
   shared_state& shared_;
@@ -149,7 +150,7 @@ class joiner {
   stream_handler& streams_;
   anti_entropy& anti_entropy_;
   std::vector<std::string> seeds_;
-  std::optional<join_attempt> joining_;
+  std::optional<join_attempt> attempt_;
   std::uint64_t joins_ = 0;
   std::vector<endpoint> silent_seeds_;
   base::time_point silent_seeds_until_{};
@@ -157,11 +158,14 @@ class joiner {
   bool has_been_member_ = false;  ///< Our connectivity has been `joined`.
   std::size_t next_seed_ = 0;
   unsigned backoff_ = 0;  ///< How often the pause between reconnects has doubled.
-  bool missing_ =
-      false;  ///< At the last reconnect a member was failed or expected, or we were alone.
-  base::time_point next_reconnect_ = shared_.now + pause();
-  /// A failed member whose successor was alone when we asked. The next reconnect asks it again.
-  record_ptr seen_alone_;
+  bool seeks_members_ =
+      /// At the last reconnect we were alone, refused or not bootstrapped, or a member was failed.
+      /// Reconnects are then more frequent.
+      false;
+  base::time_point next_reconnect_ = shared_.now + reconnect_pause();
+  /// A failed member at whose address a new process with the same name answered, and had no peers.
+  /// The next reconnect asks that process again.
+  record_ptr possible_restart_;
   std::vector<seed_report> reports_;
   std::error_code refusal_;
   unsigned reconnects_since_refusal_ = 0;
@@ -169,14 +173,14 @@ class joiner {
   /// whole join, and than the pause between reconnects.
   std::set<std::string> lookups_pending_;
 
-  /// Addresses that a join tries at once. They are many, so that dead addresses in a seed list do
-  /// not delay the join.
+  /// Addresses that a join tries at once. The number is high, so that dead addresses in a seed list
+  /// do not delay the join.
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
   static constexpr std::size_t reports_max = 16;
   /// If half of a balancer's backends belong to a running cluster, this many further tries miss
   /// all of them less than once in a million times.
-  static constexpr unsigned samples_max = 20;
+  static constexpr unsigned balancer_tries_max = 20;
 };
 
 }  // namespace lifering::swim

@@ -18,7 +18,7 @@ class leaver {
   leaver(shared_state& shared, local_member& local, stream_handler& streams)
       : shared_(shared), local_(local), streams_(streams) {}
 
-  void leave(const leave_command& asked);
+  void leave(const leave_command& command);
 
   /// True if the ack answers a ping that carried our leave.
   bool on_ack(std::uint64_t sequence);
@@ -31,7 +31,7 @@ class leaver {
 
  private:
   /// One ping that carried our `left` update.
-  struct notice {
+  struct leave_ping {
     row_id to = no_row;
     std::uint64_t sequence = 0;
     bool acknowledged = false;
@@ -39,19 +39,19 @@ class leaver {
   };
 
   bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
-  std::uint32_t reachable(bool with_suspects) const;
+  std::uint32_t count_reachable_peers(bool with_suspects) const;
   void notify_peers();
   void finish(std::error_code error);
 
   shared_state& shared_;
   local_member& local_;
   stream_handler& streams_;
-  std::vector<notice> notices_;
-  command_id id_{};
+  std::vector<leave_ping> pings_;
+  command_id command_{};
   base::time_point deadline_{};
   base::time_point next_try_{};
-  std::uint32_t acknowledged_ = 0;
-  std::uint32_t wanted_ = 0;
+  std::uint32_t acks_received_ = 0;
+  std::uint32_t acks_needed_ = 0;
   unsigned rounds_ = 0;
 };
 

@@ -26,9 +26,9 @@ void local_member::publish(record_fields changed, gossip_class kind) {
 void local_member::on_update(const update& item, row_id from) {
   const record& self = *shared_.self;
   if (!shared_.running() || item.subject_epoch() < self.epoch) return;
-  if (item.subject_epoch() > self.epoch) return on_newer_instance(item);
-  // We were declared failed, and an operator then marked us as left. That is final for an instance,
-  // so we can only come back as a new one.
+  if (item.subject_epoch() > self.epoch) return on_higher_epoch(item);
+  // We were declared failed, and an operator then marked us as left. That is final for an epoch, so
+  // we can only come back with a new epoch.
   if (item.kind == update_kind::left) {
     shared_.notify(event_kind::declared_failed, shared_.self_row);
     return raise_epoch(self.epoch);
@@ -40,13 +40,13 @@ void local_member::on_update(const update& item, row_id from) {
   } else if (item.kind != update_kind::alive) {
     on_accusation(item, from);
   } else if (item.subject && item.incarnation >= self.incarnation && *item.subject != self &&
-             !shared_.held_down) {
+             !shared_.is_damped) {
     // We never published this record, so we override it with the true one.
     refute(item.incarnation);
   }
 }
 
-/// Handles a `suspect` or `failed` update about this instance.
+/// Handles a `suspect` or `failed` update about our current epoch.
 void local_member::on_accusation(const update& item, row_id from) {
   const bool is_failure = item.kind == update_kind::failed;
   const precedence failure{shared_.self->epoch, item.incarnation, member_state::failed};
@@ -55,21 +55,21 @@ void local_member::on_accusation(const update& item, row_id from) {
     count_failure();
     if (!shared_.out_of_ring()) shared_.notify(event_kind::declared_failed, shared_.self_row);
   }
-  if (shared_.held_down) {
-    // We don't refute while we are held down. A peer that merely suspects us has missed the
-    // `failed` update, so we send it that update.
+  if (shared_.is_damped) {
+    // We don't refute during flap damping. A peer that merely suspects us has missed the `failed`
+    // update, so we send it that update.
     if (!is_failure && from != no_row) shared_.send_update(from, shared_.self_row);
   } else if (!is_failure && shared_.now < refute_from_) {
-    owes_refutation_ = true;
+    refutation_deferred_ = true;
   } else if (item.incarnation < shared_.self->incarnation) {
     // We have refuted this accusation already. But an update is gossiped only a limited number of
     // times, and under heavy loss the refutation may have reached nobody. So we repeat it to this
     // sender.
-    if (shared_.now - refuted_ >= shared_.spread_time() && from != no_row)
+    if (shared_.now - last_refutation_ >= shared_.spread_time() && from != no_row)
       shared_.send_update(from, shared_.self_row);
   } else if (is_failure && std::min(item.failures, failures_) >= 2 &&
              shared_.settings.timing.hold_down.count() > 0) {
-    begin_hold_down(item);
+    begin_damping(item);
   } else {
     refute(item.incarnation);
   }
@@ -77,15 +77,15 @@ void local_member::on_accusation(const update& item, row_id from) {
 
 void local_member::refute(std::uint64_t accused_incarnation) {
   ++shared_.counters.refutations;
-  refuted_ = shared_.now;
-  owes_refutation_ = false;
-  shared_.health.worse(1);
+  last_refutation_ = shared_.now;
+  refutation_deferred_ = false;
+  shared_.health.worsen(1);
   record_fields changed = fields_of(*shared_.self);
   changed.incarnation = accused_incarnation;
   publish(std::move(changed), gossip_class::refutation);
 }
 
-// Out of the ring: held down, or refused.
+// Being out of the ring, because of flap damping or because peers refuse us.
 
 /// Marks our own row as failed, which takes us out of our own ring.
 void local_member::leave_ring(std::uint64_t incarnation) {
@@ -102,65 +102,66 @@ void local_member::return_to_ring() {
   shared_.notify(event_kind::joined, shared_.self_row);
 }
 
-/// Anybody can claim that we have failed many times. So we keep a count of our own, and believe no
-/// higher one. It includes a failure only if we have noticed trouble ourselves since the last.
+/// Anybody can claim that we have failed many times. So we keep a count of our own, and trust no
+/// higher one. We count a failure only if we have stalled or had an unanswered probe since the
+/// previous one.
 void local_member::count_failure() noexcept {
-  if (shared_.held_down) return;
+  if (shared_.is_damped) return;
   if (shared_.now - failed_at_ >= failure_memory(failures_, shared_.settings.timing.hold_down))
     failures_ = 0;
-  if (!std::exchange(had_trouble_, false)) return;
+  if (!std::exchange(noticed_own_fault_, false)) return;
   ++failures_;
   failed_at_ = shared_.now;
 }
 
-void local_member::begin_hold_down(const update& failure) {
+void local_member::begin_damping(const update& failure) {
   ++shared_.counters.hold_downs;
   leave_ring(failure.incarnation);
-  shared_.held_down = true;
-  relapsed_ = false;
+  shared_.is_damped = true;
+  failed_while_damped_ = false;
   failures_ = std::min(failures_, failure.failures);
-  hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
-  announce_hold_down();
+  damped_until_ = shared_.now + damping_time(failures_, shared_.settings.timing.hold_down);
+  announce_damping();
 }
 
-void local_member::announce_hold_down() {
+void local_member::announce_damping() {
   shared_.table.mark_failures(shared_.self_row, failures_, shared_.now);
   shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
 }
 
-/// Nobody probes a member that is held down, so nobody would notice that it keeps failing. It
+/// Nobody probes a member under flap damping, so nobody would notice that it keeps failing. It
 /// therefore counts further stalls and outages itself, and stays out for longer.
-void local_member::extend_hold_down() {
-  LIFERING_CHECK(shared_.held_down);
-  if (!std::exchange(relapsed_, true)) ++failures_;
+void local_member::extend_damping() {
+  LIFERING_CHECK(shared_.is_damped);
+  if (!std::exchange(failed_while_damped_, true)) ++failures_;
   failed_at_ = shared_.now;
-  hold_until_ = shared_.now + hold_time(failures_, shared_.settings.timing.hold_down);
+  damped_until_ = shared_.now + damping_time(failures_, shared_.settings.timing.hold_down);
 }
 
 void local_member::after_stall(bool may_be_failed) {
-  on_trouble();
-  if (shared_.held_down) extend_hold_down();
+  noticed_own_fault_ = true;
+  if (shared_.is_damped) extend_damping();
   if (!may_be_failed) return;
   const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
-  // A refutation is held back across one stall only, since the stalls may never end.
-  if (is_repeated && !std::exchange(owes_refutation_, false)) {
+  // A refutation is deferred across one stall only, since the stalls may never end.
+  if (is_repeated && !std::exchange(refutation_deferred_, false)) {
     // If we refuted at once, we might never hear that we were declared failed again, and would
-    // escape the hold-down.
+    // escape flap damping.
     refute_from_ = shared_.stale_until;
-  } else if (!shared_.held_down) {
+  } else if (!shared_.is_damped) {
     publish(fields_of(*shared_.self), gossip_class::refutation);
   }
 }
 
 void local_member::on_answer(bool is_member) noexcept {
-  // While we are held down, peers rightly say that we are no member.
-  if (shared_.held_down) return;
+  // While flap damping keeps us out, peers rightly say that we are no member.
+  if (shared_.is_damped) return;
   if (is_member) {
     shared_.epoch_confirmed = admitted_ = true;
     denials_ = 0;
-    counted_at_ = shared_.now;
+    last_accepted_ = shared_.now;
   } else {
     if (denials_++ == 0) denied_since_ = shared_.now;
     last_denial_ = shared_.now;
@@ -174,13 +175,13 @@ void local_member::update_connectivity() {
   // takes time to spread, so we conclude that we are refused only if the denials go on for a while.
   // While the view keeps changing, as it does when many members join, we wait up to five times as
   // long. We also do so in a large cluster, whose members don't gossip joins during a mass start.
-  const base::duration patience = 4 * shared_.probe_interval();
-  const base::time_point last_excuse = shared_.is_large() ? shared_.now : shared_.view_changed;
+  const base::duration grace_period = 4 * shared_.probe_interval();
+  const base::time_point last_change = shared_.is_large() ? shared_.now : shared_.view_changed_at;
   const base::time_point from =
-      std::clamp(last_excuse, denied_since_, denied_since_ + 4 * patience);
+      std::clamp(last_change, denied_since_, denied_since_ + 4 * grace_period);
   const bool is_denied =
-      denials_ >= denials_needed && (shared_.is_refused() || last_denial_ - from >= patience);
-  if (shared_.others() == 0 || !shared_.running()) {
+      denials_ >= denials_needed && (shared_.is_refused() || last_denial_ - from >= grace_period);
+  if (shared_.peer_count() == 0 || !shared_.running()) {
     admitted_ = false;
     denials_ = 0;
     shared_.connectivity = connectivity::alone;
@@ -198,26 +199,26 @@ void local_member::update_connectivity() {
   shared_.out->push(connectivity_changed{shared_.connectivity});
 }
 
-// Other instances of our name.
+// Other processes with our name.
 //
 // A higher epoch usually belongs to a process that ended before we started, remembered by members
-// that we could not reach then. So we stop only for an instance that answers a ping, and otherwise
-// raise our epoch. Of two running instances only the one with the lower epoch stops, and only once
+// that we could not reach then. So we stop only for a process that answers a ping, and otherwise
+// raise our epoch. Of two running processes only the one with the lower epoch stops, and only once
 // its own peers no longer count it as a member. A forger can answer a ping, but it cannot keep our
 // peers from acknowledging our probes.
 
-void local_member::on_newer_instance(const update& item) {
-  const record_ptr& theirs = item.subject;
-  const bool may_be_running = item.kind == update_kind::alive && theirs &&
-                              shared_.epoch_confirmed && theirs->address != shared_.self->address;
+void local_member::on_higher_epoch(const update& item) {
+  const record_ptr& rival = item.subject;
+  const bool may_be_running = item.kind == update_kind::alive && rival && shared_.epoch_confirmed &&
+                              rival->address != shared_.self->address;
   if (!may_be_running) return raise_epoch(item.subject_epoch());
-  if (exceeds_window(theirs->epoch)) return;
-  const record_ptr known = has_conflict() ? conflict_.instance : nullptr;
-  if (known && precedence{theirs->epoch, theirs->incarnation} <=
-                   precedence{known->epoch, known->incarnation})
+  if (exceeds_window(rival->epoch)) return;
+  const record_ptr known = has_conflict() ? conflict_.rival : nullptr;
+  if (known &&
+      precedence{rival->epoch, rival->incarnation} <= precedence{known->epoch, known->incarnation})
     return;
-  conflict_.instance = theirs;
-  if (!known || theirs->epoch != known->epoch) {
+  conflict_.rival = rival;
+  if (!known || rival->epoch != known->epoch) {
     conflict_.pings_left = conflict_pings_max;
     conflict_.has_answered = false;
   }
@@ -225,56 +226,57 @@ void local_member::on_newer_instance(const update& item) {
 }
 
 bool local_member::has_conflict() const noexcept {
-  return conflict_.instance && conflict_.instance->epoch > shared_.self->epoch && shared_.running();
+  return conflict_.rival && conflict_.rival->epoch > shared_.self->epoch && shared_.running();
 }
 
-/// Pings the newer instance of our name, directly and through a helper. If it has stayed silent for
-/// long enough, we take the name over by raising our epoch.
+/// Pings the rival, directly and through an indirect prober. If it has stayed silent for long
+/// enough, we take the name over by raising our epoch.
 void local_member::probe_conflict() {
-  if (must_give_way()) return stop_for(conflict_.instance);
+  if (must_yield_name()) return yield_name_to(conflict_.rival);
   const auto interval = shared_.settings.timing.probe_interval;
-  // While we hear no peer at all, we may be cut off, and the other instance's silence proves
-  // nothing.
-  const bool is_cut_off = shared_.others() > 0 && shared_.now - shared_.heard_any > 2 * interval;
-  if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.instance->epoch);
+  // While we hear no peer at all, we may be cut off, and the rival's silence proves nothing.
+  const bool is_cut_off =
+      shared_.peer_count() > 0 && shared_.now - shared_.last_peer_heard > 2 * interval;
+  if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.rival->epoch);
   conflict_.pings_left = std::max(conflict_.pings_left - 1, 0);
   conflict_.next_ping = shared_.now + interval;
   conflict_.sequence = shared_.next_sequence();
-  shared_.send_ping(*conflict_.instance, conflict_.sequence);
-  if (shared_.others() == 0) return;
+  shared_.send_ping(*conflict_.rival, conflict_.sequence);
+  if (shared_.peer_count() == 0) return;
   shared_.urgent_probes.push_back(shared_.random_peer());  // Asks whether we are still a member.
   shared_.datagram(shared_.random_peer())
-      .set_ping_request(conflict_.sequence, *conflict_.instance,
+      .set_ping_request(conflict_.sequence, *conflict_.rival,
                         static_cast<std::uint32_t>(interval.count()));
 }
 
 bool local_member::on_ack(std::uint64_t sequence) {
   if (!has_conflict() || sequence != conflict_.sequence) return false;
   conflict_.has_answered = true;
-  if (must_give_way()) stop_for(conflict_.instance);
+  if (must_yield_name()) yield_name_to(conflict_.rival);
   return true;
 }
 
-bool local_member::must_give_way() const noexcept {
-  return conflict_.has_answered && shared_.now - counted_at_ > 3 * shared_.probe_interval();
+bool local_member::must_yield_name() const noexcept {
+  return conflict_.has_answered && shared_.now - last_accepted_ > 3 * shared_.probe_interval();
 }
 
-void local_member::on_name_in_use(const record_ptr& holder) {
-  LIFERING_CHECK(shared_.is_self(holder->name()));
+void local_member::on_name_in_use(const record_ptr& other) {
+  LIFERING_CHECK(shared_.is_self(other->name()));
   const bool is_admitted = shared_.epoch_confirmed && !shared_.is_refused();
-  if (shared_.running() && !is_admitted && holder->epoch != shared_.self->epoch) stop_for(holder);
+  if (shared_.running() && !is_admitted && other->epoch != shared_.self->epoch)
+    yield_name_to(other);
 }
 
-void local_member::stop_for(record_ptr holder) {
+void local_member::yield_name_to(record_ptr other) {
   shared_.state = run_state::superseded;
   shared_.out->push(
-      member_changed{event_kind::superseded, holder, holder->incarnation, member_state::alive});
-  conflict_.instance = std::move(holder);
+      member_changed{event_kind::superseded, other, other->incarnation, member_state::alive});
+  conflict_.rival = std::move(other);
 }
 
-const record& local_member::name_holder() const noexcept {
+const record& local_member::incumbent() const noexcept {
   LIFERING_CHECK(shared_.state == run_state::superseded);
-  return *conflict_.instance;
+  return *conflict_.rival;
 }
 
 /// Whether this epoch is so far above ours that peers would reject the one after it (see
@@ -293,12 +295,12 @@ void local_member::raise_epoch(std::uint64_t remembered, bool is_fetched) {
   next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
   next.incarnation = next.broadcasts = 0;
   failures_ = 0;
-  const bool was_held_down = std::exchange(shared_.held_down, false);
+  const bool was_damped = std::exchange(shared_.is_damped, false);
   publish(std::move(next), gossip_class::refutation);
-  if (was_held_down && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);
+  if (was_damped && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);
 }
 
-bool local_member::succeeds_target(const ping& request) {
+bool local_member::is_for_earlier_epoch(const ping& request) {
   if (!shared_.is_self(request.target)) return false;
   if (!shared_.epoch_confirmed) raise_epoch(request.target_epoch);
   return request.target_epoch < shared_.self->epoch;
@@ -310,7 +312,7 @@ void local_member::announce_leave() {
   LIFERING_CHECK(shared_.running());
   const row_id id = shared_.self_row;
   shared_.state = run_state::leaving;
-  shared_.held_down = false;
+  shared_.is_damped = false;
   shared_.set_row(id, nullptr, shared_.table.at(id).incarnation, member_state::left);
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
 }
@@ -319,19 +321,20 @@ void local_member::announce_leave() {
 
 void local_member::advance() {
   if (has_conflict() && shared_.now >= conflict_.next_ping) probe_conflict();
-  if (!shared_.held_down) return;
-  if (shared_.others() > 0 && shared_.now - shared_.heard_any >= detector_.longest_suspicion()) {
-    extend_hold_down();
-  } else if (std::exchange(relapsed_, false)) {
-    announce_hold_down();  // Peers would expect us back at the old time.
+  if (!shared_.is_damped) return;
+  if (shared_.peer_count() > 0 &&
+      shared_.now - shared_.last_peer_heard >= detector_.longest_suspicion()) {
+    extend_damping();
+  } else if (std::exchange(failed_while_damped_, false)) {
+    announce_damping();  // Otherwise peers would expect us back at the earlier time.
   }
-  if (shared_.now < hold_until_) return;
-  shared_.held_down = false;
+  if (shared_.now < damped_until_) return;
+  shared_.is_damped = false;
   return_to_ring();
 }
 
 base::time_point local_member::next_deadline() const noexcept {
-  return std::min(shared_.held_down ? hold_until_ : base::never,
+  return std::min(shared_.is_damped ? damped_until_ : base::never,
                   has_conflict() ? conflict_.next_ping : base::never);
 }
 

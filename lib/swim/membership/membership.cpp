@@ -10,8 +10,8 @@ namespace lifering::swim {
 namespace {
 
 /// Members replace each other only within their class: observers, or members with a weight.
-std::size_t arrival_class(const record& of) noexcept {
-  return of.weight.owns_nothing() ? 0 : 1;
+std::size_t replacement_class(const record& subject) noexcept {
+  return subject.weight.owns_nothing() ? 0 : 1;
 }
 
 }  // namespace
@@ -21,66 +21,66 @@ std::size_t arrival_class(const record& of) noexcept {
 void membership::apply(const update& item, row_id from) {
   if (shared_.is_self(item.subject_name())) return local_.on_update(item, from);
   if (item.kind == update_kind::alive) return apply_alive(item.subject);
-  const row_id id = shared_.find_instance(item.subject_name(), item.subject_epoch());
+  const row_id id = shared_.find_epoch(item.subject_name(), item.subject_epoch());
   if (id == no_row) return;
   if (item.kind == update_kind::suspect) return detector_.on_suspect(id, item, from);
   if (item.kind == update_kind::failed) return detector_.on_failed(id, item, from);
   apply_left(id, item.incarnation);
 }
 
-void membership::apply_alive(const record_ptr& theirs) {
-  const row_id id = shared_.table.find(theirs->name());
+void membership::apply_alive(const record_ptr& incoming) {
+  const row_id id = shared_.table.find(incoming->name());
   LIFERING_CHECK(id != shared_.self_row);
-  if (id == no_row) return insert(theirs);
+  if (id == no_row) return insert(incoming);
   const row& known = shared_.table.at(id);
-  if (precedence{theirs->epoch, theirs->incarnation} > known.precedence())
-    return replace(id, theirs);
-  if (known.present() && theirs->epoch == known.subject->epoch &&
-      theirs->incarnation > known.subject->incarnation) {
+  if (precedence{incoming->epoch, incoming->incarnation} > known.precedence())
+    return replace(id, incoming);
+  if (known.present() && incoming->epoch == known.subject->epoch &&
+      incoming->incarnation > known.subject->incarnation) {
     // We heard a suspicion of this incarnation before we got its record. We store the record's
     // content, and the member stays a suspect.
     const record_ptr before = known.subject;
-    shared_.set_row(id, shared_.intern(theirs), known.incarnation, known.state);
+    shared_.set_row(id, shared_.intern(incoming), known.incarnation, known.state);
     report_change(id, *before);
     on_record_(id, false);
   }
 }
 
-void membership::insert(const record_ptr& theirs) {
+void membership::insert(const record_ptr& incoming) {
   if (!has_room()) return;
-  const row_id id = shared_.table.insert(shared_.intern(theirs), theirs->incarnation,
+  const row_id id = shared_.table.insert(shared_.intern(incoming), incoming->incarnation,
                                          member_state::alive, true, shared_.now, shared_.random);
   ++shared_.counters.updates_new;
-  shared_.view_changed = shared_.now;
-  auto& arrivals = arrivals_[arrival_class(*theirs)];
-  if (arrivals.size() == arrivals_max) arrivals.erase(arrivals.begin());
-  arrivals.push_back(shared_.now);
+  shared_.view_changed_at = shared_.now;
+  auto& join_times = join_times_[replacement_class(*incoming)];
+  if (join_times.size() == join_times_max) join_times.erase(join_times.begin());
+  join_times.push_back(shared_.now);
   shared_.notify(event_kind::joined, id);
   shared_.overload.on_joins(shared_.now, 1);
   shared_.gossip.put(id, gossip_class::join, shared_.update_of(id));
   on_record_(id, true);
 }
 
-void membership::replace(row_id id, const record_ptr& theirs) {
+void membership::replace(row_id id, const record_ptr& incoming) {
   const row before = shared_.table.at(id);
   if (!before.present() && !has_room()) return;
-  const bool new_instance = theirs->epoch != before.subject->epoch;
+  const bool is_new_epoch = incoming->epoch != before.subject->epoch;
   // A failed member may come back by a change of its record, without ever having heard that it was
   // failed. We tell it, because its application must learn that it had lost its keys.
-  if (!before.present() && !new_instance) shared_.send_update(*theirs, id);
+  if (!before.present() && !is_new_epoch) shared_.send_update(*incoming, id);
   detector_.dismiss(id);
-  shared_.set_row(id, shared_.intern(theirs), theirs->incarnation, member_state::alive);
+  shared_.set_row(id, shared_.intern(incoming), incoming->incarnation, member_state::alive);
   ++shared_.counters.updates_new;
   if (!before.present()) {
-    if (!new_instance) detector_.on_return();
+    if (!is_new_epoch) detector_.on_failed_member_back();
     shared_.notify(event_kind::joined, id);
-  } else if (new_instance) {
+  } else if (is_new_epoch) {
     shared_.notify(event_kind::updated, id);
   } else {
     if (!before.alive()) shared_.notify(event_kind::recovered, id);
     report_change(id, *before.subject);
   }
-  const bool is_urgent = new_instance || !before.alive();
+  const bool is_urgent = is_new_epoch || !before.alive();
   shared_.gossip.put(id, is_urgent ? gossip_class::refutation : gossip_class::metadata,
                      shared_.update_of(id));
   on_record_(id, false);
@@ -123,58 +123,58 @@ bool membership::forget(std::string_view name) {
 
 // Views of peers.
 
-bool membership::merge(const view_row& theirs, row_id from) {
-  const record& subject = *theirs.subject;
+bool membership::merge(const view_row& incoming, row_id from) {
+  const record& subject = *incoming.subject;
   if (shared_.is_self(subject.name())) {
-    local_.on_update(to_update(theirs), no_row);
-    return subject.epoch < shared_.self->epoch || theirs.incarnation < shared_.self->incarnation;
+    local_.on_update(to_update(incoming), no_row);
+    return subject.epoch < shared_.self->epoch || incoming.incarnation < shared_.self->incarnation;
   }
   const row_id id = shared_.table.find(subject.name());
   if (id == no_row || subject.epoch > shared_.table.at(id).subject->epoch) {
-    if (theirs.present()) {
-      apply_alive(theirs.subject);
+    if (incoming.present()) {
+      apply_alive(incoming.subject);
     } else {
-      merge_new_tombstone(theirs, id);
+      merge_new_tombstone(incoming, id);
     }
     return false;
   }
   const row& known = shared_.table.at(id);
   if (subject.epoch < known.subject->epoch) return true;
-  if (theirs.state == member_state::left) {
-    apply_left(id, theirs.incarnation);
+  if (incoming.state == member_state::left) {
+    apply_left(id, incoming.incarnation);
     return false;
   }
-  // The peer has a newer record, which we store. But if both of us hold the member as failed,
+  // The peer has a newer record, which we store. But if both tables list the member as failed,
   // storing it would bring the member back to life.
-  if (subject.incarnation > known.subject->incarnation && (theirs.present() || known.present())) {
-    apply_alive(theirs.subject);
+  if (subject.incarnation > known.subject->incarnation && (incoming.present() || known.present())) {
+    apply_alive(incoming.subject);
   }
-  const precedence reported{subject.epoch, theirs.incarnation, theirs.state};
-  if (theirs.state != member_state::alive && known.present() && reported > known.precedence()) {
-    detector_.on_accusing_row(id, theirs, from);
+  const precedence reported{subject.epoch, incoming.incarnation, incoming.state};
+  if (incoming.state != member_state::alive && known.present() && reported > known.precedence()) {
+    detector_.on_accusing_row(id, incoming, from);
   }
   return reported < known.precedence();
 }
 
 // Tombstones.
 
-/// Merges the tombstone (the row of a failed or left member) of an instance that we don't know.
-/// Either its name is unknown and `id` is no_row, or it is a newer instance of the member in row
-/// `id`.
-void membership::merge_new_tombstone(const view_row& theirs, row_id id) {
+/// Merges the tombstone (the row of a failed or left member) of an epoch that we don't know. Either
+/// its name is unknown and `id` is no_row, or it is a higher epoch of the member in row `id`.
+void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
   if (id == no_row) {
     // The tombstone keeps its age. If each member started the age anew, they would pass the
     // tombstone around for ever.
-    const base::duration age = std::chrono::seconds(theirs.age_seconds);
+    const base::duration age = std::chrono::seconds(incoming.age_seconds);
     if (age >= shared_.settings.timing.tombstone_time) return;
-    id = shared_.table.insert(shared_.intern(theirs.subject), theirs.incarnation, theirs.state,
-                              true, shared_.now - age, shared_.random);
-    shared_.table.mark_failures(id, theirs.failures, shared_.now - age);
+    id = shared_.table.insert(shared_.intern(incoming.subject), incoming.incarnation,
+                              incoming.state, true, shared_.now - age, shared_.random);
+    shared_.table.mark_failures(id, incoming.failures, shared_.now - age);
   } else if (!shared_.table.at(id).present()) {
-    replace_by_tombstone(id, theirs);
-  } else if (std::ranges::none_of(pending_, [id](const auto& each) { return each.id == id; })) {
-    pending_.push_back({id, theirs, shared_.now});
-    detector_.request_refutation(id, theirs.subject, theirs.incarnation);
+    replace_by_tombstone(id, incoming);
+  } else if (std::ranges::none_of(pending_tombstones_,
+                                  [id](const auto& entry) { return entry.id == id; })) {
+    pending_tombstones_.push_back({id, incoming, shared_.now});
+    detector_.request_refutation(id, incoming.subject, incoming.incarnation);
     shared_.urgent_probes.push_back(id);
   }
 }
@@ -190,19 +190,20 @@ void membership::replace_by_tombstone(row_id id, const view_row& newer) {
 }
 
 std::vector<view_row> membership::unreplaced() const {
-  std::vector<row_id> gone;
+  std::vector<row_id> tombstones;
   for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
-    const row& each = shared_.table.at(id);
-    if (each.subject && !each.present() && each.ever_heard && id != shared_.self_row)
-      gone.push_back(id);
+    const row& other = shared_.table.at(id);
+    if (other.subject && !other.present() && other.ever_heard && id != shared_.self_row)
+      tombstones.push_back(id);
   }
-  // The latest loss gets the latest newcomer, so that an old tombstone does not use it up.
+  // The member that we heard last is matched with the latest newcomer, so that an old tombstone
+  // does not use up that newcomer.
   const auto heard = [this](row_id id) { return shared_.table.at(id).heard; };
-  std::ranges::sort(gone, std::greater(), heard);
+  std::ranges::sort(tombstones, std::greater(), heard);
   std::vector<view_row> found;
-  std::array unused{std::span(arrivals_[0]), std::span(arrivals_[1])};
-  for (const row_id id : gone) {
-    auto& newcomers = unused[arrival_class(*shared_.table.at(id).subject)];
+  std::array unused{std::span(join_times_[0]), std::span(join_times_[1])};
+  for (const row_id id : tombstones) {
+    auto& newcomers = unused[replacement_class(*shared_.table.at(id).subject)];
     if (!newcomers.empty() && newcomers.back() > heard(id)) {
       newcomers = newcomers.first(newcomers.size() - 1);
     } else {
@@ -227,25 +228,27 @@ void membership::expire_tombstones() {
 
 void membership::advance() {
   while (next_deadline() <= shared_.now) {
-    const pending_tombstone due = std::move(pending_.front());
-    pending_.erase(pending_.begin());
+    const pending_tombstone due = std::move(pending_tombstones_.front());
+    pending_tombstones_.erase(pending_tombstones_.begin());
     const row& known = shared_.table.at(due.id);
     const record& newer = *due.newer.subject;
     const bool applies = known.subject && known.subject->name() == newer.name() &&
                          known.subject->epoch < newer.epoch;
-    const bool has_answered = known.present() && known.heard >= due.asked;
+    const bool has_answered = known.present() && known.heard >= due.notified_at;
     if (applies && !has_answered) replace_by_tombstone(due.id, due.newer);
   }
   expire_tombstones();
 }
 
 base::time_point membership::next_deadline() const noexcept {
-  return pending_.empty() ? base::never : pending_.front().asked + shared_.probe_interval();
+  return pending_tombstones_.empty()
+             ? base::never
+             : pending_tombstones_.front().notified_at + shared_.probe_interval();
 }
 
 void membership::postpone() noexcept {
-  for (pending_tombstone& each : pending_)
-    if (each.postponed.allow_another()) each.asked = shared_.now;
+  for (pending_tombstone& tombstone : pending_tombstones_)
+    if (tombstone.postponed.allow_another()) tombstone.notified_at = shared_.now;
 }
 
 }  // namespace lifering::swim

@@ -29,12 +29,13 @@ class membership {
   void apply(const update& item, row_id from);
 
   /// Stores another member's record if it is newer than the stored one.
-  void apply_alive(const record_ptr& theirs);
+  void apply_alive(const record_ptr& incoming);
 
   /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
-  bool merge(const view_row& theirs, row_id from);
+  bool merge(const view_row& incoming, row_id from);
 
-  /// Marks a failed member as left, here and everywhere. False unless that member is failed.
+  /// Force-leave: marks a failed member as left, here and everywhere. False unless that member is
+  /// failed.
   bool forget(std::string_view name);
 
   /// The tombstones of members whose place no other member has taken. A member is replaced by one
@@ -43,32 +44,32 @@ class membership {
   /// that were gone before we could hear from them. O(members).
   std::vector<view_row> unreplaced() const;
 
-  /// Our process did not run for a while, so the members in `pending_` get their full time to
-  /// answer again.
+  /// Our process did not run for a while, so the members in `pending_tombstones_` get their full
+  /// time to answer again.
   void postpone() noexcept;
 
   void advance();
   base::time_point next_deadline() const noexcept;
 
  private:
-  void insert(const record_ptr& theirs);
-  void replace(row_id id, const record_ptr& theirs);
+  void insert(const record_ptr& incoming);
+  void replace(row_id id, const record_ptr& incoming);
   void report_change(row_id id, const record& before);
   bool has_room() noexcept;
   void apply_left(row_id id, std::uint64_t incarnation);
-  void merge_new_tombstone(const view_row& theirs, row_id id);
+  void merge_new_tombstone(const view_row& incoming, row_id id);
   void replace_by_tombstone(row_id id, const view_row& newer);
   void expire_tombstones();
 
-  /// A peer's view says that a member which we hold as present had a newer instance, and that this
-  /// has failed or left. The instance that we know may still be running, for example if the newer
-  /// one was a duplicate that was started by mistake. So we tell it, and apply the tombstone only
-  /// if it stays silent for a probe interval. If it is running, it raises its epoch above the
+  /// A peer's view has the tombstone of a higher epoch of a member that our table lists as present.
+  /// The process that we know may still be running, for example if the newer one was a duplicate
+  /// that was started by mistake. So we notify that process, and apply the tombstone only if it
+  /// stays silent for a probe interval. If it is running, it raises its epoch above the
   /// tombstone's.
   struct pending_tombstone {
     row_id id;
     view_row newer;
-    base::time_point asked;
+    base::time_point notified_at;
     postponements postponed{};
   };
 
@@ -76,12 +77,12 @@ class membership {
   local_member& local_;
   failure_detector& detector_;
   record_handler on_record_;
-  std::vector<pending_tombstone> pending_;  ///< The oldest comes first.
+  std::vector<pending_tombstone> pending_tombstones_;  ///< The oldest comes first.
   /// When the latest members with a new name joined, in ascending order. The index is
-  /// arrival_class() of their records.
-  std::array<std::vector<base::time_point>, 2> arrivals_;
+  /// replacement_class() of their records.
+  std::array<std::vector<base::time_point>, 2> join_times_;
 
-  static constexpr std::size_t arrivals_max = 256;
+  static constexpr std::size_t join_times_max = 256;
 };
 
 }  // namespace lifering::swim

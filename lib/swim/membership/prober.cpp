@@ -9,11 +9,12 @@
 namespace lifering::swim {
 namespace {
 
-/// The most direct pings in one probe. They are many, because pings are cheap and a false suspicion
-/// is not.
+/// The most direct pings in one probe. The number is high, because pings are cheap and a false
+/// suspicion is not.
 constexpr unsigned direct_tries_max = 10;
-/// How often one probe asks helpers and opens a TCP connection. Once is not enough: only a few
-/// members may have a path to the target, and the kernel repeats a lost SYN only after a second.
+/// How often one probe requests indirect probes and opens a TCP connection. Once is not enough:
+/// only a few members may have a path to the target, and the kernel repeats a lost SYN only after a
+/// second.
 constexpr unsigned indirect_rounds = 3;
 constexpr int ticks_per_interval = 5;
 
@@ -23,7 +24,7 @@ constexpr int ticks_per_interval = 5;
 
 /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
 /// wake up at the same moments, and waking up is most of what an idle member costs.
-base::time_point prober::turn_after(base::duration pause) const noexcept {
+base::time_point prober::probe_time_after(base::duration pause) const noexcept {
   return base::round_up(shared_.now + pause,
                         shared_.settings.timing.probe_interval / ticks_per_interval);
 }
@@ -31,7 +32,7 @@ base::time_point prober::turn_after(base::duration pause) const noexcept {
 row_id prober::next_target() {
   is_successors_turn_ = !is_successors_turn_;
   // In a tiny cluster the round robin alone comes to each member often enough.
-  if (is_successors_turn_ && shared_.others() > 2 && shared_.table.at(successor()).alive())
+  if (is_successors_turn_ && shared_.peer_count() > 2 && shared_.table.at(successor()).alive())
     return successor();
   return shared_.table.next_in_round(shared_.random);
 }
@@ -50,7 +51,7 @@ row_id prober::successor() {
 void prober::start_urgent_probes() {
   for (const row_id id : shared_.urgent_probes) {
     const bool is_pending = std::ranges::any_of(
-        probes_, [&](const probe& each) { return each.target == id && is_current(each); });
+        probes_, [&](const probe& pending) { return pending.target == id && is_current(pending); });
     if (is_pending || !shared_.running() || !shared_.table.at(id).present()) continue;
     start(id, shared_.now + shared_.health.scale(shared_.probe_interval()));
   }
@@ -59,28 +60,29 @@ void prober::start_urgent_probes() {
 
 // Our own probes.
 
-void prober::start(row_id id, base::time_point give_up) {
+void prober::start(row_id id, base::time_point deadline) {
   LIFERING_CHECK(id != shared_.self_row);
   if (probes_.size() >= probes_max) return;
   ++shared_.counters.probes;
   const std::uint64_t timestamp = shared_.next_timestamp();
   probes_.push_back({.target = id,
-                     .target_was = shared_.table.at(id).precedence(),
+                     .target_at_start = shared_.table.at(id).precedence(),
                      .sequence = timestamp + 1,
                      .started = shared_.now});
-  plan(probes_.back(), give_up);
+  set_timers(probes_.back(), deadline);
   send_ping(probes_.back(), timestamp);
 }
 
-/// Sets the times of a probe that begins now. It lasts until `give_up`, or longer if the round trip
-/// to its target is so long that there would be no time for a second try and for helpers.
-void prober::plan(probe& pending, base::time_point give_up) {
+/// Sets the times of a probe that begins now. It lasts until `deadline`, or longer if the round
+/// trip to its target is so long that there would be no time for a second try and for indirect
+/// probes.
+void prober::set_timers(probe& pending, base::time_point deadline) {
   const base::duration timeout = shared_.ping_timeout(pending.target);
   pending.tries = 0;
   pending.next_try = shared_.now + timeout;
   pending.next_round =
       shared_.now + std::max(timeout, shared_.health.scale(shared_.probe_timeout()));
-  pending.give_up = std::max(give_up, shared_.now + 2 * timeout);
+  pending.deadline = std::max(deadline, shared_.now + 2 * timeout);
 }
 
 /// We may learn during a probe that the round trip has grown. The probe then gets the times that it
@@ -90,7 +92,7 @@ void prober::allow_for_round_trip(probe& pending) const noexcept {
   if (pending.udp_refused) return;
   pending.next_try = std::max(pending.next_try, pending.started + timeout);
   pending.next_round = std::max(pending.next_round, pending.started + timeout);
-  pending.give_up = std::max(pending.give_up, pending.started + 2 * timeout);
+  pending.deadline = std::max(pending.deadline, pending.started + 2 * timeout);
 }
 
 void prober::send_ping(probe& pending, std::uint64_t timestamp) {
@@ -99,19 +101,20 @@ void prober::send_ping(probe& pending, std::uint64_t timestamp) {
                     pending.target);
 }
 
-/// Repeats the direct ping, or tries helpers and TCP, whichever is due.
+/// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
 void prober::retry(probe& pending) {
   const base::duration timeout = shared_.ping_timeout(pending.target);
   // Repetitions get a probe through random loss, but they would keep a congested link full.
-  const bool is_frugal = shared_.is_congested();
+  const bool is_congested = shared_.is_congested();
   if (pending.next_round <= shared_.now) {
     pending.next_round = base::never;
     if (!pending.tcp_answered && !pending.udp_refused) {
-      const unsigned helpers = shared_.settings.timing.indirect_probes;
-      try_other_paths(pending, is_frugal ? std::min(helpers, 1u) : helpers);
-      if (pending.rounds < indirect_rounds && !is_frugal) {
+      const unsigned indirect_probers = shared_.settings.timing.indirect_probes;
+      try_other_paths(pending, is_congested ? std::min(indirect_probers, 1u) : indirect_probers);
+      if (pending.rounds < indirect_rounds && !is_congested) {
         // The remaining rounds share the remaining time, but each waits for its answers.
-        const auto share = (pending.give_up - shared_.now) / (indirect_rounds - pending.rounds + 1);
+        const auto share =
+            (pending.deadline - shared_.now) / (indirect_rounds - pending.rounds + 1);
         pending.next_round = shared_.now + std::max(share, timeout);
       }
     }
@@ -124,53 +127,59 @@ void prober::retry(probe& pending) {
   pending.next_try = pending.tries < direct_tries_max ? shared_.now + pause : base::never;
 }
 
-/// Asks that many helpers for an indirect probe, and pings the target over TCP.
-void prober::try_other_paths(probe& pending, std::size_t helpers) {
+/// Asks that many members for an indirect probe, and pings the target over TCP.
+void prober::try_other_paths(probe& pending, std::size_t indirect_probers) {
   if (pending.rounds++ == 0) {
-    pending.next_helper = static_cast<std::size_t>(shared_.random.below(shared_.others()));
+    pending.next_indirect_prober =
+        static_cast<std::size_t>(shared_.random.below(shared_.peer_count()));
   }
-  ask_helpers(pending, helpers);
+  request_indirect_probes(pending, indirect_probers);
   const std::uint64_t sequence = pending.sequence;
   if (pending.tcp_refused || streams_.is_connected(sequence)) return;
   ++shared_.counters.stream_probes;
-  const auto done = [this, sequence](const stream_outcome& how) { on_stream_ended(sequence, how); };
+  const auto done = [this, sequence](const stream_outcome& outcome) {
+    on_stream_ended(sequence, outcome);
+  };
   if (!streams_.probe(*shared_.table.at(pending.target).subject, sequence, done))
     pending.host_may_exist = true;
 }
 
 /// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
 /// before is asked first.
-void prober::ask_helpers(probe& pending, std::size_t wanted) {
+void prober::request_indirect_probes(probe& pending, std::size_t wanted) {
   const record& target = *shared_.table.at(pending.target).subject;
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(pending.give_up - shared_.now);
+  const auto time_left =
+      std::chrono::ceil<std::chrono::milliseconds>(pending.deadline - shared_.now);
   unsigned asked = 0;
-  const auto ask = [&](row_id helper) {
-    if (asked == wanted || helper == pending.target || !shared_.table.at(helper).alive()) return;
+  const auto ask = [&](row_id indirect_prober) {
+    if (asked == wanted || indirect_prober == pending.target ||
+        !shared_.table.at(indirect_prober).alive())
+      return;
     ++asked;
-    packet& sent = shared_.datagram(helper);
+    packet& sent = shared_.datagram(indirect_prober);
     sent.set_ping_request(pending.sequence, target,
-                          static_cast<std::uint32_t>(std::max<std::int64_t>(1, left.count())));
-    shared_.piggyback(sent, helper);
+                          static_cast<std::uint32_t>(std::max<std::int64_t>(1, time_left.count())));
+    shared_.piggyback(sent, indirect_prober);
   };
   row_id preferred = no_row;
-  for (const detour& each : detours_)
-    if (each.target == pending.target) preferred = each.helper;
+  for (const preferred_prober& entry : preferred_probers_)
+    if (entry.target == pending.target) preferred = entry.indirect_prober;
   if (preferred != no_row) ask(preferred);
   const auto others = shared_.table.others();
-  const std::size_t end = pending.next_helper + std::min(others.size(), 8 * wanted);
-  while (asked < wanted && pending.next_helper < end) {
-    const row_id helper = others[pending.next_helper++ % others.size()];
-    if (helper != preferred) ask(helper);
+  const std::size_t end = pending.next_indirect_prober + std::min(others.size(), 8 * wanted);
+  while (asked < wanted && pending.next_indirect_prober < end) {
+    const row_id indirect_prober = others[pending.next_indirect_prober++ % others.size()];
+    if (indirect_prober != preferred) ask(indirect_prober);
   }
-  if (pending.helpers == 0) pending.helpers = asked;
+  if (pending.indirect_probers == 0) pending.indirect_probers = asked;
   shared_.counters.indirect_probes += asked;
 }
 
-void prober::on_ack(const ack& answer, row_id by) {
-  if (probe* pending = find(answer.sequence, by)) {
-    if (by == pending->target) measure(answer.sequence, by);
+void prober::on_ack(const ack& answer, row_id sent_by) {
+  if (probe* pending = find(answer.sequence, sent_by)) {
+    if (sent_by == pending->target) measure_round_trip(answer.sequence, sent_by);
     const probe ended = remove(*pending);
-    if (is_current(ended)) note_path(ended, by);
+    if (is_current(ended)) record_path(ended, sent_by);
     if (!ended.tcp_answered) on_answered(ended, answer.not_a_member);
     return;
   }
@@ -180,43 +189,45 @@ void prober::on_ack(const ack& answer, row_id by) {
     return end_relay(i);
   }
   // The ack is too late for its probe, but the next probe of this peer will wait longer.
-  measure(answer.sequence, by);
+  measure_round_trip(answer.sequence, sent_by);
   ++shared_.counters.dropped_unknown_sequence;
 }
 
 /// Takes the round trip from the ack of a direct ping, unless our own stall has delayed the ack.
-void prober::measure(std::uint64_t sequence, row_id by) {
+void prober::measure_round_trip(std::uint64_t sequence, row_id sent_by) {
   const auto measured = shared_.age_of(sequence);
-  if (!measured || by == no_row || shared_.now < shared_.stale_until) return;
+  if (!measured || sent_by == no_row || shared_.now < shared_.stale_until) return;
   if (*measured > shared_.probe_timeout())
-    shared_.congestion.on_late_ack(by, std::min(*measured, 3 * shared_.probe_interval()),
+    shared_.congestion.on_late_ack(sent_by, std::min(*measured, 3 * shared_.probe_interval()),
                                    shared_.now, 20 * shared_.probe_interval());
   shared_.round_trips.sample(std::min(*measured, shared_.probe_timeout()));
-  shared_.table.mark_round_trip(by, *measured);
+  shared_.table.mark_round_trip(sent_by, *measured);
   ++shared_.counters.round_trips;
   shared_.counters.round_trip_microseconds += to_microseconds(*measured);
 }
 
 /// Records what an ack by UDP says about our path to the target.
-void prober::note_path(const probe& pending, row_id by) {
-  std::erase_if(detours_, [&](const detour& each) { return each.target == pending.target; });
-  if (by != pending.target) {
-    if (detours_.size() == detours_max) detours_.erase(detours_.begin());
-    if (by != no_row) detours_.push_back({pending.target, by});
+void prober::record_path(const probe& pending, row_id sent_by) {
+  std::erase_if(preferred_probers_,
+                [&](const preferred_prober& entry) { return entry.target == pending.target; });
+  if (sent_by != pending.target) {
+    if (preferred_probers_.size() == preferred_probers_max)
+      preferred_probers_.erase(preferred_probers_.begin());
+    if (sent_by != no_row) preferred_probers_.push_back({pending.target, sent_by});
     return;
   }
   // The target answers by UDP, so if a TCP connection to it has just failed, TCP is blocked.
-  for (blocked_path& each : shared_.blocked_paths) {
-    if (each.peer == shared_.table.at(by).subject && each.seen >= pending.started &&
-        !each.is_certain) {
-      each.is_certain = true;
+  for (blocked_path& path : shared_.blocked_paths) {
+    if (path.peer == shared_.table.at(sent_by).subject && path.seen >= pending.started &&
+        !path.is_certain) {
+      path.is_certain = true;
       ++shared_.counters.tcp_blocked;
     }
   }
 }
 
 void prober::on_answered(const probe& pending, bool not_a_member) {
-  shared_.health.better();
+  shared_.health.improve();
   if (!not_a_member || !pending.is_inconclusive) local_.on_answer(!not_a_member);
   if (is_current(pending)) admission_.on_probe_ended(pending.target, true);
 }
@@ -227,40 +238,41 @@ void prober::on_nack(std::uint64_t sequence) {
     ++shared_.counters.dropped_unknown_sequence;
     return;
   }
-  if (pending->nacks < pending->helpers) ++pending->nacks;
-  if (pending->refused_on_all_paths()) conclude(*pending);
+  if (pending->nacks < pending->indirect_probers) ++pending->nacks;
+  if (pending->refused_on_all_paths()) end_without_ack(*pending);
 }
 
-void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& how) {
+void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome) {
   probe* pending = find(sequence);
   if (pending == nullptr) return;
   // Only a timeout shows that the host is gone. Any other error may come from the host itself, from
   // a firewall, or from our own system.
-  if (how.error && how.error != errc::timed_out) pending->host_may_exist = true;
-  if (!how.error && !std::exchange(pending->tcp_answered, true)) {
+  if (outcome.error && outcome.error != errc::timed_out) pending->host_may_exist = true;
+  if (!outcome.error && !std::exchange(pending->tcp_answered, true)) {
     ++shared_.counters.stream_probes_saved;
-    on_answered(*pending, how.not_a_member);
-  } else if (how.error == errc::unreachable || (pending->udp_refused && how.ended_unanswered())) {
+    on_answered(*pending, outcome.not_a_member);
+  } else if (outcome.error == errc::unreachable ||
+             (pending->udp_refused && outcome.ended_unanswered())) {
     pending->tcp_refused = true;
     shorten_if_refused(*pending);
-    if (pending->refused_on_all_paths()) conclude(*pending);
+    if (pending->refused_on_all_paths()) end_without_ack(*pending);
   }
 }
 
 void prober::on_port_closed(const endpoint& address) {
-  shared_.heard_any = shared_.now;  // A host has answered, so we are not isolated.
+  shared_.last_peer_heard = shared_.now;  // A host has answered, so we are not isolated.
   bool was_probe = false;
-  for (probe& each : probes_) {
-    const record_ptr& target = shared_.table.at(each.target).subject;
+  for (probe& pending : probes_) {
+    const record_ptr& target = shared_.table.at(pending.target).subject;
     if (!target || target->address != address) continue;
     was_probe = true;
-    if (!is_current(each) || std::exchange(each.udp_refused, true)) continue;
-    // If the process is dead, the helpers will find its port closed at once too, and the probe ends
-    // before a second round. So before we raise a new suspicion, we ask the helpers of all rounds
-    // now.
-    const unsigned rounds = shared_.table.at(each.target).alive() ? indirect_rounds : 1;
-    try_other_paths(each, std::size_t{rounds} * shared_.settings.timing.indirect_probes);
-    shorten_if_refused(each);
+    if (!is_current(pending) || std::exchange(pending.udp_refused, true)) continue;
+    // If the process is dead, the indirect probers will find its port closed at once too, and the
+    // probe ends before a second round. So before we raise a new suspicion, we ask the indirect
+    // probers of all rounds now.
+    const unsigned rounds = shared_.table.at(pending.target).alive() ? indirect_rounds : 1;
+    try_other_paths(pending, std::size_t{rounds} * shared_.settings.timing.indirect_probes);
+    shorten_if_refused(pending);
   }
   for (std::size_t i = relays_used_; i-- > 0;) {
     if (relays_[i].request.target_address != address) continue;
@@ -272,21 +284,22 @@ void prober::on_port_closed(const endpoint& address) {
   // the datagram was itself a probe, since probes would then cause each other without end. Nor do
   // we if we know that only our direct path to the member is closed.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
-  const auto is_known = [id](const detour& each) { return each.target == id; };
-  if (id != no_row && shared_.table.at(id).alive() && std::ranges::none_of(detours_, is_known)) {
+  const auto is_known = [id](const preferred_prober& entry) { return entry.target == id; };
+  if (id != no_row && shared_.table.at(id).alive() &&
+      std::ranges::none_of(preferred_probers_, is_known)) {
     shared_.urgent_probes.push_back(id);
   }
 }
 
-/// When the target has refused both UDP and TCP, we wait only as long as the helpers need to
-/// answer.
+/// When the target has refused both UDP and TCP, we wait only as long as the indirect probers need
+/// to answer.
 void prober::shorten_if_refused(probe& pending) const noexcept {
   if (!pending.udp_refused || !pending.tcp_refused) return;
-  pending.give_up = std::min(pending.give_up, shared_.now + 2 * shared_.ping_timeout());
+  pending.deadline = std::min(pending.deadline, shared_.now + 2 * shared_.ping_timeout());
 }
 
 /// Ends a probe that got no ack by UDP.
-void prober::conclude(probe& pending) {
+void prober::end_without_ack(probe& pending) {
   const probe ended = remove(pending);
   if (!is_current(ended)) return;
   if (ended.tcp_answered) {
@@ -294,18 +307,18 @@ void prober::conclude(probe& pending) {
     return shared_.note_blocked(ended.target, transport_protocol::udp, true);
   }
   ++shared_.counters.probes_failed;
-  // A helper that sent neither an ack nor a nack suggests that we are the one who cannot hear
-  // (Lifeguard IV-A).
+  // An indirect prober that sent neither an ack nor a nack suggests that we are the one who cannot
+  // hear (Lifeguard IV-A).
   if (!ended.udp_refused) {
-    local_.on_trouble();
-    shared_.counters.nacks_missed += ended.helpers - ended.nacks;
-    shared_.health.worse(ended.helpers - ended.nacks);
+    local_.on_unanswered_probe();
+    shared_.counters.nacks_missed += ended.indirect_probers - ended.nacks;
+    shared_.health.worsen(ended.indirect_probers - ended.nacks);
   }
-  // A member that is being replaced by its next instance needs no suspicion.
+  // A member that is being replaced by its next epoch needs no suspicion.
   if (admission_.on_probe_ended(ended.target, false)) return;
   if (ended.is_inconclusive && !ended.udp_refused) return;
   const bool has_refuted =
-      shared_.table.at(ended.target).incarnation != ended.target_was.incarnation;
+      shared_.table.at(ended.target).incarnation != ended.target_at_start.incarnation;
   const bool unreachable = ended.rounds > 0 && !ended.udp_refused && !ended.host_may_exist &&
                            !streams_.is_connected(ended.sequence) && !has_refuted;
   detector_.accuse(ended.target, ended.udp_refused, unreachable);
@@ -317,46 +330,48 @@ prober::probe prober::remove(probe& pending) noexcept {
   return removed;
 }
 
-/// Whether the probed instance is still a present member.
+/// Whether the probed epoch is still a present member.
 bool prober::is_current(const probe& pending) const noexcept {
   const row& known = shared_.table.at(pending.target);
-  return known.present() && known.subject->epoch == pending.target_was.epoch;
+  return known.present() && known.subject->epoch == pending.target_at_start.epoch;
 }
 
-/// The probe that an answer belongs to. `by` is the answer's sender, if that may be the target.
-prober::probe* prober::find(std::uint64_t sequence, row_id by) noexcept {
-  for (probe& each : probes_) {
+/// The probe that an answer belongs to. `sent_by` is the answer's sender, if that may be the
+/// target.
+prober::probe* prober::find(std::uint64_t sequence, row_id sent_by) noexcept {
+  for (probe& pending : probes_) {
     const bool is_repeated_ping =
-        by == each.target && sequence > each.sequence && shared_.age_of(sequence);
-    if ((sequence | 1) == each.sequence || is_repeated_ping) return &each;
+        sent_by == pending.target && sequence > pending.sequence && shared_.age_of(sequence);
+    if ((sequence | 1) == pending.sequence || is_repeated_ping) return &pending;
   }
   return nullptr;
 }
 
 // Probes by other members.
 
-void prober::on_ping(const endpoint& from, const judged_sender& by, const ping& request) {
-  if (shared_.find_instance(request.target, request.target_epoch) != shared_.self_row) {
+void prober::on_ping(const endpoint& from, const judged_sender& sent_by, const ping& request) {
+  if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
-    if (local_.succeeds_target(request)) {
+    if (local_.is_for_earlier_epoch(request)) {
       shared_.send_update(from, shared_.self_row);
     }
     return;
   }
   // Another process with our name pings us to see whether the name is taken. We are leaving, so we
   // stay silent: an ack would make it stop.
-  if (!shared_.running() && by.state == sender_state::namesake) return;
+  if (!shared_.running() && sent_by.state == sender_state::same_name) return;
   packet& answer = shared_.datagram(from);
-  answer.body = ack{request.sequence, by.state != sender_state::member};
-  answer.from.ring_incarnation = shared_.ring_incarnation_of(by.row);
-  if (!by.rights.served) return;
+  answer.body = ack{request.sequence, sent_by.state != sender_state::member};
+  answer.from.ring_incarnation = shared_.ring_incarnation_of(sent_by.row);
+  if (!sent_by.rights.is_served) return;
   // We tell a suspect of the suspicion only at the address in its record. A member that can send
   // but cannot be reached at that address must not be able to refute, or it would stay for ever.
-  const bool is_suspect = shared_.table.at(by.row).state == member_state::suspect;
-  if (!is_suspect || from == shared_.address_of(by.row)) shared_.piggyback(answer, by.row);
+  const bool is_suspect = shared_.table.at(sent_by.row).state == member_state::suspect;
+  if (!is_suspect || from == shared_.address_of(sent_by.row))
+    shared_.piggyback(answer, sent_by.row);
 }
 
-void prober::on_ping_request(const endpoint& from, const judged_sender& by,
+void prober::on_ping_request(const endpoint& from, const judged_sender& sent_by,
                              const ping_request& request) {
   if (relays_used_ >= relays_max) return;
   if (relays_used_ == relays_.size()) relays_.emplace_back();
@@ -365,7 +380,7 @@ void prober::on_ping_request(const endpoint& from, const judged_sender& by,
   relay& added = relays_[relays_used_++];
   added.requester = from;
   added.request = request;
-  added.not_a_member = by.state != sender_state::member;
+  added.not_a_member = sent_by.state != sender_state::member;
   added.sequence = shared_.next_sequence();
   added.retry_at = shared_.now + timeout * 4 / 10;
   added.nack_at = shared_.now + timeout * 8 / 10;
@@ -402,74 +417,74 @@ void prober::end_relay(std::size_t index) noexcept {
 
 void prober::advance() {
   for (std::size_t i = probes_.size(); i-- > 0;) {  // Backwards, since probes are removed.
-    probe& each = probes_[i];
-    if (is_current(each)) allow_for_round_trip(each);
-    if (!is_current(each) || each.give_up <= shared_.now) {
-      conclude(each);
-    } else if (std::min(each.next_try, each.next_round) > shared_.now) {
+    probe& pending = probes_[i];
+    if (is_current(pending)) allow_for_round_trip(pending);
+    if (!is_current(pending) || pending.deadline <= shared_.now) {
+      end_without_ack(pending);
+    } else if (std::min(pending.next_try, pending.next_round) > shared_.now) {
       continue;
-    } else if (admission_.presumes_alive(each.target)) {
-      detector_.on_heard(remove(each).target);
+    } else if (admission_.sends_undecryptable(pending.target)) {
+      detector_.on_heard(remove(pending).target);
     } else {
-      retry(each);
+      retry(pending);
     }
   }
   advance_relays();
-  if (next_turn_ > shared_.now) return;
+  if (next_probe_ > shared_.now) return;
   const base::duration interval = shared_.paced(shared_.health.scale(shared_.probe_interval()));
-  // A probe lasts until the next turn. If this turn is late, the next one moves too, so that the
-  // probe gets its full time.
-  const bool in_time = shared_.now - next_turn_ < interval / 8;
-  next_turn_ = in_time ? next_turn_ + interval : turn_after(interval);
-  if (const row_id target = next_target(); target != no_row) start(target, next_turn_);
+  // A probe lasts until the next one starts. If this probe starts late, the next one moves too, so
+  // that the probe gets its full time.
+  const bool in_time = shared_.now - next_probe_ < interval / 8;
+  next_probe_ = in_time ? next_probe_ + interval : probe_time_after(interval);
+  if (const row_id target = next_target(); target != no_row) start(target, next_probe_);
 }
 
 void prober::advance_relays() {
   for (std::size_t i = relays_used_; i-- > 0;) {
-    relay& each = relays_[i];
-    if (each.retry_at <= shared_.now) {
-      each.retry_at = base::never;
-      const row_id id = shared_.find_instance(each.request.target, each.request.target_epoch);
-      if (id != no_row && admission_.presumes_alive(id)) send_ack(each);
-      send_ping(each);
+    relay& relayed = relays_[i];
+    if (relayed.retry_at <= shared_.now) {
+      relayed.retry_at = base::never;
+      const row_id id = shared_.find_epoch(relayed.request.target, relayed.request.target_epoch);
+      if (id != no_row && admission_.sends_undecryptable(id)) send_ack(relayed);
+      send_ping(relayed);
     }
-    if (each.nack_at <= shared_.now) send_nack(each);
-    if (each.expires <= shared_.now) end_relay(i);
+    if (relayed.nack_at <= shared_.now) send_nack(relayed);
+    if (relayed.expires <= shared_.now) end_relay(i);
   }
 }
 
 base::time_point prober::next_deadline() const noexcept {
-  base::time_point next = next_turn_;
-  for (const probe& each : probes_)
-    next = std::min({next, each.next_try, each.next_round, each.give_up});
+  base::time_point next = next_probe_;
+  for (const probe& pending : probes_)
+    next = std::min({next, pending.next_try, pending.next_round, pending.deadline});
   for (std::size_t i = 0; i < relays_used_; ++i)
     next = std::min({next, relays_[i].retry_at, relays_[i].nack_at, relays_[i].expires});
   return next;
 }
 
 void prober::expect_no_answers() noexcept {
-  for (probe& each : probes_) {
-    each.is_inconclusive = true;
-    each.next_try = each.next_round = base::never;
+  for (probe& pending : probes_) {
+    pending.is_inconclusive = true;
+    pending.next_try = pending.next_round = base::never;
   }
 }
 
 void prober::restart() {
   relays_used_ = 0;
-  for (probe& each : probes_) {
-    each.host_may_exist = true;
-    if (is_current(each) && each.postponed.allow_another())
-      plan(each, shared_.now + shared_.health.scale(shared_.probe_interval()));
+  for (probe& pending : probes_) {
+    pending.host_may_exist = true;
+    if (is_current(pending) && pending.postponed.allow_another())
+      set_timers(pending, shared_.now + shared_.health.scale(shared_.probe_interval()));
   }
 }
 
-void prober::postpone(base::duration by) noexcept {
-  for (probe& each : probes_) {
-    each.host_may_exist = true;  // We may have missed the host's reaction.
-    if (!each.postponed.allow_another()) continue;
-    if (each.next_try != base::never) each.next_try += by;
-    if (each.next_round != base::never) each.next_round += by;
-    each.give_up += by;
+void prober::postpone(base::duration delay) noexcept {
+  for (probe& pending : probes_) {
+    pending.host_may_exist = true;  // We may have missed the host's reaction.
+    if (!pending.postponed.allow_another()) continue;
+    if (pending.next_try != base::never) pending.next_try += delay;
+    if (pending.next_round != base::never) pending.next_round += delay;
+    pending.deadline += delay;
   }
 }
 

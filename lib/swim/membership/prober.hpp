@@ -1,15 +1,15 @@
 // Probing (SWIM 3.1 and 4.3, Lifeguard IV-A). Once per probe interval we ping one member. If no ack
-// comes in time, we repeat the ping, ask other members (helpers) to ping it for us, and ping it
-// over TCP. The member is accused only when all of these paths have failed.
+// comes in time, we repeat the ping, ask other members (indirect probers) to ping it for us, and
+// ping it over TCP. The member is accused only when all of these paths have failed.
 //
 // The ping is repeated as soon as its ack is overdue by the round trip to that peer, which repairs
-// most packet loss with one packet. Helpers and TCP cost some twenty packets, so they wait for the
-// full probe_timeout, or longer if the peer is known to be slower than that.
+// most packet loss with one packet. Indirect probes and TCP cost some twenty packets, so they wait
+// for the full probe_timeout, or longer if the peer is known to be slower than that.
 //
 // SWIM picks targets in a shuffled round robin, in which a member can by bad luck go unprobed for
-// many intervals. We do that only every second turn. The other turns go to our successor when all
-// members are ordered in a circle by the hash of their names. So every member is probed at least
-// once in two intervals.
+// many intervals. We do that only for every second probe. The other probes go to our successor when
+// all members are ordered in a circle by the hash of their names. So every member is probed at
+// least once in two intervals.
 #pragma once
 
 #include <cstdint>
@@ -24,35 +24,40 @@ namespace lifering::swim {
 
 class prober {
  public:
-  prober(shared_state& shared, local_member& local, failure_detector& detector, admission& gate,
-         stream_handler& streams)
-      : shared_(shared), local_(local), detector_(detector), admission_(gate), streams_(streams) {}
+  prober(shared_state& shared, local_member& local, failure_detector& detector,
+         admission& gatekeeper, stream_handler& streams)
+      : shared_(shared),
+        local_(local),
+        detector_(detector),
+        admission_(gatekeeper),
+        streams_(streams) {}
 
-  /// Starts the probes that other parts have put into shared_state::urgent_probes.
+  /// Starts the probes that other modules have put into shared_state::urgent_probes.
   void start_urgent_probes();
 
-  void on_ping(const endpoint& from, const judged_sender& by, const ping& request);
-  void on_ping_request(const endpoint& from, const judged_sender& by, const ping_request& request);
-  /// `by` is the row of the ack's sender: the target itself, or a helper.
-  void on_ack(const ack& answer, row_id by);
+  void on_ping(const endpoint& from, const judged_sender& sent_by, const ping& request);
+  void on_ping_request(const endpoint& from, const judged_sender& sent_by,
+                       const ping_request& request);
+  /// `sent_by` is the row of the ack's sender: the target itself, or an indirect prober.
+  void on_ack(const ack& answer, row_id sent_by);
   void on_nack(std::uint64_t sequence);
 
   /// A datagram to this address was answered by the ICMP error "port unreachable". Usually the
-  /// process is dead. But a firewall between us may have sent the error, so helpers must confirm
-  /// it.
+  /// process is dead. But a firewall between us may have sent the error, so indirect probers must
+  /// confirm it.
   void on_port_closed(const endpoint& address);
 
   void advance();
   base::time_point next_deadline() const noexcept;
 
   /// Whether a probe of ours is pending.
-  bool busy() const noexcept { return !probes_.empty(); }
+  bool has_pending_probes() const noexcept { return !probes_.empty(); }
 
   /// Lets pending probes start over: our process has stalled, so missing acks mean nothing.
   void restart();
 
   /// Gives pending probes that much more time: we were called late.
-  void postpone(base::duration by) noexcept;
+  void postpone(base::duration delay) noexcept;
 
   /// The pending probes send nothing further, and neither silence nor an ack that doesn't know us
   /// will count as evidence. A closed port still does.
@@ -61,21 +66,23 @@ class prober {
  private:
   struct probe {
     row_id target = no_row;
-    precedence target_was{};  ///< The target's row when the probe started.
-    /// Of the requests to helpers and of the ping over TCP. Direct pings carry timestamps instead,
-    /// the first of which is `sequence` - 1.
+    precedence target_at_start{};  ///< The target's row when the probe started.
+    /// The sequence number of the requests to indirect probers and of the ping over TCP. Direct
+    /// pings carry timestamps instead, the first of which is `sequence` - 1.
     std::uint64_t sequence = 0;
     base::time_point started{};
     postponements postponed{};
-    base::time_point next_round{};  ///< When helpers and TCP are next tried.
-    base::time_point give_up{};
+    base::time_point next_round{};  ///< When indirect probes and TCP are next tried.
+    base::time_point deadline{};
     base::time_point next_try{};  ///< When the direct ping is next repeated.
     unsigned tries = 0;
-    /// The next helper to ask, as an index into member_table::others(). It starts at random.
-    std::size_t next_helper = 0;
-    unsigned helpers = 0;  ///< Helpers asked in the first round; each owes us an ack or a nack.
+    /// The next indirect prober to ask, as an index into member_table::others(). It starts at
+    /// random.
+    std::size_t next_indirect_prober = 0;
+    /// Indirect probers asked in the first round; we expect an ack or a nack from each.
+    unsigned indirect_probers = 0;
     unsigned nacks = 0;
-    unsigned rounds = 0;  ///< Times that helpers and TCP were tried.
+    unsigned rounds = 0;  ///< Times that indirect probes and TCP were tried.
     /// The target has answered over TCP, so it is alive. We go on pinging only to find out whether
     /// UDP is blocked.
     bool tcp_answered = false;
@@ -84,18 +91,19 @@ class prober {
     /// The target's host has reacted to our TCP connection, or we could not test that. The
     /// accusation then does not claim that the host is unreachable.
     bool host_may_exist = false;
-    bool is_inconclusive = false;  ///< See expect_no_answers().
+    /// Silence will not count against the target; see expect_no_answers().
+    bool is_inconclusive = false;
 
     bool refused_on_all_paths() const noexcept {
-      return udp_refused && tcp_refused && nacks == helpers;
+      return udp_refused && tcp_refused && nacks == indirect_probers;
     }
   };
 
-  /// Remembers that our last probe of `target` was answered only through `helper`, which we will
-  /// then ask first the next time.
-  struct detour {
+  /// Remembers that our last probe of `target` was answered only through this indirect prober,
+  /// which we will then ask first the next time.
+  struct preferred_prober {
     row_id target;
-    row_id helper;
+    row_id indirect_prober;
   };
 
   /// An indirect probe that we make for another member.
@@ -111,23 +119,23 @@ class prober {
 
   row_id next_target();
   row_id successor();
-  base::time_point turn_after(base::duration pause) const noexcept;
-  void start(row_id id, base::time_point give_up);
-  void plan(probe& pending, base::time_point give_up);
+  base::time_point probe_time_after(base::duration pause) const noexcept;
+  void start(row_id id, base::time_point deadline);
+  void set_timers(probe& pending, base::time_point deadline);
   void allow_for_round_trip(probe& pending) const noexcept;
   void send_ping(probe& pending, std::uint64_t timestamp);
-  void measure(std::uint64_t sequence, row_id by);
+  void measure_round_trip(std::uint64_t sequence, row_id sent_by);
   void retry(probe& pending);
-  void try_other_paths(probe& pending, std::size_t helpers);
-  void ask_helpers(probe& pending, std::size_t wanted);
-  void on_stream_ended(std::uint64_t sequence, const stream_outcome& how);
+  void try_other_paths(probe& pending, std::size_t indirect_probers);
+  void request_indirect_probes(probe& pending, std::size_t wanted);
+  void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
   void on_answered(const probe& pending, bool not_a_member);
-  void note_path(const probe& pending, row_id by);
+  void record_path(const probe& pending, row_id sent_by);
   void shorten_if_refused(probe& pending) const noexcept;
-  void conclude(probe& pending);
+  void end_without_ack(probe& pending);
   probe remove(probe& pending) noexcept;
   bool is_current(const probe& pending) const noexcept;
-  probe* find(std::uint64_t sequence, row_id by = no_row) noexcept;
+  probe* find(std::uint64_t sequence, row_id sent_by = no_row) noexcept;
 
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
@@ -145,15 +153,15 @@ class prober {
   /// reused without allocating.
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
-  std::vector<detour> detours_;  ///< The latest comes last.
-  base::time_point next_turn_ = turn_after(shared_.jitter(shared_.probe_interval()));
+  std::vector<preferred_prober> preferred_probers_;  ///< The latest comes last.
+  base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
   bool is_successors_turn_ = shared_.random.chance(1, 2);
   row_id successor_ = no_row;
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
   static constexpr std::size_t probes_max = 64;
   static constexpr std::size_t relays_max = 512;
-  static constexpr std::size_t detours_max = 64;
+  static constexpr std::size_t preferred_probers_max = 64;
 };
 
 }  // namespace lifering::swim

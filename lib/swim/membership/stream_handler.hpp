@@ -23,31 +23,32 @@ namespace lifering::swim {
 /// The result of a stream that we opened.
 struct stream_outcome {
   std::error_code error{};
-  std::string detail{};        ///< The reason for people, if more is known than `error` says.
-  bool met_ourselves = false;  ///< The address led back to this very instance.
+  std::string detail{};        ///< A human-readable reason, if more is known than `error` says.
+  bool met_ourselves = false;  ///< The address led back to this very process.
   /// For a probe: the ack said that the peer does not count us as a member.
   bool not_a_member = false;
   const packet* reply = nullptr;  ///< For a request: the reply, valid only during the completion.
   bool connected = false;
   bool had_no_route = false;
 
-  /// A member without room ends a stream so, but also a proxy whose own connection was refused.
+  /// Whether the peer closed the stream without sending a frame. A member with too many open
+  /// streams does that, and so does a proxy whose own connection was refused.
   bool ended_unanswered() const { return error == errc::busy && detail.empty(); }
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
 
 class stream_handler {
  public:
-  using completion = std::function<void(const stream_outcome& how)>;
+  using completion = std::function<void(const stream_outcome& outcome)>;
 
-  stream_handler(shared_state& shared, admission& gate, local_member& local) noexcept
-      : shared_(shared), admission_(gate), local_(local) {}
+  stream_handler(shared_state& shared, admission& gatekeeper, local_member& local) noexcept
+      : shared_(shared), admission_(gatekeeper), local_(local) {}
 
   // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
   // If too many streams are open, it returns false and never calls `done`.
   /// `addressee` is the only process that may answer (see sender::addressee); 0 makes it a join.
   /// With `own_row_only` we fetch the peer's view, and send only our own row.
-  bool exchange(const endpoint& with, std::uint32_t addressee, completion done = {},
+  bool exchange(const endpoint& to, std::uint32_t addressee, completion done = {},
                 bool own_row_only = false);
   bool probe(const record& target, std::uint64_t sequence, completion done);
   bool deliver(const record& to, const std::string& payload, completion done);
@@ -62,42 +63,44 @@ class stream_handler {
   /// Whether a stream of the probe with this sequence number is connected.
   bool is_connected(std::uint64_t sequence) const noexcept;
   /// The number of pending exchanges that we opened.
-  std::size_t exchanges() const noexcept { return count(purpose::exchange); }
+  std::size_t exchanges() const noexcept { return count(stream_purpose::exchange); }
   /// How many of those are connected, and so only wait for the peer's answer.
   std::size_t exchanges_awaited() const noexcept;
-  bool is_probe(stream_id stream) noexcept { return find(stream)->what == purpose::probe; }
+  bool is_probe(stream_id stream) noexcept {
+    return find(stream)->purpose == stream_purpose::probe;
+  }
   const endpoint& peer_of(stream_id stream) noexcept { return find(stream)->peer; }
   bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
 
   void on_opened(stream_id stream) noexcept;
   void on_accepted(stream_id stream, const endpoint& from);
-  void on_frame(stream_id stream, const packet& content, const judged_sender& by);
+  void on_frame(stream_id stream, const packet& content, const judged_sender& sent_by);
   void on_ended(const stream_ended& input);
 
-  /// Continues the exchanges on whose peers admission has decided.
+  /// Continues the exchanges that were waiting until admission decided on their peer.
   void resume_exchanges();
 
   /// Closes all streams.
   void stop();
 
  private:
-  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
+  enum class stream_purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
 
   /// The progress of an exchange, at either end.
-  enum class stage : std::uint8_t {
+  enum class exchange_stage : std::uint8_t {
     opening,    ///< Neither sync_request nor sync_reply has arrived.
     receiving,  ///< The peer's rows are arriving.
-    received,   ///< Its last row has arrived.
+    received,   ///< The peer's last row has arrived.
     answered,   ///< We have answered with our view (accepted streams only).
   };
 
-  struct session {
+  struct stream_state {
     stream_id stream{};
-    purpose what{};
+    stream_purpose purpose{};
     endpoint peer{};  ///< The other end of the connection.
     completion done{};
     base::time_point opened{};
-    stage reached{};
+    exchange_stage stage{};
     bool connected = false;
     bool fresh = false;       ///< For `serve`: the flag of that name in the peer's sync_request.
     std::string peer_name{};  ///< For `serve`: the name of the peer that sent that request.
@@ -106,28 +109,30 @@ class stream_handler {
     std::uint64_t epoch = 0;  ///< For `exchange`: our epoch when we opened the stream.
   };
 
-  session* find(stream_id stream) noexcept;
-  std::size_t count(purpose what) const noexcept;
+  stream_state* find(stream_id stream) noexcept;
+  std::size_t count(stream_purpose purpose) const noexcept;
   /// No stream lasts longer than the option `stream_timeout`, whatever its `deadline` is.
-  session* open(const endpoint& to, purpose what, completion done,
-                base::duration deadline = base::duration::max());
-  bool send_ping(const record& target, std::uint64_t sequence, purpose what, completion done);
+  stream_state* open(const endpoint& to, stream_purpose purpose, completion done,
+                     base::duration deadline = base::duration::max());
+  bool send_ping(const record& target, std::uint64_t sequence, stream_purpose purpose,
+                 completion done);
   void send_view(stream_id stream, bool own_row_only = false);
-  void on_request(session& at, const packet& content, const judged_sender& by);
-  void on_reply(session& at, const packet& content, const judged_sender& by);
-  void on_rows(session& at, const sender& from, const view_rows& rows);
-  void resume(session& at);
-  void serve_ping(session& at, const packet& content, const judged_sender& by);
-  void serve_message(session& at, const judged_sender& by, const user_message& message);
-  void refuse(session& at, refusal why);
-  void refuse_join(session& at, const sender& from, refusal why);
-  void close(session& at, const stream_outcome& how = {});
-  void erase(session& at, stream_outcome how);
+  void on_request(stream_state& current, const packet& content, const judged_sender& sent_by);
+  void on_reply(stream_state& current, const packet& content, const judged_sender& sent_by);
+  void on_rows(stream_state& current, const sender& from, const view_rows& rows);
+  void resume(stream_state& current);
+  void serve_ping(stream_state& current, const packet& content, const judged_sender& sent_by);
+  void serve_message(stream_state& current, const judged_sender& sent_by,
+                     const user_message& message);
+  void refuse(stream_state& current, refusal reason);
+  void refuse_join(stream_state& current, const sender& from, refusal reason);
+  void close(stream_state& current, const stream_outcome& outcome = {});
+  void erase(stream_state& current, stream_outcome outcome);
 
   shared_state& shared_;
   admission& admission_;
   local_member& local_;
-  std::vector<session> sessions_;
+  std::vector<stream_state> streams_;
   std::uint64_t last_stream_ = 0;
 
   /// The most streams that ping candidates at once. A candidate chooses the address that we connect

@@ -14,8 +14,8 @@ class broadcast_queue {
   struct entry {
     broadcast content;
     std::size_t bytes = 0;
-    unsigned sent = 0;
-    bool waits = true;
+    unsigned times_sent = 0;
+    bool is_waiting = true;
   };
 
   /// Queues a broadcast that is not in the queue yet. If that exceeds a limit, the oldest ones are
@@ -32,9 +32,10 @@ class broadcast_queue {
 
   /// The number of broadcasts that are still being gossiped, and of those that were never sent.
   std::size_t waiting() const noexcept { return waiting_; }
-  std::size_t fresh() const noexcept { return fresh_; }
+  std::size_t never_sent() const noexcept { return never_sent_; }
 
-  /// A counter that grows with each queued broadcast, so that a caller can tell if there is news.
+  /// A counter that grows with each queued broadcast, so that a caller can tell whether anything
+  /// new was queued.
   std::uint64_t generation() const noexcept { return generation_; }
 
   static constexpr std::size_t kept_max = 256;
@@ -42,10 +43,10 @@ class broadcast_queue {
 
  private:
   std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.
-  std::vector<std::size_t> order_;
+  std::vector<std::size_t> send_order_;
   std::size_t bytes_ = 0;
   std::size_t waiting_ = 0;
-  std::size_t fresh_ = 0;
+  std::size_t never_sent_ = 0;
   std::uint64_t generation_ = 0;
 };
 

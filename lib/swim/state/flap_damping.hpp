@@ -1,17 +1,17 @@
-// Hold-down keeps a flapping member out of the ring. A member that is declared failed, refutes that
-// and fails again would move its keys back and forth each time. So from its second recent failure
-// on it stays out for a while, and that time doubles with each further failure.
+// Flap damping keeps a flapping member out of the ring. A member that is declared failed, refutes
+// that and fails again would move its keys back and forth each time. So from its second recent
+// failure on it stays out for a while, and that time doubles with each further failure.
 //
 // All members must agree on when it returns, or their rings would differ. So the other members run
-// no timers for it. Instead a `failed` update carries the number of the instance's recent failures,
+// no timers for it. Instead a `failed` update carries the number of the member's recent failures,
 // and the member itself delays its refutation.
 //
-// The member believes that number only as far as it has noticed trouble itself, so that forged
-// updates cannot hold a healthy member down.
+// The member counts only those failures for which it has noticed a fault of its own, so that forged
+// updates cannot keep a healthy member out of the ring.
 //
-// A new instance starts with no failures, since a restart is not flapping. Failures of many members
-// at once do not count either. They point to a partition, and if both sides of it held themselves
-// down, no member would remain.
+// A new epoch starts with no failures, since a restart is not flapping. Failures of many members at
+// once do not count either. They point to a partition, and if both sides of it kept themselves out,
+// no member would remain.
 #pragma once
 
 #include <algorithm>
@@ -22,22 +22,22 @@
 
 namespace lifering::swim {
 
-/// How long an instance stays out after that many failures: not at all after the first, then for
-/// `first`, doubling up to 16 times that.
-constexpr base::duration hold_time(unsigned failures, base::duration first) noexcept {
+/// How long a member stays out of the ring after that many failures: not at all after the first,
+/// then for `base_time`, doubling up to 16 times that.
+constexpr base::duration damping_time(unsigned failures, base::duration base_time) noexcept {
   if (failures < 2) return base::duration{};
-  return first * (std::int64_t{1} << std::min(failures - 2, 4u));
+  return base_time * (std::int64_t{1} << std::min(failures - 2, 4u));
 }
 
-/// For how long after the last of that many failures another one counts as a repetition: the
-/// hold-down itself, plus five times `first`.
-constexpr base::duration failure_memory(unsigned failures, base::duration first) noexcept {
-  return 5 * first + hold_time(failures, first);
+/// How long that many failures are remembered, so that another one counts as a repetition: the
+/// damping time itself, plus five times `base_time`.
+constexpr base::duration failure_memory(unsigned failures, base::duration base_time) noexcept {
+  return 5 * base_time + damping_time(failures, base_time);
 }
 
-/// Whether fewer than a quarter of the members have failed lately, the current failure included.
-constexpr bool is_single_failure(std::size_t failed_lately, std::size_t present) noexcept {
-  return 4 * failed_lately < failed_lately + present;
+/// Whether fewer than a quarter of the members have failed recently, the current failure included.
+constexpr bool is_single_failure(std::size_t recently_failed, std::size_t present) noexcept {
+  return 4 * recently_failed < recently_failed + present;
 }
 
 }  // namespace lifering::swim

@@ -14,27 +14,27 @@ constexpr std::array<std::size_t, gossip_classes> reserved_percent{15, 20, 15, 1
 }  // namespace
 
 update gossip_queue::entry::next_update() const {
-  update made{.kind = kind, .subject = about, .incarnation = incarnation};
-  made.accuser_count = accuser_count;
-  made.failures = failures;
-  if (!accusers.empty()) accusers[sent % accusers.size()].write_to(made);
-  return made;
+  update result{.kind = kind, .subject = subject_record, .incarnation = incarnation};
+  result.accuser_count = accuser_count;
+  result.failures = failures;
+  if (!accusers.empty()) accusers[times_sent % accusers.size()].write_to(result);
+  return result;
 }
 
 void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
   LIFERING_CHECK(item.subject != nullptr);
   if (subject >= by_row_.size()) by_row_.resize(subject + 1);
   remove(subject);
-  if (size_bound(item) > largest_) return;
+  if (size_bound(item) > update_size_max_) return;
   if (spare_.empty()) spare_.emplace_back();
   const auto added = spare_.begin();
-  added->about = item.subject;
+  added->subject_record = item.subject;
   added->incarnation = item.incarnation;
   added->accuser_count = item.accuser_count;
   added->failures = item.failures;
   added->bytes = static_cast<std::uint32_t>(size_bound(item));
   added->subject = subject;
-  added->sent = 0;
+  added->times_sent = 0;
   added->kind = item.kind;
   added->urgency = static_cast<std::uint8_t>(kind);
   added->accusers.clear();
@@ -45,12 +45,12 @@ void gossip_queue::put(row_id subject, gossip_class kind, const update& item) {
   unsent.splice(unsent.begin(), spare_, added);
   by_row_[subject] = added;
   ++size_;
-  ++fresh_;
+  ++never_sent_;
   ++generation_;
   ++counts_[added->urgency];
 }
 
-bool gossip_queue::add_accuser(row_id subject, const accuser& by) {
+bool gossip_queue::add_accuser(row_id subject, const accuser& accused_by) {
   if (subject >= by_row_.size() || !by_row_[subject]) return false;
   const auto item = *by_row_[subject];
   if (gossip_class{item->urgency} != gossip_class::suspicion ||
@@ -59,12 +59,12 @@ bool gossip_queue::add_accuser(row_id subject, const accuser& by) {
   }
   list& unsent = lists_[item->urgency].front();
   unsent.splice(unsent.begin(), list_of(*item), item);
-  if (item->sent != 0) ++fresh_;
+  if (item->times_sent != 0) ++never_sent_;
   ++generation_;
-  item->sent = 0;
-  // The new accuser is named in the next copy. `bytes` must cover the accuser with the longest
-  // name.
-  item->accusers.insert(item->accusers.begin(), by);
+  item->times_sent = 0;
+  // The new accuser is named in the next copy. `bytes` must be large enough for the accuser with
+  // the longest name.
+  item->accusers.insert(item->accusers.begin(), accused_by);
   item->bytes = std::max(item->bytes, static_cast<std::uint32_t>(size_bound(item->next_update())));
   return true;
 }
@@ -77,7 +77,7 @@ void gossip_queue::remove(row_id subject) noexcept {
 
 std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except,
                                std::vector<update>& out) {
-  if (limit < limit_) drop_spent(limit);  // The limit falls when the cluster shrinks.
+  if (limit < limit_) drop_exhausted(limit);  // The limit falls when the cluster shrinks.
   limit_ = limit;
   if (size_ == 0) return 0;
   std::size_t used = 0;
@@ -88,7 +88,7 @@ std::size_t gossip_queue::take(std::size_t budget, unsigned limit, row_id except
   for (std::size_t urgency = 0; urgency < gossip_classes && used < budget; ++urgency)
     used += take_class(urgency, budget - used, except, out);
   while (!taken_.empty()) {
-    if (taken_.front().sent >= limit) {
+    if (taken_.front().times_sent >= limit) {
       drop(taken_, taken_.begin());
     } else {
       list& next = list_of(taken_.front());
@@ -104,8 +104,8 @@ std::size_t gossip_queue::take_class(std::size_t urgency, std::size_t budget, ro
   if (counts_[urgency] == 0) return 0;
   std::size_t used = 0;
   unsigned too_large = 0;
-  for (list& level : lists_[urgency]) {
-    for (auto next = level.begin(); next != level.end();) {
+  for (list& entries : lists_[urgency]) {
+    for (auto next = entries.begin(); next != entries.end();) {
       const auto item = next++;
       if (item->subject == except) continue;
       if (used + item->bytes > budget) {
@@ -115,17 +115,17 @@ std::size_t gossip_queue::take_class(std::size_t urgency, std::size_t budget, ro
       }
       out.push_back(item->next_update());
       used += item->bytes;
-      if (item->sent++ == 0) --fresh_;
-      taken_.splice(taken_.end(), level, item);
+      if (item->times_sent++ == 0) --never_sent_;
+      taken_.splice(taken_.end(), entries, item);
     }
   }
   return used;
 }
 
 void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
-  for (const auto& levels : lists_) {
-    for (const list& level : levels) {
-      for (const entry& item : level) {
+  for (const auto& by_times_sent : lists_) {
+    for (const list& entries : by_times_sent) {
+      for (const entry& item : entries) {
         if (item.bytes > budget) return;
         budget -= item.bytes;
         out.push_back(item.next_update());
@@ -135,23 +135,24 @@ void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
 }
 
 /// Drops the entries of one class that were sent `limit` times or more.
-void gossip_queue::drop_spent(std::vector<list>& levels, unsigned limit) noexcept {
-  for (std::size_t sent = limit; sent < levels.size(); ++sent) {
-    while (!levels[sent].empty())
-      drop(levels[sent], levels[sent].begin());
+void gossip_queue::drop_exhausted(std::vector<list>& by_times_sent, unsigned limit) noexcept {
+  for (std::size_t times_sent = limit; times_sent < by_times_sent.size(); ++times_sent) {
+    while (!by_times_sent[times_sent].empty())
+      drop(by_times_sent[times_sent], by_times_sent[times_sent].begin());
   }
 }
 
-void gossip_queue::drop_spent(unsigned limit) noexcept {
-  for (auto& levels : lists_)
-    drop_spent(levels, limit);
+void gossip_queue::drop_exhausted(unsigned limit) noexcept {
+  for (auto& by_times_sent : lists_)
+    drop_exhausted(by_times_sent, limit);
 }
 
 gossip_queue::list& gossip_queue::list_of(const entry& item) {
   static_assert(std::is_nothrow_move_constructible_v<list>, "resizing must keep iterators valid");
-  auto& levels = lists_[item.urgency];
-  if (levels.size() <= item.sent) levels.resize(item.sent + std::size_t{1});
-  return levels[item.sent];
+  auto& by_times_sent = lists_[item.urgency];
+  if (by_times_sent.size() <= item.times_sent)
+    by_times_sent.resize(item.times_sent + std::size_t{1});
+  return by_times_sent[item.times_sent];
 }
 
 void gossip_queue::drop(list& from, list::iterator item) noexcept {
@@ -159,8 +160,8 @@ void gossip_queue::drop(list& from, list::iterator item) noexcept {
   by_row_[item->subject].reset();
   --counts_[item->urgency];
   --size_;
-  if (item->sent == 0) --fresh_;
-  item->about.reset();
+  if (item->times_sent == 0) --never_sent_;
+  item->subject_record.reset();
   spare_.splice(spare_.begin(), from, item);
   if (spare_.size() > spare_max) spare_.pop_back();
 }

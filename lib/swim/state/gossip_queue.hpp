@@ -25,8 +25,9 @@ inline constexpr std::size_t gossip_classes = 6;
 
 class gossip_queue {
  public:
-  /// An update larger than `largest` bytes fits into no packet and is left to anti-entropy.
-  explicit gossip_queue(std::size_t largest = ~std::size_t{0}) noexcept : largest_(largest) {}
+  /// An update larger than `update_size_max` bytes fits into no packet and is left to anti-entropy.
+  explicit gossip_queue(std::size_t update_size_max = ~std::size_t{0}) noexcept
+      : update_size_max_(update_size_max) {}
 
   /// Queues an update, which must have its record, in place of any queued one about `subject`.
   void put(row_id subject, gossip_class kind, const update& item);
@@ -34,11 +35,13 @@ class gossip_queue {
   /// Adds an accuser to the queued suspicion of `subject`. An update names only one accuser, so
   /// successive copies name them in turn, and the count of copies starts again. Returns false if no
   /// suspicion of `subject` is queued, or if it has no room for another accuser.
-  bool add_accuser(row_id subject, const accuser& by);
+  bool add_accuser(row_id subject, const accuser& accused_by);
 
   void remove(row_id subject) noexcept;
-  void clear(gossip_class kind) noexcept { drop_spent(lists_[static_cast<std::size_t>(kind)], 0); }
-  void clear() noexcept { drop_spent(0); }
+  void clear(gossip_class kind) noexcept {
+    drop_exhausted(lists_[static_cast<std::size_t>(kind)], 0);
+  }
+  void clear() noexcept { drop_exhausted(0); }
 
   /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries
   /// that were sent `limit` times are dropped. Updates about `except` are left out.
@@ -50,25 +53,27 @@ class gossip_queue {
 
   /// How many entries wait, and how many of them were never sent.
   std::size_t size() const noexcept { return size_; }
-  std::size_t size(gossip_class of) const noexcept { return counts_[static_cast<std::size_t>(of)]; }
-  std::size_t fresh() const noexcept { return fresh_; }
+  std::size_t size(gossip_class kind) const noexcept {
+    return counts_[static_cast<std::size_t>(kind)];
+  }
+  std::size_t never_sent() const noexcept { return never_sent_; }
 
-  /// A counter that grows with each queued update or accuser, so that a caller can tell if there is
-  /// news.
+  /// A counter that grows with each queued update or accuser, so that a caller can tell whether
+  /// anything new was queued.
   std::uint64_t generation() const noexcept { return generation_; }
 
  private:
   /// A queued update. It omits the name and epoch, which its record has, to save memory: after a
   /// mass join there is an entry for every member.
   struct entry {
-    record_ptr about;
+    record_ptr subject_record;
     std::uint64_t incarnation = 0;
     std::vector<accuser> accusers;
     std::uint32_t accuser_count = 0;
     std::uint32_t failures = 0;
     std::uint32_t bytes = 0;
     row_id subject = no_row;
-    std::uint16_t sent = 0;
+    std::uint16_t times_sent = 0;
     update_kind kind{};
     std::uint8_t urgency = 0;  ///< Its gossip_class.
 
@@ -79,23 +84,24 @@ class gossip_queue {
 
   list& list_of(const entry& item);
   void drop(list& from, list::iterator item) noexcept;
-  void drop_spent(std::vector<list>& levels, unsigned limit) noexcept;
-  void drop_spent(unsigned limit) noexcept;
+  void drop_exhausted(std::vector<list>& by_times_sent, unsigned limit) noexcept;
+  void drop_exhausted(unsigned limit) noexcept;
   std::size_t take_class(std::size_t urgency, std::size_t budget, row_id except,
                          std::vector<update>& out);
 
   static constexpr std::size_t spare_max = 16;
 
-  std::array<std::vector<list>, gossip_classes> lists_;  ///< By class, then by times sent.
+  /// The queued entries, indexed by class and then by how often they were sent.
+  std::array<std::vector<list>, gossip_classes> lists_;
   list taken_;  ///< The entries of the packet that is being filled.
   list spare_;  ///< List nodes that are kept for reuse, so that queueing allocates nothing.
   std::vector<std::optional<list::iterator>> by_row_;
   std::array<std::size_t, gossip_classes> counts_{};
   std::size_t size_ = 0;
-  std::size_t fresh_ = 0;
+  std::size_t never_sent_ = 0;
   std::uint64_t generation_ = 0;
-  std::size_t largest_;
-  unsigned limit_ = 0;  ///< The `limit` of the last call of take().
+  std::size_t update_size_max_;
+  unsigned limit_ = 0;  ///< The retransmission limit in the last call of take().
 };
 
 }  // namespace lifering::swim

@@ -6,21 +6,21 @@
 
 namespace lifering::swim {
 
-/// A score from 0 (healthy) to `max`. It rises when helpers fail to answer us or when we are
-/// accused, and falls with each answered probe. A higher score makes us probe less often and wait
-/// longer.
+/// A score from 0 (healthy) to `max`. It rises when indirect probers fail to answer us or when we
+/// are accused, and falls with each answered probe. A higher score makes us probe less often and
+/// wait longer.
 class local_health {
  public:
   explicit local_health(unsigned max) noexcept : max_(max) {}
 
   unsigned score() const noexcept { return score_; }
 
-  void worse(unsigned by) noexcept { score_ = by >= max_ - score_ ? max_ : score_ + by; }
-  void better() noexcept {
+  void worsen(unsigned steps) noexcept { score_ = steps >= max_ - score_ ? max_ : score_ + steps; }
+  void improve() noexcept {
     if (score_ > 0) --score_;
   }
 
-  /// Lifeguard's rule for intervals and timeouts: times (score + 1).
+  /// Lifeguard's rule for intervals and timeouts: the value is multiplied by (score + 1).
   base::duration scale(base::duration value) const noexcept { return value * (score_ + 1); }
 
  private:

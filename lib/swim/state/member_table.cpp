@@ -14,7 +14,7 @@ row_id member_table::find(std::string_view name) const noexcept {
 }
 
 row_id member_table::insert(record_ptr subject, std::uint64_t incarnation, member_state state,
-                            bool probed, base::time_point since, base::rng& random) {
+                            bool is_peer, base::time_point since, base::rng& random) {
   LIFERING_CHECK(subject && subject->state == member_state::alive);
   LIFERING_CHECK(find(subject->name()) == no_row);
   if (free_.empty()) {
@@ -28,10 +28,10 @@ row_id member_table::insert(record_ptr subject, std::uint64_t incarnation, membe
   added.incarnation = incarnation;
   added.state = state;
   added.since = since;
-  added.probed = probed;
-  index_.insert(id, [this](row_id of) { return hash_of(of); });
-  count(added, true);
-  if (added.present() && probed) enter_order(id, random);
+  added.is_peer = is_peer;
+  index_.insert(id, [this](row_id indexed) { return hash_of(indexed); });
+  update_totals(added, true);
+  if (added.present() && is_peer) add_to_probe_order(id, random);
   if (!added.present()) add_tombstone(id, since);
   return id;
 }
@@ -40,38 +40,38 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
                           member_state state, base::time_point now, base::rng& random) {
   row& known = rows_[id];
   const bool was_present = known.present();
-  const bool new_instance = subject && subject->epoch != known.subject->epoch;
+  const bool is_new_epoch = subject && subject->epoch != known.subject->epoch;
   LIFERING_CHECK(!subject || (subject->name() == known.subject->name() &&
                               subject->state == member_state::alive));
-  LIFERING_CHECK(new_instance || state == member_state::left || incarnation >= known.incarnation);
-  count(known, false);
+  LIFERING_CHECK(is_new_epoch || state == member_state::left || incarnation >= known.incarnation);
+  update_totals(known, false);
   if (subject) known.subject = std::move(subject);
   known.incarnation = incarnation;
-  if (new_instance) {
+  if (is_new_epoch) {
     known.ever_heard = false;
     known.fingerprint = known.round_trip = 0;
     known.failures = 0;
   }
-  const bool anew = state != known.state || new_instance;
-  if (anew) {
+  const bool entered_state = state != known.state || is_new_epoch;
+  if (entered_state) {
     known.since = now;
     known.address_reused = false;
   }
   known.state = state;
-  count(known, true);
-  if (!known.probed) return;  // Our own row is never probed and never expires.
-  if (was_present && !known.present()) leave_order(id);
-  if (!was_present && known.present()) enter_order(id, random);
+  update_totals(known, true);
+  if (!known.is_peer) return;  // Our own row is never probed and never expires.
+  if (was_present && !known.present()) remove_from_probe_order(id);
+  if (!was_present && known.present()) add_to_probe_order(id, random);
   // If the row was a tombstone before, its earlier entry stays in the list and is skipped later.
-  if (!known.present() && anew) add_tombstone(id, now);
+  if (!known.present() && entered_state) add_tombstone(id, now);
 }
 
 void member_table::erase(row_id id) {
-  row& gone = rows_[id];
-  count(gone, false);
-  if (gone.order_index != no_row) leave_order(id);
-  index_.erase(id, [this](row_id of) { return hash_of(of); });
-  gone = row{};
+  row& erased = rows_[id];
+  update_totals(erased, false);
+  if (erased.order_index != no_row) remove_from_probe_order(id);
+  index_.erase(id, [this](row_id indexed) { return hash_of(indexed); });
+  erased = row{};
   free_.push_back(id);
 }
 
@@ -103,24 +103,26 @@ void member_table::mark_round_trip(row_id id, base::duration measured) noexcept 
 
 row_id member_table::find_address(const endpoint& address) const noexcept {
   const auto found = std::ranges::find_if(
-      order_, [&](row_id id) { return rows_[id].subject->address == address; });
-  return found == order_.end() ? no_row : *found;
+      probe_order_, [&](row_id id) { return rows_[id].subject->address == address; });
+  return found == probe_order_.end() ? no_row : *found;
 }
 
 row_id member_table::next_in_round(base::rng& random) {
-  if (order_.empty()) return no_row;
-  if (cursor_ >= order_.size()) {
-    random.shuffle(std::span(order_));
-    for (std::size_t i = 0; i < order_.size(); ++i) {
-      rows_[order_[i]].order_index = static_cast<std::uint32_t>(i);
+  if (probe_order_.empty()) return no_row;
+  if (cursor_ >= probe_order_.size()) {
+    random.shuffle(std::span(probe_order_));
+    for (std::size_t i = 0; i < probe_order_.size(); ++i) {
+      rows_[probe_order_[i]].order_index = static_cast<std::uint32_t>(i);
     }
     cursor_ = 0;
   }
-  return order_[cursor_++];
+  return probe_order_[cursor_++];
 }
 
 row_id member_table::random_other(base::rng& random) const {
-  return order_.empty() ? no_row : order_[static_cast<std::size_t>(random.below(order_.size()))];
+  return probe_order_.empty()
+             ? no_row
+             : probe_order_[static_cast<std::size_t>(random.below(probe_order_.size()))];
 }
 
 row_id member_table::oldest_tombstone() {
@@ -139,48 +141,48 @@ row_id member_table::random_failed(base::rng& random, std::size_t within) {
   const auto offset = static_cast<std::size_t>(random.below(range));
   for (std::size_t i = 0; i < range; ++i) {
     const row_id id = tombstones_[start + (offset + i) % range].id;
-    const row& each = rows_[id];
-    if (each.subject && each.state == member_state::failed && !each.address_reused) return id;
+    const row& other = rows_[id];
+    if (other.subject && other.state == member_state::failed && !other.address_reused) return id;
   }
   return no_row;
 }
 
-void member_table::enter_order(row_id id, base::rng& random) {
-  const auto last = static_cast<std::uint32_t>(order_.size());
-  order_.push_back(id);
+void member_table::add_to_probe_order(row_id id, base::rng& random) {
+  const auto last = static_cast<std::uint32_t>(probe_order_.size());
+  probe_order_.push_back(id);
   const auto position = static_cast<std::uint32_t>(random.below(last + 1));
-  std::swap(order_[position], order_[last]);
-  rows_[order_[last]].order_index = last;
-  rows_[order_[position]].order_index = position;
+  std::swap(probe_order_[position], probe_order_[last]);
+  rows_[probe_order_[last]].order_index = last;
+  rows_[probe_order_[position]].order_index = position;
 }
 
-void member_table::leave_order(row_id id) {
+void member_table::remove_from_probe_order(row_id id) {
   const auto move = [this](std::size_t from, std::size_t to) {
     if (from == to) return;
-    order_[to] = order_[from];
-    rows_[order_[to]].order_index = static_cast<std::uint32_t>(to);
+    probe_order_[to] = probe_order_[from];
+    rows_[probe_order_[to]].order_index = static_cast<std::uint32_t>(to);
   };
   std::size_t hole = rows_[id].order_index;
   // The last member fills the hole. If the hole is in the part that was already probed in this
-  // round, that member would miss its turn, so we first move the hole to the border between the
-  // parts.
+  // round, that member would not be probed in this round, so we first move the hole to the border
+  // between the probed and the unprobed part.
   if (hole < cursor_) {
     --cursor_;
     move(cursor_, hole);
     hole = cursor_;
   }
-  move(order_.size() - 1, hole);
-  order_.pop_back();
+  move(probe_order_.size() - 1, hole);
+  probe_order_.pop_back();
   rows_[id].order_index = no_row;
 }
 
 /// Adds a row to the count and the digests of present members, or takes it out. A digest is a sum
 /// of hashes, so it does not depend on order and can be updated in constant time.
-void member_table::count(const row& value, bool add) noexcept {
+void member_table::update_totals(const row& value, bool add) noexcept {
   if (!value.present()) return;
   const std::uint64_t hash = hash_bytes(value.subject->name());
-  const std::uint64_t part = digest_of(hash, value.subject->epoch, value.subject->incarnation);
-  const std::uint64_t change = add ? part : std::uint64_t(0) - part;
+  const std::uint64_t term = digest_of(hash, value.subject->epoch, value.subject->incarnation);
+  const std::uint64_t change = add ? term : std::uint64_t(0) - term;
   present_ += add ? 1 : std::size_t(0) - 1;
   digest_ += change;
   buckets_[hash % view_buckets_max] += change;

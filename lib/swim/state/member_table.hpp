@@ -33,18 +33,19 @@ struct row {
   /// The highest incarnation that we have heard of. A suspicion can raise it above the record's.
   std::uint64_t incarnation = 0;
   base::time_point since{};       ///< When the member entered its state.
-  base::time_point heard{};       ///< When this instance's last packet arrived.
-  base::time_point failed_at{};   ///< When it last failed; valid if `failures` > 0.
+  base::time_point heard{};       ///< When the last packet of this epoch arrived.
+  base::time_point failed_at{};   ///< When the member last failed; valid if `failures` > 0.
   std::uint64_t fingerprint = 0;  ///< The ring fingerprint in its last packet.
-  std::uint32_t round_trip = 0;   ///< The last one measured, in microseconds; 0 if none.
-  /// Its position in the probe order; no_row for ourselves and for tombstones.
+  /// The last measured round trip in microseconds; 0 if there is none.
+  std::uint32_t round_trip = 0;
+  /// The member's position in the probe order; no_row for ourselves and for tombstones.
   std::uint32_t order_index = no_row;
   member_state state = member_state::alive;
-  bool probed = false;        ///< False for our own row, which is never probed.
-  bool ever_heard = false;    ///< A packet of this instance has arrived, so `heard` is valid.
-  bool denies_us = false;     ///< Its last ack said that we are not a member.
-  std::uint8_t failures = 0;  ///< Recent failures of this instance (flap_damping.hpp).
-  /// It has failed, and another process answers at its address.
+  bool is_peer = false;       ///< False for our own row, which is never probed.
+  bool ever_heard = false;    ///< A packet of this epoch has arrived, so `heard` is valid.
+  bool denies_us = false;     ///< The member's last ack said that we are not a member.
+  std::uint8_t failures = 0;  ///< Recent failures in this epoch (flap_damping.hpp).
+  /// The member has failed, and another process answers at its address.
   bool address_reused = false;
 
   bool present() const noexcept { return subject && is_present(state); }
@@ -70,9 +71,9 @@ class member_table {
   /// All row ids are below this; erased rows among them have a null subject.
   std::size_t id_limit() const noexcept { return rows_.size(); }
 
-  /// Adds a member whose name is not known yet. `probed` puts it into the probe order at a random
+  /// Adds a member whose name is not known yet. `is_peer` puts it into the probe order at a random
   /// position (SWIM 4.3); it is false for our own row. `since` is when it entered that state.
-  row_id insert(record_ptr subject, std::uint64_t incarnation, member_state state, bool probed,
+  row_id insert(record_ptr subject, std::uint64_t incarnation, member_state state, bool is_peer,
                 base::time_point since, base::rng& random);
 
   /// Replaces what is known of a member. A null record keeps the stored one.
@@ -98,14 +99,15 @@ class member_table {
   /// differ.
   std::uint64_t bucket_digest(std::size_t bucket, std::size_t count) const noexcept;
 
-  /// Finds a row by the hash of its name; any of them if several have it.
+  /// Finds a row by the hash of its name; if several names have that hash, it finds any one of
+  /// them.
   row_id find_hash(std::uint64_t name_hash) const noexcept;
 
   /// The other present member at that address, or no_row. O(members).
   row_id find_address(const endpoint& address) const noexcept;
 
   /// The present members except ourselves, in probe order.
-  std::span<const row_id> others() const noexcept { return order_; }
+  std::span<const row_id> others() const noexcept { return probe_order_; }
 
   /// The next member to probe: a shuffled round robin, reshuffled each round, so that no member
   /// waits longer than 2n - 1 probes for its turn (SWIM 4.3). no_row if there is none.
@@ -124,21 +126,21 @@ class member_table {
  private:
   std::uint64_t hash_of(row_id id) const noexcept { return hash_bytes(rows_[id].subject->name()); }
   void add_tombstone(row_id id, base::time_point since);
-  void enter_order(row_id id, base::rng& random);
-  void leave_order(row_id id);
-  void count(const row& value, bool add) noexcept;
+  void add_to_probe_order(row_id id, base::rng& random);
+  void remove_from_probe_order(row_id id);
+  void update_totals(const row& value, bool add) noexcept;
 
   std::deque<row> rows_;  ///< Not a vector, which wastes a quarter of its memory on average.
   std::vector<row_id> free_;
-  base::slot_index index_;  ///< By the hash of the name.
-  std::vector<row_id> order_;
+  base::slot_index index_;  ///< Finds a row by the hash of its name.
+  std::vector<row_id> probe_order_;
   std::size_t cursor_ = 0;
   struct tombstone {
     row_id id;
     base::time_point since;
   };
-  /// Ordered by time. An entry whose member has since returned or changed is skipped when it is
-  /// read.
+  /// The tombstones, the oldest first. An entry whose member has since returned or changed is
+  /// skipped when it is read.
   std::deque<tombstone> tombstones_;
   std::size_t present_ = 0;
   std::uint64_t digest_ = 0;

@@ -52,13 +52,14 @@ class round_trip {
 /// One late peer says nothing about the others: its process may have been paused.
 class congestion {
  public:
-  /// A peer's ack has come later than the probe timeout.
-  /// The finding counts for `memory`.
+  /// Called when a peer's ack has come later than the probe timeout. Two late acks count as
+  /// congestion if they are less than `valid_for` apart, and the congestion then lasts for
+  /// `valid_for`.
   void on_late_ack(std::uint32_t peer, base::duration measured, base::time_point now,
-                   base::duration memory) noexcept {
-    if (peer != last_peer_ && now - last_seen_ < memory) {
+                   base::duration valid_for) noexcept {
+    if (peer != last_peer_ && now - last_seen_ < valid_for) {
       round_trip_ = std::max(round_trip(now) * 7 / 8, measured);
-      until_ = now + memory;
+      until_ = now + valid_for;
     }
     last_peer_ = peer;
     last_seen_ = now;

@@ -24,15 +24,16 @@ update_kind kind_of(member_state state) noexcept {
 
 }  // namespace
 
-shared_state::shared_state(config given, record_fields own, base::rng generator,
+shared_state::shared_state(config given_settings, record_fields own, base::rng generator,
                            base::time_point start)
-    : settings(std::move(given)),
+    : settings(std::move(given_settings)),
       random(generator),
       now(start),
       gossip(settings.datagram_budget -
              std::min(settings.datagram_budget, size_bound(sender{.name = own.name}))),
       health(settings.local_health_max),
-      // Random, so that acks for an earlier process at our address do not match our probes.
+      // The first timestamp is random, so that acks for an earlier process at our address do not
+      // match our probes.
       first_tick_(random.next() >> 17) {
   if (own.epoch == 0) own.epoch = make_epoch(1, epoch_salt(random.next(), own));
   own.incarnation = 1;
@@ -40,7 +41,7 @@ shared_state::shared_state(config given, record_fields own, base::rng generator,
   self_row = table.insert(self, self->incarnation, member_state::alive, false, now, random);
 }
 
-row_id shared_state::find_instance(std::string_view name, std::uint64_t epoch) const noexcept {
+row_id shared_state::find_epoch(std::string_view name, std::uint64_t epoch) const noexcept {
   const row_id id = table.find(name);
   return id != no_row && table.at(id).subject->epoch == epoch ? id : no_row;
 }
@@ -49,11 +50,11 @@ void shared_state::set_row(row_id id, record_ptr subject, std::uint64_t incarnat
                            member_state to) {
   const std::uint64_t before = table.digest();
   table.change(id, std::move(subject), incarnation, to, now, random);
-  if (table.digest() != before) view_changed = now;
+  if (table.digest() != before) view_changed_at = now;
 }
 
-record_ptr shared_state::intern(record_ptr made) const {
-  return settings.intern ? settings.intern(std::move(made)) : made;
+record_ptr shared_state::intern(record_ptr created) const {
+  return settings.intern ? settings.intern(std::move(created)) : created;
 }
 
 base::duration shared_state::ping_timeout() const noexcept {
@@ -86,27 +87,27 @@ base::duration shared_state::jitter(base::duration limit) noexcept {
       static_cast<std::int64_t>(random.below(static_cast<std::uint64_t>(limit.count()))));
 }
 
-packet& shared_state::fill_sender(packet& onto) const {
-  onto.from.name = self->name();
-  onto.from.epoch = self->epoch;
-  onto.from.placement = settings.placement;
-  onto.from.view_digest = table.digest();
-  onto.from.ring_fingerprint = ring_fingerprint;
-  onto.from.known_members = static_cast<std::uint32_t>(table.present());
-  return onto;
+packet& shared_state::fill_sender(packet& outgoing) const {
+  outgoing.from.name = self->name();
+  outgoing.from.epoch = self->epoch;
+  outgoing.from.placement = settings.placement;
+  outgoing.from.view_digest = table.digest();
+  outgoing.from.ring_fingerprint = ring_fingerprint;
+  outgoing.from.known_members = static_cast<std::uint32_t>(table.present());
+  return outgoing;
 }
 
 packet& shared_state::datagram(const record& to) {
-  packet& made = datagram(to.address);
-  made.from.addressee = salt_of(to.epoch);
-  return made;
+  packet& outgoing = datagram(to.address);
+  outgoing.from.addressee = salt_of(to.epoch);
+  return outgoing;
 }
 
 packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
-  packet& made = datagram(target);
-  made.set_ping(sequence, target.name(), target.epoch);
-  made.from.ring_incarnation = ring_incarnation_of(find_instance(target.name(), target.epoch));
-  return made;
+  packet& outgoing = datagram(target);
+  outgoing.set_ping(sequence, target.name(), target.epoch);
+  outgoing.from.ring_incarnation = ring_incarnation_of(find_epoch(target.name(), target.epoch));
+  return outgoing;
 }
 
 // A suspicion raises the incarnation without bringing the record, so only an alive one counts.
@@ -119,54 +120,55 @@ std::uint64_t shared_state::ring_incarnation_of(row_id id) const {
   return counts ? used->incarnation : 0;
 }
 
-bool shared_state::attach(packet& onto, update item) const {
-  if (size_bound(onto) + size_bound(item) > settings.datagram_budget) return false;
-  onto.updates.push_back(std::move(item));
+bool shared_state::attach(packet& outgoing, update item) const {
+  if (size_bound(outgoing) + size_bound(item) > settings.datagram_budget) return false;
+  outgoing.updates.push_back(std::move(item));
   return true;
 }
 
-void shared_state::piggyback(packet& onto, row_id target) {
+void shared_state::piggyback(packet& outgoing, row_id target) {
   LIFERING_CHECK(target != no_row);
   const bool is_accused = target != self_row && !table.at(target).alive();
-  if (is_accused) attach(onto, update_of(target));
+  if (is_accused) attach(outgoing, update_of(target));
   const std::size_t budget = settings.datagram_budget;
-  std::size_t used = size_bound(onto);
+  std::size_t used = size_bound(outgoing);
   if (used >= budget) return;
   // Each update is sent a number of times that grows with the logarithm of the cluster (SWIM 4.1).
   const unsigned retransmits =
       settings.timing.retransmit_multiplier * base::ceil_log10(table.present() + 1);
   // A tenth of each packet is reserved for the application's broadcasts.
   const std::size_t reserved = broadcasts.waiting() > 0 ? (budget - used) / 10 : 0;
-  const std::size_t before = onto.updates.size();
+  const std::size_t before = outgoing.updates.size();
   used += gossip.take(budget - used - reserved, retransmits, is_accused ? target : no_row,
-                      onto.updates);
-  counters.updates_sent += onto.updates.size() - before;
-  broadcasts.take(budget - used, retransmits, onto.broadcasts);
+                      outgoing.updates);
+  counters.updates_sent += outgoing.updates.size() - before;
+  broadcasts.take(budget - used, retransmits, outgoing.broadcasts);
 }
 
 update shared_state::update_of(row_id id) const {
-  update made = to_update(row_of(id));
-  if (made.kind == update_kind::suspect || made.kind == update_kind::failed) {
-    made.accuser = self->name();
-    made.accuser_epoch = self->epoch;
+  update result = to_update(row_of(id));
+  if (result.kind == update_kind::suspect || result.kind == update_kind::failed) {
+    result.accuser = self->name();
+    result.accuser_epoch = self->epoch;
   }
-  // Our own statement that we are held down needs no further witness.
-  if (made.kind == update_kind::failed && id == self_row) made.accuser_count = witnesses_max;
-  return made;
+  // Our own announcement that flap damping keeps us out needs no further accuser.
+  if (result.kind == update_kind::failed && id == self_row)
+    result.accuser_count = accusers_needed_max;
+  return result;
 }
 
 view_row shared_state::row_of(row_id id) const {
   const row& known = table.at(id);
   // While peers refuse us, our own row says `failed` to keep us out of our ring. But we must
   // announce ourselves as alive, or they would never admit us.
-  const bool seeks_admission = id == self_row && is_refused() && !held_down && running();
-  view_row made{known.subject, std::max(known.incarnation, known.subject->incarnation),
-                seeks_admission ? member_state::alive : known.state, known.failures, 0};
-  if (!made.present()) {
+  const bool seeks_admission = id == self_row && is_refused() && !is_damped && running();
+  view_row result{known.subject, std::max(known.incarnation, known.subject->incarnation),
+                  seeks_admission ? member_state::alive : known.state, known.failures, 0};
+  if (!result.present()) {
     const auto age = std::chrono::floor<std::chrono::seconds>(now - known.since).count();
-    made.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
+    result.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
   }
-  return made;
+  return result;
 }
 
 void shared_state::notify(event_kind kind, row_id id) {
@@ -177,19 +179,19 @@ void shared_state::notify(event_kind kind, row_id id) {
 void shared_state::note_blocked(row_id peer, transport_protocol blocked, bool is_certain) {
   constexpr std::size_t paths_max = 16;
   const record_ptr& subject = table.at(peer).subject;
-  std::erase_if(blocked_paths, [&](const blocked_path& each) {
-    return each.protocol == blocked && each.peer->name() == subject->name();
+  std::erase_if(blocked_paths, [&](const blocked_path& path) {
+    return path.protocol == blocked && path.peer->name() == subject->name();
   });
   if (blocked_paths.size() == paths_max) blocked_paths.erase(blocked_paths.begin());
   blocked_paths.push_back({subject, blocked, now, is_certain});
 }
 
 update to_update(const view_row& from) {
-  update made{kind_of(from.state), from.subject};
-  made.incarnation =
+  update result{kind_of(from.state), from.subject};
+  result.incarnation =
       from.state == member_state::alive ? from.subject->incarnation : from.incarnation;
-  if (from.state == member_state::failed) made.failures = from.failures;
-  return made;
+  if (from.state == member_state::failed) result.failures = from.failures;
+  return result;
 }
 
 }  // namespace lifering::swim

@@ -1,4 +1,4 @@
-// What all parts of the machine share: configuration, time, randomness, the member table, the
+// What all modules of the protocol share: configuration, time, randomness, the member table, the
 // gossip queue, our own record, and the functions that make packets.
 #pragma once
 
@@ -27,11 +27,12 @@ enum class run_state : std::uint8_t {
   running,
   leaving,     ///< Waiting for peers to acknowledge our leave.
   left,        ///< The leave has ended. It is final.
-  superseded,  ///< Another process holds our name, and we have stopped for good.
+  superseded,  ///< Another process has our name, and we have stopped for good.
 };
 
 struct shared_state {
-  shared_state(config given, record_fields own, base::rng generator, base::time_point start);
+  shared_state(config given_settings, record_fields own, base::rng generator,
+               base::time_point start);
 
   config settings;
   base::rng random;
@@ -45,7 +46,7 @@ struct shared_state {
   local_health health;
   round_trip round_trips;
   swim::congestion congestion;
-  /// Any part may add members here; the prober probes them out of turn at the end of the call.
+  /// Any module may add members here. The prober probes them immediately, at the end of the call.
   std::vector<row_id> urgent_probes;
   std::vector<blocked_path> blocked_paths;  ///< The latest finding comes last.
 
@@ -53,7 +54,7 @@ struct shared_state {
   row_id self_row = no_row;
   run_state state = run_state::running;
   lifering::connectivity connectivity = connectivity::alone;
-  bool held_down = false;  ///< We stay out of the ring for flapping (flap_damping.hpp).
+  bool is_damped = false;  ///< Flap damping keeps us out of the ring (flap_damping.hpp).
   /// Whether another member has accepted our epoch. Until then we assume that a higher epoch of our
   /// name belongs to an earlier process, and simply raise ours above it.
   bool epoch_confirmed = false;
@@ -63,11 +64,11 @@ struct shared_state {
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;
 
-  base::time_point started = now;        ///< When this machine was made.
-  base::time_point heard_any = now;      ///< When the last packet of a present member arrived.
-  base::time_point view_differed = now;  ///< When a peer's digest last differed from ours.
-  std::size_t peer_view_size = 0;        ///< How many members the last peer that we heard knows.
-  base::time_point view_changed = now;   ///< When the view digest last changed.
+  base::time_point started = now;             ///< When this state machine was constructed.
+  base::time_point last_peer_heard = now;     ///< When the last packet of a present member arrived.
+  base::time_point digest_differed_at = now;  ///< When a peer's digest last differed from ours.
+  std::size_t peer_view_size = 0;          ///< How many members the last peer that we heard knows.
+  base::time_point view_changed_at = now;  ///< When the view digest last changed.
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
@@ -82,30 +83,30 @@ struct shared_state {
   bool is_late() const noexcept { return overload.is_late(now); }
   bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
-  bool out_of_ring() const noexcept { return held_down || is_refused(); }
+  bool out_of_ring() const noexcept { return is_damped || is_refused(); }
   bool is_self(std::string_view name) const noexcept { return name == self->name(); }
 
   /// The number of present members, without ourselves.
-  std::size_t others() const noexcept { return table.others().size(); }
+  std::size_t peer_count() const noexcept { return table.others().size(); }
   /// One of the other present members, or no_row.
   row_id random_peer() { return table.random_other(random); }
   const endpoint& address_of(row_id id) const noexcept { return table.at(id).subject->address; }
 
   /// The value of sender::addressee in a packet for this member.
-  std::uint32_t process_of(row_id id) const noexcept {
+  std::uint32_t addressee_of(row_id id) const noexcept {
     return salt_of(table.at(id).subject->epoch);
   }
 
-  /// The row of exactly this instance, or no_row.
-  row_id find_instance(std::string_view name, std::uint64_t epoch) const noexcept;
+  /// The row of the member with this name and exactly this epoch, or no_row.
+  row_id find_epoch(std::string_view name, std::uint64_t epoch) const noexcept;
 
   /// Changes a row and notes the time if the view digest has changed. A null record keeps the
   /// stored one.
   void set_row(row_id id, record_ptr subject, std::uint64_t incarnation, member_state to);
 
-  /// Returns the record to store in place of `made`: an equal, shared one in a simulation (see
-  /// config::intern), and otherwise `made` itself.
-  record_ptr intern(record_ptr made) const;
+  /// Returns the record to store in place of `result`: an equal, shared one in a simulation (see
+  /// config::intern), and otherwise `result` itself.
+  record_ptr intern(record_ptr created) const;
 
   base::duration probe_interval() const noexcept { return settings.timing.probe_interval; }
   base::duration probe_timeout() const noexcept { return settings.timing.probe_timeout; }
@@ -115,13 +116,14 @@ struct shared_state {
   /// How long we wait for the ack of a direct ping. It follows the round trips to all peers, and
   /// grows when our local health is poor.
   base::duration ping_timeout() const noexcept;
-  /// The same for a particular peer, from the round trip that we last measured to it. For a distant
-  /// peer or on a congested link this can exceed the option probe_timeout, up to six intervals.
+  /// The timeout of a direct ping to a particular peer, from the round trip that we last measured
+  /// to it. For a distant peer or on a congested link this can exceed the option probe_timeout, up
+  /// to six intervals.
   base::duration ping_timeout(row_id peer) const noexcept;
   /// The pause between two rounds of regular work. On a congested network, rounds that follow each
   /// other faster than their packets travel would only fill the queues further.
   base::duration paced(base::duration pause) const noexcept {
-    return std::max(overload.factor(now) * pause, 2 * congestion.round_trip(now));
+    return std::max(overload.slowdown_factor(now) * pause, 2 * congestion.round_trip(now));
   }
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
@@ -137,13 +139,13 @@ struct shared_state {
   std::optional<base::duration> age_of(std::uint64_t sequence) const noexcept;
 
   /// Writes our name, epoch and view digest into a packet.
-  packet& fill_sender(packet& onto) const;
+  packet& fill_sender(packet& outgoing) const;
   /// The value of sender::ring_incarnation in a ping or an ack for this member, or for no_row.
   std::uint64_t ring_incarnation_of(row_id id) const;
-  /// The bytes that our sender part takes in every packet.
+  /// The bytes that our `sender` header takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
 
-  // Each of these adds a send effect and returns its packet, with our sender part filled in. A
+  // Each of these adds a send effect and returns its packet, with our `sender` header filled in. A
   // datagram to an address is for whoever listens there; one to a member is for that process only.
   packet& datagram(const endpoint& to) { return fill_sender(out->datagram(to)); }
   packet& datagram(const record& to);
@@ -155,11 +157,12 @@ struct shared_state {
   void send_update(const auto& to, row_id about) { attach(datagram(to), update_of(about)); }
 
   /// Adds an update to a datagram. False if it does not fit.
-  bool attach(packet& onto, update item) const;
+  bool attach(packet& outgoing, update item) const;
 
-  /// Fills the rest of a datagram for `target` with gossip. If we hold the target as suspect or
-  /// failed, that update comes first, so that the target can refute it (Lifeguard's Buddy System).
-  void piggyback(packet& onto, row_id target);
+  /// Fills the rest of a datagram for `target` with gossip. If our table lists the target as
+  /// suspect or failed, that update comes first, so that the target can refute it (Lifeguard's
+  /// Buddy System).
+  void piggyback(packet& outgoing, row_id target);
 
   /// What our table says about a member: in the form of gossip, and in the form used to exchange
   /// views.

@@ -21,14 +21,14 @@ base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
   return interval * multiplier * scale / 1000;
 }
 
-bool suspicion::add(const accuser& by) {
+bool suspicion::add(const accuser& accused_by) {
   for (auto& known : accusers) {
-    if (known.name != by.name) continue;
-    if (by.refused) known.refused = true;
+    if (known.name != accused_by.name) continue;
+    if (accused_by.refused) known.refused = true;
     return false;
   }
   if (accusers.size() >= accusers_max) return false;
-  accusers.push_back(by);
+  accusers.push_back(accused_by);
   return true;
 }
 
@@ -37,12 +37,12 @@ std::size_t suspicion::refusals() const noexcept {
 }
 
 bool suspicion::accused_by(std::string_view name) const noexcept {
-  return std::ranges::any_of(accusers, [name](const auto& a) { return a.name == name; });
+  return std::ranges::any_of(accusers, [name](const auto& known) { return known.name == name; });
 }
 
 bool suspicion::host_vanished() const noexcept {
-  return accusers.size() >= witnesses_max &&
-         std::ranges::all_of(accusers, [](const auto& a) { return a.unreachable; });
+  return accusers.size() >= accusers_needed_max &&
+         std::ranges::all_of(accusers, [](const auto& known) { return known.unreachable; });
 }
 
 }  // namespace lifering::swim

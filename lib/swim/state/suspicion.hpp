@@ -28,8 +28,8 @@ base::duration suspicion_timeout(base::duration min, base::duration max, unsigne
 base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
                                  base::duration interval) noexcept;
 
-/// A member whose probe of the suspect has failed. The flags say how, and mean the same as in
-/// `update`.
+/// A member whose probe of the suspect has failed. The flags say how it failed, and mean the same
+/// as in `update`.
 struct accuser {
   std::string name;
   std::uint64_t epoch = 0;
@@ -46,35 +46,37 @@ struct accuser {
 };
 
 /// A failure never needs more independent accusers than this.
-inline constexpr std::uint32_t witnesses_max = 3;
+inline constexpr std::uint32_t accusers_needed_max = 3;
 
 struct suspicion {
   row_id subject = no_row;
   base::time_point started{};
   base::time_point deadline = base::never;
-  /// After a postponement, further accusers cannot bring the deadline forward beyond this time, so
+  /// After a postponement, further accusers cannot make the deadline earlier than this time, so
   /// that we can first read a refutation that waits in the socket's buffer.
   base::time_point not_before{};
   postponements postponed{};
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
-  unsigned extensions = 0;  ///< Times that the deadline was put off because the suspect was heard.
-  std::vector<accuser> accusers{};  ///< Distinct; the first started the suspicion.
+  unsigned extensions = 0;  ///< Times that the deadline was extended because the suspect was heard.
+  /// Each accuser is listed once. The first one started the suspicion.
+  std::vector<accuser> accusers{};
 
-  /// If a `failed` update started this suspicion, that update's witnesses and failures; else 0.
-  std::uint32_t reported_witnesses = 0;
+  /// If a `failed` update started this suspicion, that update's counts of accusers and of failures;
+  /// otherwise 0.
+  std::uint32_t reported_accusers = 0;
   std::uint32_t reported_failures = 0;
 
   std::size_t accuser_count() const noexcept {
-    return std::max<std::size_t>(reported_witnesses, accusers.size());
+    return std::max<std::size_t>(reported_accusers, accusers.size());
   }
 
   /// Counts an accuser once. True if it is new and there was room.
-  bool add(const accuser& by);
+  bool add(const accuser& accused_by);
   bool accused_by(std::string_view name) const noexcept;
   /// Accusers that found the suspect's port closed.
   std::size_t refusals() const noexcept;
-  /// Whether at least witnesses_max accusers found the suspect's host unreachable, and no accuser
-  /// reached it.
+  /// Whether at least accusers_needed_max accusers found the suspect's host unreachable, and no
+  /// accuser reached it.
   bool host_vanished() const noexcept;
 
   static constexpr std::size_t accusers_max = 8;

@@ -1,4 +1,5 @@
-// The parameters of a protocol machine: the user's options, and what the shell derives from them.
+// The parameters of a protocol state machine: the application's options, and what the I/O driver
+// derives from them.
 #pragma once
 
 #include <cstddef>
@@ -33,7 +34,7 @@ struct config {
   /// how long a call can take: the default holds some 150 members, which take about 0.3 ms.
   std::size_t frame_budget = std::size_t{20} * 1024;
 
-  // These mean the same as in `options`.
+  // These three mean the same as the fields of lifering::options with their names.
   bool serve_alone = true;
   unsigned bootstrap_expect = 0;
   bool take_all_when_isolated = false;
@@ -53,16 +54,17 @@ struct config {
   /// application cannot take it, if there is one. If the function is empty, all are accepted.
   std::function<std::optional<refusal_reason>(std::size_t)> refuses;
 
-  /// Whether this query may not travel in a datagram, because it changes its receiver
-  /// and anybody could forge it. If the function is empty, all may.
+  /// Whether this query must travel over TCP, because it changes the state of its receiver and
+  /// anybody could forge a datagram. If the function is empty, every query may travel in a
+  /// datagram.
   std::function<bool(const query_request&)> needs_stream;
 
   /// Rings are built some time after the view has changed. This returns the oldest record of that
-  /// member which a ring of the application has, or which waits to be built into one, and null if
+  /// member that is in one of the application's rings or waits to be built into one, or null if
   /// there is none. If the function is empty, rings follow the view at once.
   std::function<record_ptr(std::string_view name)> record_in_rings;
 
-  /// Lets the machines of a simulation share equal records. Empty: each keeps its own copies.
+  /// Lets the members of a simulation share equal records. Empty: each keeps its own copies.
   std::function<record_ptr(record_ptr)> intern;
 };
 

@@ -1,4 +1,4 @@
-// Effects: what the protocol wants done, as plain data. The shell (the code that owns the sockets)
+// Effects: what the protocol wants done, as plain data. The I/O driver, which owns the sockets,
 // carries them out in order and makes no decisions of its own.
 #pragma once
 
@@ -22,10 +22,10 @@
 
 namespace lifering::swim {
 
-/// How far a datagram's destination is trusted. Source addresses can be forged, so the shell limits
-/// what it sends to addresses that are not known to be a member's.
+/// How far a datagram's destination is trusted. Source addresses can be forged, so the I/O driver
+/// limits what it sends to addresses that are not known to be a member's.
 enum class recipient : std::uint8_t {
-  member,  ///< No limit.
+  member,  ///< The address is a member's, so there is no limit.
   /// A ping to an unverified address. It is dropped if the socket is short of room.
   unknown_sender,
   /// A reply to an unverified address. It is dropped likewise, and all such replies together may be
@@ -54,7 +54,7 @@ struct send_frame {
   std::size_t packet;
 };
 
-/// Close after the queued frames were sent. The machine hears nothing of this stream any more.
+/// Close after the queued frames were sent. The protocol gets no further input about this stream.
 struct close_stream {
   stream_id stream;
 };
@@ -64,7 +64,7 @@ struct resolve_seed {
   std::string seed;
 };
 
-/// A membership event for the application. After a `superseded` event the shell must stop.
+/// A membership event for the application. After a `superseded` event the I/O driver must stop.
 struct member_changed {
   event_kind kind;
   record_ptr subject;
@@ -73,8 +73,8 @@ struct member_changed {
 };
 
 /// A member has raised its incarnation and changed nothing that the application can see. This is
-/// not an event. It only lets the shell's list of members switch to the newer record, so that the
-/// older one can be freed.
+/// not an event. It only lets the I/O driver's list of members switch to the newer record, so that
+/// the older one can be freed.
 struct member_renewed {
   record_ptr subject;
   std::uint64_t incarnation;
@@ -86,32 +86,32 @@ struct connectivity_changed {
   lifering::connectivity connectivity;
 };
 
-/// We have joined or founded a cluster, and may own keys; joiner.hpp has the rules. This happens
-/// once, and once more after each leave.
+/// We have joined a cluster or bootstrapped a new one, and may own keys; joiner.hpp has the rules.
+/// This happens at most once.
 struct bootstrapped {
   bool is_new_cluster;  ///< No other member of our view has taken keys yet.
 };
 
-/// We have refused to admit an instance. This is for the log, which must limit its rate, because
+/// We have refused to admit a process. This is for the log, which must limit its rate, because
 /// anybody can cause any number of these.
 struct join_refused {
   std::string name;
   endpoint address;
   std::string why;
   std::error_code reason{};
-  /// True if `address` is the one that the instance advertises; false if it is where it connected
+  /// True if `address` is the one that the process advertises; false if it is where it connected
   /// from.
   bool is_advertised = false;
 };
 
-/// A command is done.
+/// A command of the application has completed, with or without an error.
 struct completed {
   command_id command;
   std::error_code error;
   /// For a join, the seeds that answered. For a leave or an agree_command, the peers that
   /// confirmed.
   std::uint32_t count = 0;
-  std::string detail{};   ///< The reason for people, naming the values concerned. May be empty.
+  std::string detail{};   ///< A human-readable reason with the values concerned. May be empty.
   std::string lookups{};  ///< For a join: why seeds could not be resolved.
   /// For an agree_command: the members that have not confirmed, sorted.
   std::vector<std::string> names{};
@@ -124,13 +124,14 @@ struct user_received {
   message_kind kind;
 };
 
-/// A member asks the application, which must reply with an answer_command.
+/// A member has sent a query. The application must reply with an answer_command that repeats
+/// `ticket`.
 struct query_received {
   std::uint64_t ticket;
   std::string from;
   std::string topic;
   std::string payload;
-  endpoint source{};  ///< Of the datagram or the stream.
+  endpoint source{};  ///< The address that the datagram or the stream came from.
 };
 
 struct query_ended {
@@ -172,14 +173,14 @@ class effects {
     list_.emplace_back(std::in_place_type<Effect>, std::move(value));
   }
 
-  /// Adds a datagram and returns its packet, cleared, to be filled in. The reference holds until
-  /// the next call of a packet-making function.
+  /// Adds a datagram and returns its packet, cleared, to be filled in. The reference is valid until
+  /// the next call of datagram() or frame().
   packet& datagram(const endpoint& to) {
     push(send_datagram{to, packets_used_});
     return next_packet();
   }
 
-  /// Likewise for a frame of a stream.
+  /// Adds a frame of a stream and returns its packet, as datagram() does.
   packet& frame(stream_id stream) {
     push(send_frame{stream, packets_used_});
     return next_packet();

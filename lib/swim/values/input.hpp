@@ -1,5 +1,5 @@
-// What the protocol machine is told: packets, streams, evidence from the transport, commands.
-// Time passing is an input too: `protocol::advance(now)`.
+// The inputs of the protocol: packets, stream events, errors of the transport, and commands. Time
+// passing is an input too: `protocol::advance(now)`.
 #pragma once
 
 #include <cstdint>
@@ -17,9 +17,9 @@
 
 namespace lifering::swim {
 
-/// Identifies a stream (a TCP connection) between the protocol and the shell. The protocol numbers
-/// the streams that it opens from 1. The shell numbers those that it accepts, and sets their top
-/// bit.
+/// Identifies a stream (a TCP connection) between the protocol and the I/O driver. The protocol
+/// numbers the streams that it opens from 1. The I/O driver numbers those that it accepts, and sets
+/// their top bit.
 enum class stream_id : std::uint64_t {};
 
 inline constexpr std::uint64_t accepted_stream_bit = std::uint64_t{1} << 63;
@@ -69,8 +69,10 @@ struct stream_received {
 struct stream_ended {
   stream_id stream;
   std::error_code error;
-  std::string detail{};       ///< A message for people, if the shell knows more than the code says.
-  bool had_no_route = false;  ///< With errc::unreachable: no host has refused, for none was found.
+  /// A human-readable reason, if the I/O driver knows more than the code says.
+  std::string detail{};
+  /// With errc::unreachable: there was no route to the host, so no host has refused the connection.
+  bool had_no_route = false;
 };
 
 /// The host at that address answered that nobody listens there (ICMP port unreachable).
@@ -90,7 +92,8 @@ struct seed_resolved {
   std::string seed;
   std::vector<endpoint> addresses;
   std::error_code error;
-  /// These are the addresses of our peers in the last run, not those of a seed that was given.
+  /// The addresses are those of our peers before this process restarted, and not those of a
+  /// configured seed.
   bool is_remembered = false;
 };
 
@@ -101,7 +104,7 @@ struct seed_resolved {
 struct join_command {
   command_id id;
   std::vector<std::string> seeds;
-  base::duration deadline;  ///< From now.
+  base::duration deadline;  ///< Counted from the time of the command.
 };
 
 /// Announce that we leave; complete when enough peers have acknowledged it, or at the deadline. If
@@ -115,7 +118,7 @@ struct leave_command {
 /// What peers must confirm; see application/agreement_tracker.hpp.
 enum class confirmation : std::uint8_t {
   own_record,  ///< Their rings are built from our record as it is now, or from a later one.
-  same_rings,  ///< That, and their rings are equal to ours.
+  same_rings,  ///< As `own_record`, and their rings are also equal to ours.
 };
 
 /// Complete when every other present member has given that confirmation, or at the deadline with
@@ -126,7 +129,7 @@ struct agree_command {
   confirmation wanted = confirmation::same_rings;
 };
 
-/// Probe this member now, out of turn. Ignored unless the member is present.
+/// Probe this member now, outside the regular schedule. Ignored unless the member is present.
 struct probe_command {
   std::string name;
 };
@@ -143,13 +146,13 @@ struct update_command {
   std::optional<member_phase> phase{};
   std::optional<std::string> metadata{};
   std::optional<std::string> service{};
-  std::optional<endpoint> address{};  ///< A new address of the same instance.
+  std::optional<endpoint> address{};  ///< A new address, which keeps our epoch.
   std::optional<service_map> services{};
   std::optional<claim_map> claims{};  ///< Replaces the claims on all rings.
 };
 
-/// Mark a failed member as left, here and everywhere, so that no member tries to reconnect to it.
-/// Completes with errc::unknown_member unless that member is failed.
+/// Force-leave: mark a failed member as left, here and everywhere, so that no member tries to
+/// reconnect to it. Completes with errc::unknown_member unless that member is failed.
 struct forget_command {
   command_id id;
   std::string name;
@@ -174,7 +177,7 @@ struct query_command {
 /// The application's reply to `query_received`. Only the first reply with a given ticket counts.
 struct answer_command {
   std::uint64_t ticket;
-  std::optional<std::string> payload;  ///< None: the question is declined.
+  std::optional<std::string> payload;  ///< Empty if the application declines the query.
 };
 
 /// Find out what listens at an address. Completed by `inspection_ended`.

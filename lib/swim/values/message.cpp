@@ -81,7 +81,7 @@ struct body_bound {
 void packet::clear() {
   from.name.clear();
   from = sender{std::move(from.name)};
-  if (auto* asked = std::get_if<ping>(&body)) spare = std::move(asked->target);
+  if (auto* direct = std::get_if<ping>(&body)) spare = std::move(direct->target);
   if (auto* request = std::get_if<ping_request>(&body)) spare = std::move(request->target);
   body = std::monostate{};
   if (updates.capacity() > updates_kept) updates = std::vector<update>();

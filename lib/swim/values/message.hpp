@@ -19,7 +19,7 @@ namespace lifering::swim {
 // Size limits in bytes. Those of a member's record are in record.hpp.
 inline constexpr std::size_t cluster_id_max = 64;
 inline constexpr std::size_t user_payload_max = std::size_t{1} << 20;
-/// The limit of a UDP datagram; it holds on streams too.
+/// The longest payload of a query. It is the limit of a UDP datagram, and applies on streams too.
 inline constexpr std::size_t query_payload_max = 65507;
 
 /// The part of every packet that describes its sender. The digest and the fingerprint let two peers
@@ -28,13 +28,14 @@ inline constexpr std::size_t query_payload_max = 65507;
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
-  /// In a ping or an ack: the incarnation of the receiver's record that the sender's rings have
-  /// reached, and behind which they will never fall again. 0 if there is none.
+  /// In a ping or an ack: the sender's rings are built from the receiver's record of this
+  /// incarnation, or from a later one. 0 if they have no record of the receiver.
   std::uint64_t ring_incarnation = 0;
-  std::uint64_t placement = 0;         ///< A hash of the rule that maps keys to members.
-  std::uint64_t view_digest = 0;       ///< A hash of the present members in its view.
-  std::uint64_t ring_fingerprint = 0;  ///< A hash of its ring; 0 if it has none yet.
-  std::uint32_t known_members = 0;     ///< Present members in the sender's view, itself included.
+  std::uint64_t placement = 0;    ///< A hash of the rule that maps keys to members.
+  std::uint64_t view_digest = 0;  ///< A hash of the present members in the sender's view.
+  /// The checksum of the sender's ring; 0 if it has no ring yet.
+  std::uint64_t ring_fingerprint = 0;
+  std::uint32_t known_members = 0;  ///< Present members in the sender's view, itself included.
   /// The process that the packet is meant for, as the salt of its epoch (see record.hpp). 0 if it
   /// is meant for whoever listens at the address, as a reply or a request to a seed is.
   std::uint32_t addressee = 0;
@@ -56,13 +57,14 @@ struct ping {
   friend bool operator==(const ping&, const ping&) = default;
 };
 
-/// Asks a helper for an indirect probe: the ping-req of SWIM 3.1.
+/// Asks the receiver to ping a target for us (an indirect probe): the ping-req of SWIM 3.1.
 struct ping_request {
   std::uint64_t sequence = 0;
   std::string target;
   std::uint64_t target_epoch = 0;
   endpoint target_address;
-  std::uint32_t timeout_ms = 0;  ///< How long the asker waits; a nack is due at 80 % of it.
+  /// How long the requester waits; a nack is due after 80 % of that time.
+  std::uint32_t timeout_ms = 0;
   friend bool operator==(const ping_request&, const ping_request&) = default;
 };
 
@@ -73,8 +75,8 @@ struct ack {
   friend bool operator==(const ack&, const ack&) = default;
 };
 
-/// A helper's report that the target has not answered its ping. It shows the asker that the helper,
-/// at least, can be heard, so the asker's own network is working (Lifeguard, section IV-A).
+/// An indirect prober's report that the target has not answered its ping. It shows the requester
+/// that its own network is working (Lifeguard, section IV-A).
 struct nack {
   std::uint64_t sequence = 0;
   friend bool operator==(const nack&, const nack&) = default;
@@ -97,7 +99,7 @@ struct view_row {
   record_ptr subject;             ///< The member's record, which tombstones keep too.
   std::uint64_t incarnation = 0;  ///< As in the sender's table; may be above the record's.
   member_state state = member_state::alive;
-  std::uint32_t failures = 0;     ///< How often this instance was declared failed lately.
+  std::uint32_t failures = 0;     ///< How often the member has failed recently in this epoch.
   std::uint32_t age_seconds = 0;  ///< A tombstone's age, so that it expires everywhere at once.
 
   bool present() const noexcept { return is_present(state); }
@@ -127,12 +129,13 @@ struct sync_reply {
 // power of two if the digests of so many don't fit into a datagram.
 
 inline constexpr std::size_t view_buckets_max = 128;
-/// A view_summary divides them further if the members of one would not fit into a datagram.
+/// A view_summary divides the buckets further, up to this number, if the members of one bucket
+/// would not fit into a datagram.
 inline constexpr std::size_t summary_buckets_max = 32768;
 
 /// The sender's digest of each bucket: the sum of digest_of() over its present members.
 struct view_compare {
-  std::vector<std::uint64_t> buckets;  ///< A power of two of them.
+  std::vector<std::uint64_t> buckets;  ///< The number of buckets is a power of two.
   friend bool operator==(const view_compare&, const view_compare&) = default;
 };
 
@@ -141,8 +144,9 @@ struct view_compare {
 struct view_summary {
   std::uint32_t bucket_count = 0;
   std::vector<std::uint32_t> buckets;  ///< The buckets whose members are all listed here.
-  std::vector<std::uint64_t> names;    ///< hash_bytes() of each member's name...
-  std::vector<std::uint64_t> digests;  ///< ...and its digest_of(), in the same order.
+  std::vector<std::uint64_t> names;    ///< hash_bytes() of each listed member's name.
+  /// digest_of() of each listed member, in the order of `names`.
+  std::vector<std::uint64_t> digests;
   friend bool operator==(const view_summary&, const view_summary&) = default;
 };
 
@@ -169,11 +173,11 @@ enum class refusal_reason : std::uint8_t {
 std::error_code to_error(refusal_reason reason) noexcept;
 
 /// Says why the sender ends this stream or, in a datagram, why it does not admit the receiver. With
-/// the reason `name_in_use`, the packet may also have an alive update with the record of the name's
-/// holder.
+/// the reason `name_in_use`, the packet may also have an alive update with the record of the member
+/// that has the name.
 struct refusal {
   refusal_reason reason{};
-  std::string detail;  ///< For people; at most name_max bytes.
+  std::string detail;  ///< A human-readable reason of at most name_max bytes.
   friend bool operator==(const refusal&, const refusal&) = default;
 };
 
@@ -186,7 +190,8 @@ struct user_message {
   friend bool operator==(const user_message&, const user_message&) = default;
 };
 
-/// Requests the missed broadcasts of one instance, those with a sequence number above `after`.
+/// Requests the missed broadcasts of one member and epoch, those with a sequence number above
+/// `after`.
 struct broadcast_pull {
   std::string origin;
   std::uint64_t epoch = 0;
@@ -235,7 +240,7 @@ using body =
                  refusal, user_message, view_compare, view_summary, view_delta, broadcast_pull,
                  query_request, query_reply, inspect_request, inspect_reply>;
 
-// Updates: the gossip that rides on any packet (SWIM 4.1).
+// Updates: the gossip that is piggybacked on any packet (SWIM 4.1).
 
 enum class update_kind : std::uint8_t { alive, suspect, failed, left };
 
@@ -249,8 +254,8 @@ struct update {
   record_ptr subject{};
 
   std::string name{};             ///< The member's name, for all kinds but alive.
-  std::uint64_t epoch = 0;        ///< Likewise.
-  std::uint64_t incarnation = 0;  ///< For all kinds.
+  std::uint64_t epoch = 0;        ///< The member's epoch, for all kinds but alive.
+  std::uint64_t incarnation = 0;  ///< Set for all kinds.
 
   /// For `suspect` and `failed`: the name of the member that makes the accusation.
   std::string accuser{};
@@ -266,8 +271,8 @@ struct update {
   /// For `failed`: how many different members have accused the subject.
   std::uint32_t accuser_count = 0;
 
-  /// For `failed`: how often this instance has failed lately, including this time. It is 0 if this
-  /// failure does not count towards a hold-down (see flap_damping.hpp).
+  /// For `failed`: how often the member has failed recently in this epoch, including this time. It
+  /// is 0 if this failure does not count towards flap damping (see flap_damping.hpp).
   std::uint32_t failures = 0;
 
   std::string_view subject_name() const noexcept { return subject ? subject->name() : name; }

@@ -1,4 +1,4 @@
-// The precedence of updates about one member (SWIM 4.2, extended by instances).
+// The precedence of updates about one member (SWIM 4.2, extended by epochs).
 #pragma once
 
 #include <compare>

@@ -23,7 +23,8 @@ std::string_view to_text(const std::string& value) noexcept {
   return value;
 }
 
-/// Names and addresses alternate, sorted by name; one byte before each gives its length.
+/// Encodes the services. Names and addresses alternate, sorted by name; one byte before each gives
+/// its length.
 std::string to_text(const service_map& value) {
   LIFERING_CHECK(within_limits(value));
   std::string text;
@@ -39,7 +40,7 @@ constexpr std::size_t segment_bytes = 3;
 constexpr std::size_t generation_bytes = 6;
 static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
 
-/// wire/record.proto describes the format.
+/// Encodes the claims in the format that wire/record.proto describes.
 std::string to_text(const claim_map& value) {
   std::string text;
   const auto add_byte = [&text](std::size_t byte) {
@@ -65,7 +66,7 @@ std::string to_text(const claim_map& value) {
 }
 
 /// Removes one length byte and that many bytes from the front of `text`, and returns the latter.
-std::optional<std::string_view> take_counted(std::string_view& text) noexcept {
+std::optional<std::string_view> take_length_prefixed(std::string_view& text) noexcept {
   if (text.empty() || static_cast<unsigned char>(text.front()) >= text.size()) return std::nullopt;
   const auto taken = text.substr(1, static_cast<unsigned char>(text.front()));
   text.remove_prefix(1 + taken.size());
@@ -80,19 +81,19 @@ bool take_claims(std::string_view& text, ring_claims& claims) {
   claims.dedicated = (first & dedicated_flag) != 0;
   claims.claims_only = (first & claims_only_flag) != 0;
   claims.segment_bits = first & ~(dedicated_flag | claims_only_flag);
-  const auto segments = take_counted(text);
+  const auto segments = take_length_prefixed(text);
   if (claims.segment_bits > named_ring_bits_max || !segments ||
       segments->size() % segment_bytes != 0 ||
       segments->size() / segment_bytes > claimed_segments_max) {
     return false;
   }
-  for (std::size_t at = 0; at < segments->size(); at += segment_bytes) {
+  for (std::size_t offset = 0; offset < segments->size(); offset += segment_bytes) {
     const auto segment =
-        static_cast<std::uint32_t>(base::read_big_endian(segments->substr(at, segment_bytes)));
-    if (at > 0 && segment <= claims.segments.back()) return false;
+        static_cast<std::uint32_t>(base::read_big_endian(segments->substr(offset, segment_bytes)));
+    if (offset > 0 && segment <= claims.segments.back()) return false;
     claims.segments.push_back(segment);
   }
-  for (auto key = take_counted(text); key; key = take_counted(text)) {
+  for (auto key = take_length_prefixed(text); key; key = take_length_prefixed(text)) {
     if (key->empty()) return true;
     const bool is_in_order = claims.pins.empty() || claims.pins.rbegin()->first < *key;
     if (!is_in_order || text.size() < generation_bytes) return false;
@@ -112,8 +113,8 @@ bool from_text(std::string_view text, std::string& value) {
 bool from_text(std::string_view text, service_map& value) {
   value.clear();
   for (std::string_view previous; !text.empty();) {
-    const auto name = take_counted(text);
-    const auto address = take_counted(text);
+    const auto name = take_length_prefixed(text);
+    const auto address = take_length_prefixed(text);
     if (!name || !address || *name <= previous) return false;
     value.emplace_hint(value.end(), *name, *address);
     previous = *name;
@@ -124,7 +125,7 @@ bool from_text(std::string_view text, service_map& value) {
 bool from_text(std::string_view text, claim_map& value) {
   value.clear();
   while (!text.empty()) {
-    const auto ring = take_counted(text);
+    const auto ring = take_length_prefixed(text);
     if (!ring || (!value.empty() && *ring <= value.rbegin()->first)) return false;
     if (!take_claims(text, value[std::string(*ring)])) return false;
   }
@@ -133,9 +134,9 @@ bool from_text(std::string_view text, claim_map& value) {
 
 std::size_t encoded_claims_size(const claim_map& claims) noexcept {
   std::size_t sum = 0;
-  for (const auto& [ring, each] : claims) {
-    sum += 4 + ring.size() + each.segments.size() * segment_bytes;
-    for (const auto& [key, generation] : each.pins)
+  for (const auto& [ring, on_ring] : claims) {
+    sum += 4 + ring.size() + on_ring.segments.size() * segment_bytes;
+    for (const auto& [key, generation] : on_ring.pins)
       sum += 1 + key.size() + generation_bytes;
   }
   return sum;
@@ -169,17 +170,17 @@ record::record(const record_fields& from) noexcept
 record_ptr make_record(const record_fields& from) {
   LIFERING_CHECK(from.unknown_fields.size() <= unknown_fields_max);
   std::size_t size = from.unknown_fields.size();
-  for_each_text<const member>(from, [&](const text_description& about, const auto& value) {
+  for_each_text<const member>(from, [&](const text_description& description, const auto& value) {
     const std::size_t text_size = to_text(value).size();
-    LIFERING_CHECK(text_size <= about.size_max);
+    LIFERING_CHECK(text_size <= description.size_max);
     size += text_size;
   });
-  auto* const made = ::new (::operator new(sizeof(record) + size)) record(from);
-  record_ptr owner(made);
+  auto* const result = ::new (::operator new(sizeof(record) + size)) record(from);
+  record_ptr owner(result);
   std::size_t end = 0;
-  auto next_end = made->text_ends_.begin();
+  auto next_end = result->text_ends_.begin();
   const auto append = [&](std::string_view text) {
-    end += text.copy(reinterpret_cast<char*>(made + 1) + end, text.size());
+    end += text.copy(reinterpret_cast<char*>(result + 1) + end, text.size());
     *next_end++ = static_cast<std::uint16_t>(end);
   };
   for_each_text<const member>(from,
@@ -188,10 +189,10 @@ record_ptr make_record(const record_fields& from) {
   return owner;
 }
 
-void remove_reference(const record* of) noexcept {
-  if (!of->owners_.remove()) return;
-  of->~record();
-  ::operator delete(const_cast<record*>(of));
+void remove_reference(const record* owned) noexcept {
+  if (!owned->owners_.remove()) return;
+  owned->~record();
+  ::operator delete(const_cast<record*>(owned));
 }
 
 bool operator==(const record& a, const record& b) noexcept {
@@ -201,8 +202,8 @@ bool operator==(const record& a, const record& b) noexcept {
 }
 
 bool same_for_application(const record& a, const record& b) noexcept {
-  for (const auto& about : text_descriptions) {
-    if (a.text(about.field) != b.text(about.field)) return false;
+  for (const auto& description : text_descriptions) {
+    if (a.text(description.field) != b.text(description.field)) return false;
   }
   return a.address == b.address && a.weight == b.weight && a.phase == b.phase;
 }
@@ -213,25 +214,25 @@ std::size_t size_bound(const record& value) noexcept {
                     number(value.weight.thousandths()) +
                     flag(value.phase != member_phase::serving) + number(value.broadcasts) +
                     value.unknown_fields().size();
-  for (const auto& about : text_descriptions) {
-    const auto text = value.text(about.field);
-    if (!text.empty()) sum += bytes(text) + (about.wire_number < 16 ? 0 : tag);
+  for (const auto& description : text_descriptions) {
+    const auto text = value.text(description.field);
+    if (!text.empty()) sum += bytes(text) + (description.wire_number < 16 ? 0 : tag);
   }
   return nested(sum);
 }
 
 member to_member(const record& from) {
-  member made;
-  made.epoch = from.epoch;
-  made.incarnation = from.incarnation;
-  made.state = from.state;
-  made.phase = from.phase;
-  made.address = from.address;
-  made.weight = from.weight;
-  for_each_text(made, [&](const text_description& about, auto& value) {
-    from_text(from.text(about.field), value);
+  member result;
+  result.epoch = from.epoch;
+  result.incarnation = from.incarnation;
+  result.state = from.state;
+  result.phase = from.phase;
+  result.address = from.address;
+  result.weight = from.weight;
+  for_each_text(result, [&](const text_description& description, auto& value) {
+    from_text(from.text(description.field), value);
   });
-  return made;
+  return result;
 }
 
 record_fields fields_of(const record& from) {

@@ -18,7 +18,7 @@ namespace lifering::swim {
 // Limits in bytes, which every decoder enforces and every size bound relies on.
 inline constexpr std::size_t name_max = 255;
 inline constexpr std::size_t zone_max = 64;
-/// The same for each name and address in `services`.
+/// The limit for a service address, and for each name and each address in `services`.
 inline constexpr std::size_t service_max = 255;
 /// The limit for all names and addresses in `services` together, counting 2 more bytes for each
 /// pair.
@@ -37,7 +37,7 @@ constexpr bool is_present(member_state state) noexcept {
 
 /// The editable form of a record: the public `member`, plus fields that only the protocol uses.
 struct record_fields : member {
-  std::uint64_t broadcasts = 0;  ///< Sequence number of this instance's latest broadcast.
+  std::uint64_t broadcasts = 0;  ///< The sequence number of the member's latest broadcast.
   /// Encoded fields that a later protocol version added; kept and passed on unchanged.
   std::string unknown_fields;
 
@@ -69,9 +69,9 @@ inline constexpr std::array text_descriptions{
 
 /// Calls `visit(description, value)` for each text field of a `member` or a `const member`.
 template <class Member, class Visit>
-void for_each_text(Member& of, Visit visit) {
+void for_each_text(Member& fields, Visit visit) {
   [[maybe_unused]] auto& [name, epoch, incarnation, state, phase, address, weight, service,
-                          services, zone, metadata, claims, version] = of;
+                          services, zone, metadata, claims, version] = fields;
   const auto visit_all = [&](auto&... values) {
     static_assert(sizeof...(values) == text_descriptions.size());
     auto description = text_descriptions.begin();
@@ -113,7 +113,7 @@ class record {
   std::string_view metadata() const noexcept { return text(text_field::metadata); }
   std::string_view unknown_fields() const noexcept { return text_at(text_descriptions.size()); }
 
-  // These mean the same as in record_fields.
+  // These fields mean the same as those of record_fields.
   std::uint64_t epoch;
   std::uint64_t incarnation;
   std::uint64_t broadcasts;
@@ -138,8 +138,8 @@ class record {
   }
 
   friend pointer make_record(const record_fields& from);
-  friend void add_reference(const record* of) noexcept { of->owners_.add(); }
-  friend void remove_reference(const record* of) noexcept;
+  friend void add_reference(const record* owned) noexcept { owned->owners_.add(); }
+  friend void remove_reference(const record* owned) noexcept;
 
   /// Where each text field ends, counted from the end of the object. The last entry is for the
   /// unknown fields.
@@ -162,8 +162,8 @@ member to_member(const record& from);
 /// example `suspect`. It is only shown to the application, and never gossiped.
 record_ptr with_state(const record_ptr& from, std::uint64_t incarnation, member_state state);
 
-/// Whether two records of one instance look alike to the application, which isn't told when only
-/// the incarnation or the protocol's own fields change.
+/// Whether two records of one epoch look alike to the application, which isn't told when only the
+/// incarnation or the protocol's own fields change.
 bool same_for_application(const record& a, const record& b) noexcept;
 
 /// An upper bound of the record's encoded size, with its tag and length prefix.
@@ -176,14 +176,14 @@ std::uint64_t hash_bytes(std::string_view bytes) noexcept;
 std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
                         std::uint64_t incarnation) noexcept;
 
-/// A 64-bit hash that identifies one instance (one run) of a member, for use as a table key.
+/// A 64-bit hash that identifies one epoch (one life) of a member, for use as a table key.
 std::uint64_t hash_name_and_epoch(std::string_view name, std::uint64_t epoch) noexcept;
 
-// An epoch tells apart the runs (instances) of a member's process: a later run has a higher epoch.
-// Its high bits are a generation number, which a restarted process raises above the one that the
-// cluster remembers. Its low bits are a random salt, which a process keeps for as long as it runs.
-// Thanks to the salt, two processes that start under one name without knowing of each other still
-// get different epochs, and the replay protection never mistakes a restarted member for its
+// An epoch tells apart the lives of a member: a later process with the same name has a higher
+// epoch. Its high bits are a generation number, which a restarted process raises above the one that
+// the cluster remembers. Its low bits are a random salt, which a process keeps for as long as it
+// runs. Thanks to the salt, two processes that start under one name without knowing of each other
+// still get different epochs, and the replay protection never mistakes a restarted member for its
 // predecessor.
 
 inline constexpr unsigned epoch_salt_bits = 32;
@@ -201,7 +201,8 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
 }
 
 // A forged or corrupt packet must not be able to claim a number that its subject cannot exceed to
-// refute it. So both numbers of an instance have limits, and higher ones are dropped.
+// refute it. So the incarnation and the epoch's generation have limits, and updates beyond them are
+// dropped.
 
 /// A member that is accused with an incarnation in the upper half of this range does not refute
 /// with a higher one. It takes the next epoch, where incarnations begin at 1 again.

@@ -1,4 +1,5 @@
-// What a protocol machine reports about itself: counters, gauges, and findings about its peers.
+// What a protocol state machine reports about itself: counters, gauges, and findings about its
+// peers.
 #pragma once
 
 #include <cstdint>
@@ -72,7 +73,7 @@ struct stats {
   // Broadcasts of applications.
   base::counter broadcasts_delivered{"broadcasts_delivered",
                                      "Broadcasts of applications that arrived."};
-  base::counter broadcasts_early{"broadcasts_early", "Broadcasts from an instance not known yet."};
+  base::counter broadcasts_early{"broadcasts_early", "Broadcasts from a member not known yet."};
   base::counter broadcasts_missed{"broadcasts_missed", "Broadcasts that could not be recovered."};
 };
 
@@ -87,10 +88,11 @@ struct gauges {
   std::uint64_t queued_metadata = 0;
   std::uint64_t queued_broadcasts = 0;
 
-  std::uint64_t suspicions = 0;         ///< Running suspicion timers.
-  std::uint64_t exchanges_awaited = 0;  ///< The peer has accepted our connection but not answered.
+  std::uint64_t suspicions = 0;  ///< Running suspicion timers.
+  /// Exchanges of views in which the peer has accepted our connection, but has not answered yet.
+  std::uint64_t exchanges_awaited = 0;
 
-  // Over all peers, in microseconds.
+  // The round trip over all peers, in microseconds.
   std::uint64_t round_trip = 0;  ///< Smoothed; 0 until one was measured.
   std::uint64_t round_trip_deviation = 0;
   std::uint64_t probe_timeout = 0;  ///< Derived from the two values above.
@@ -107,8 +109,8 @@ enum class peer_agreement : std::uint8_t {
 struct peer_observation {
   record_ptr record;
   std::optional<base::time_point> heard;     ///< When its last packet arrived.
-  std::optional<base::duration> round_trip;  ///< The last one measured.
-  std::uint64_t fingerprint = 0;             ///< Of its ring, as of that packet.
+  std::optional<base::duration> round_trip;  ///< The last round trip that we measured to it.
+  std::uint64_t fingerprint = 0;             ///< The ring checksum in its last packet.
   peer_agreement agreement = peer_agreement::unknown;
 };
 
@@ -117,7 +119,7 @@ enum class transport_protocol : std::uint8_t { udp, tcp };
 /// UDP reaches a member and TCP does not, or the other way round. The cause is usually a firewall.
 struct blocked_path {
   record_ptr peer;
-  transport_protocol protocol;  ///< The blocked one.
+  transport_protocol protocol;  ///< The protocol that is blocked.
   base::time_point seen;
   /// False until the peer has answered by the other protocol. Until then it may simply be dead.
   bool is_certain;

@@ -17,7 +17,7 @@ cluster_options cluster_options_of(const balancing_setup& setup) {
     made.profile.network = {.latency_min = std::chrono::milliseconds{300},
                             .latency_max = std::chrono::milliseconds{500}};
   made.profile.network.loss = setup.loss;
-  made.seeds = node_set(setup.members + 1, setup.members + 2);
+  made.seeds = member_set(setup.members + 1, setup.members + 2);
   return made;
 }
 
@@ -40,7 +40,7 @@ balanced_cluster::balanced_cluster(const balancing_setup& setup)
       workload_(empty_ring_, setup.tenants, setup.skew, setup.rate * setup.members, setup.seed),
       random_(setup.seed + 1000),
       members_(setup.members + std::size_t{1}) {
-  for (node_id at = 1; at <= net.size(); ++at) {
+  for (member_id at = 1; at <= net.size(); ++at) {
     const int units = setup.weights.empty() ? 1 : setup.weights[(at - 1) % setup.weights.size()];
     net.initial(at).weight = *weight::from_thousandths(
         at > setup.members ? 0 : 1000 * static_cast<std::uint32_t>(units));
@@ -61,7 +61,7 @@ balanced_cluster::balanced_cluster(const balancing_setup& setup)
 
 // The members.
 
-ring_snapshot balanced_cluster::ring_of(node_id at) {
+ring_snapshot balanced_cluster::ring_of(member_id at) {
   const auto for_each_present = [&](auto visit) {
     net.at(at).machine().for_each_member(
         [&](const swim::record_ptr& record, std::uint64_t, member_state state) {
@@ -84,13 +84,14 @@ ring_snapshot balanced_cluster::ring_of(node_id at) {
   return rings_[view] = builder_.snapshot();
 }
 
-void balanced_cluster::later(node_id at, duration wait, world::action action) {
-  net.world.after(wait, [this, at, instance = net.hosts.instance(at), action = std::move(action)] {
-    if (net.running(at) && net.hosts.instance(at) == instance) action();
-  });
+void balanced_cluster::later(member_id at, duration wait, world::action action) {
+  net.world.after(
+      wait, [this, at, process_number = net.hosts.process_number(at), action = std::move(action)] {
+        if (net.running(at) && net.hosts.process_number(at) == process_number) action();
+      });
 }
 
-void balanced_cluster::on_started(node_id at) {
+void balanced_cluster::on_started(member_id at) {
   if (at > setup_.members || !setup_.options) return;
   member& self = members_[at];
   self.machine.emplace(name_of(at), *setup_.options, base::rng(random_.next()));
@@ -100,7 +101,7 @@ void balanced_cluster::on_started(node_id at) {
   later(at, duration(random_.below(interval)), [this, at] { round(at); });
 }
 
-void balanced_cluster::round(node_id at) {
+void balanced_cluster::round(member_id at) {
   later(at, setup_.options->interval, [this, at] { round(at); });
   member& self = members_[at];
   std::vector<balancer_detail::segment_load> loads;
@@ -118,7 +119,7 @@ void balanced_cluster::round(node_id at) {
   apply_effects(at, self.machine->begin_round(ring_of(at), loads));
 }
 
-void balanced_cluster::apply_effects(node_id at, std::optional<question> asked) {
+void balanced_cluster::apply_effects(member_id at, std::optional<question> asked) {
   member& self = members_[at];
   if (auto wanted = self.machine->claims(); wanted != self.published) {
     self.published = std::move(wanted);
@@ -126,11 +127,11 @@ void balanced_cluster::apply_effects(node_id at, std::optional<question> asked) 
   }
   if (!asked) return;
   const auto probe_timeout = cluster_options_of(setup_).profile.machine.timing.probe_timeout;
-  net.at(at).tell(swim::query_command{net.at(at).next_command(), *std::move(asked),
-                                      balancer_detail::question_timeout(probe_timeout)});
+  net.at(at).handle(swim::query_command{net.at(at).next_command(), *std::move(asked),
+                                        balancer_detail::question_timeout(probe_timeout)});
 }
 
-void balanced_cluster::set_claims(node_id at, const ring_claims& claims) {
+void balanced_cluster::set_claims(member_id at, const ring_claims& claims) {
   member& self = members_[at];
   self.claims = claims;
   self.claims.segments = self.published.segments;
@@ -138,10 +139,10 @@ void balanced_cluster::set_claims(node_id at, const ring_claims& claims) {
   swim::update_command change{};
   change.id = net.at(at).next_command();
   change.claims = self.claims == ring_claims{} ? claim_map{} : claim_map{{"", self.claims}};
-  net.at(at).tell(change);
+  net.at(at).handle(change);
 }
 
-void balanced_cluster::restart(node_id at, int warm_up_seconds) {
+void balanced_cluster::restart(member_id at, int warm_up_seconds) {
   net.leave(at);
   net.world.after(std::chrono::seconds(1), [this, at, warm_up_seconds] {
     if (net.running(at)) net.stop(at, presence::refusing);
@@ -165,7 +166,7 @@ void balanced_cluster::restart(node_id at, int warm_up_seconds) {
 // The protocol's state machine must not be called from its own effects, so the next three functions
 // defer their work.
 
-void balanced_cluster::on_event(node_id at, const swim::member_changed&) {
+void balanced_cluster::on_event(member_id at, const swim::member_changed&) {
   if (at > setup_.members || !members_[at].machine || !machine(at).awaits_ring()) return;
   later(at, std::chrono::milliseconds(300), [this, at] {
     machine(at).ring_changed(ring_of(at));
@@ -173,17 +174,17 @@ void balanced_cluster::on_event(node_id at, const swim::member_changed&) {
   });
 }
 
-void balanced_cluster::on_query(node_id at, const swim::query_received& query) {
+void balanced_cluster::on_query(member_id at, const swim::query_received& query) {
   later(at, {}, [this, at, query] {
     // A question for the load needs no ring, and building rings is most of our work.
     const ring_snapshot ring = query.payload.empty() ? empty_ring_ : ring_of(at);
     auto reply = machine(at).answer(ring, query.from, query.payload);
     apply_effects(at, std::nullopt);
-    net.at(at).tell(swim::answer_command{query.ticket, std::move(reply)});
+    net.at(at).handle(swim::answer_command{query.ticket, std::move(reply)});
   });
 }
 
-void balanced_cluster::on_query_ended(node_id at, const swim::query_ended& ended) {
+void balanced_cluster::on_query_ended(member_id at, const swim::query_ended& ended) {
   later(at, {}, [this, at, replies = ended.result] {
     apply_effects(at, machine(at).resume(ring_of(at), replies));
   });
@@ -191,9 +192,9 @@ void balanced_cluster::on_query_ended(node_id at, const swim::query_ended& ended
 
 // The requests.
 
-void balanced_cluster::add_rate(const std::vector<node_id>& assignees, std::size_t tenant,
+void balanced_cluster::add_rate(const std::vector<member_id>& assignees, std::size_t tenant,
                                 double rate) {
-  for (const node_id at : assignees) {
+  for (const member_id at : assignees) {
     const double part = rate / static_cast<double>(routers_.size() * assignees.size());
     std::vector<flow>& flows = members_[at].flows;
     auto found = std::ranges::lower_bound(flows, tenant, {}, &flow::tenant);
@@ -244,26 +245,26 @@ void balanced_cluster::scale(double factor) {
 
 void balanced_cluster::reroute(router& which, std::size_t tenant) {
   const workload::tenant& subject = tenants()[tenant];
-  std::vector<node_id>& before = which.assignees[tenant];
-  std::vector<node_id> now;
+  std::vector<member_id>& before = which.assignees[tenant];
+  std::vector<member_id> now;
   if (const claimed_segment* claim = which.ring.claim_of(subject.segment)) {
     for (const ring_node* each : claim->claimants)
-      now.push_back(node_of(each->name));
+      now.push_back(id_of_name(each->name));
   } else if (const ring_node* owner = which.ring.owner(subject.key)) {
-    if (before.size() == 1 && before[0] == node_of(owner->name)) return;
-    now.push_back(node_of(owner->name));
+    if (before.size() == 1 && before[0] == id_of_name(owner->name)) return;
+    now.push_back(id_of_name(owner->name));
   }
   if (now == before) return;
   add_rate(before, tenant, -subject.rate());
   add_rate(now, tenant, subject.rate());
-  for (const node_id at : now) {
+  for (const member_id at : now) {
     if (setup_.cold_seconds == 0 || before.empty() || std::ranges::count(before, at) != 0) continue;
     std::ranges::lower_bound(members_[at].flows, tenant, {}, &flow::tenant)->cold_until =
         net.world.now() + std::chrono::seconds(setup_.cold_seconds);
   }
   if (&which == &routers_[0]) {
-    const auto stayed =
-        std::ranges::count_if(now, [&](node_id at) { return std::ranges::count(before, at) != 0; });
+    const auto stayed = std::ranges::count_if(
+        now, [&](member_id at) { return std::ranges::count(before, at) != 0; });
     const double moved =
         1 - static_cast<double>(stayed) / static_cast<double>(std::max(now.size(), before.size()));
     load_moved += moved * subject.rate() / total_rate_;
@@ -273,7 +274,7 @@ void balanced_cluster::reroute(router& which, std::size_t tenant) {
 }
 
 void balanced_cluster::follow_ring(router& which) {
-  const node_id at = setup_.members + (&which == &routers_[0] ? 1 : 2);
+  const member_id at = setup_.members + (&which == &routers_[0] ? 1 : 2);
   const ring_snapshot before = std::exchange(which.ring, ring_of(at));
   if (before.fingerprint() == which.ring.fingerprint()) return;
 
@@ -314,15 +315,15 @@ balanced_cluster::figures balanced_cluster::run(int seconds) {
         follow_ring(each);
     }
     // A member that warms up counts with its full weight, since its machine has the full size.
-    const auto weight_of = [this](node_id at) {
+    const auto weight_of = [this](member_id at) {
       const bool serves =
           net.running(at) && !ring_node_of(*net.at(at).machine().self()).weight.owns_nothing();
       return serves ? net.initial(at).weight.thousandths() : 0;
     };
     double weights = 0;
-    for (node_id at = 1; at <= setup_.members; ++at)
+    for (member_id at = 1; at <= setup_.members; ++at)
       weights += weight_of(at);
-    for (node_id at = 1; at <= setup_.members; ++at) {
+    for (member_id at = 1; at <= setup_.members; ++at) {
       fair[at] += total_rate_ / weights * net.initial(at).weight.thousandths();
       if (weight_of(at) != 0) served[at] += members_[at].rate + charge_cold_flows(members_[at]);
     }
@@ -330,7 +331,7 @@ balanced_cluster::figures balanced_cluster::run(int seconds) {
       sum += tenants()[tenant].rate();
   }
   figures result;
-  for (node_id at = 1; at <= setup_.members; ++at)
+  for (member_id at = 1; at <= setup_.members; ++at)
     result.busiest = std::max(result.busiest, served[at] / fair[at]);
   for (const auto& each : sent)
     result.bound = std::max(result.bound, each.second / std::ranges::max(fair));

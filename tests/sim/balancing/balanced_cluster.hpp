@@ -19,7 +19,7 @@
 namespace lifering::sim {
 
 struct balancing_setup {
-  node_id members = 5;  ///< The number of members, not counting the two routers.
+  member_id members = 5;  ///< The number of members, not counting the two routers.
   int tenants = 1000;
   double skew = 1;
   double rate = 1000;  ///< Requests a second for each member, in the mean.
@@ -60,19 +60,19 @@ class balanced_cluster final : private observer {
   /// From now on the member counts this many times the usual cost for a request. A member that
   /// fails fast has a small factor, and one whose port is blocked has 0. figures::busiest still
   /// shows the requests that go there.
-  void set_cost(node_id at, double factor) { members_[at].cost = factor; }
+  void set_cost(member_id at, double factor) { members_[at].cost = factor; }
 
   /// Lets a member leave, and starts it again a second later with a slow start of that length.
-  void restart(node_id at, int warm_up_seconds);
+  void restart(member_id at, int warm_up_seconds);
 
   /// The members that the first router sends a tenant's requests to.
-  const std::vector<node_id>& assignees(std::size_t tenant) const {
+  const std::vector<member_id>& assignees(std::size_t tenant) const {
     return routers_[0].assignees[tenant];
   }
   /// Changes a member's claims as an operator would, for example to pin a key.
-  void set_claims(node_id at, const ring_claims& claims);
-  ring_snapshot ring_of(node_id at);
-  balancer_detail::machine& machine(node_id at) { return *members_[at].machine; }
+  void set_claims(member_id at, const ring_claims& claims);
+  ring_snapshot ring_of(member_id at);
+  balancer_detail::machine& machine(member_id at) { return *members_[at].machine; }
   const std::vector<workload::tenant>& tenants() const { return workload_.tenants; }
 
   sim::cluster net;
@@ -99,21 +99,21 @@ class balanced_cluster final : private observer {
   };
   struct router {
     ring_snapshot ring;
-    std::vector<std::vector<node_id>> assignees;  ///< Indexed by tenant.
+    std::vector<std::vector<member_id>> assignees;  ///< Indexed by tenant.
   };
 
-  void on_started(node_id at) override;
-  void on_event(node_id at, const swim::member_changed&) override;
-  void on_query(node_id at, const swim::query_received& query) override;
-  void on_query_ended(node_id at, const swim::query_ended& ended) override;
+  void on_started(member_id at) override;
+  void on_event(member_id at, const swim::member_changed&) override;
+  void on_query(member_id at, const swim::query_received& query) override;
+  void on_query_ended(member_id at, const swim::query_ended& ended) override;
 
   /// Runs an action later, unless the member's process has ended by then.
-  void later(node_id at, duration wait, world::action action);
-  void round(node_id at);
-  void apply_effects(node_id at, std::optional<question> asked);
+  void later(member_id at, duration wait, world::action action);
+  void round(member_id at);
+  void apply_effects(member_id at, std::optional<question> asked);
   void follow_ring(router& which);
   void reroute(router& which, std::size_t tenant);
-  void add_rate(const std::vector<node_id>& assignees, std::size_t tenant, double rate);
+  void add_rate(const std::vector<member_id>& assignees, std::size_t tenant, double rate);
   double charge_cold_flows(member& at);
   void rate_changed(std::size_t tenant, double before);
 
@@ -124,7 +124,7 @@ class balanced_cluster final : private observer {
   workload workload_;
   std::map<std::uint32_t, std::size_t> tenant_at_;  ///< The tenant of each segment.
   base::rng random_;
-  std::vector<member> members_;  ///< Indexed by node_id.
+  std::vector<member> members_;  ///< Indexed by member_id.
   std::array<router, 2> routers_;
   std::size_t second_ = 0;
   double total_rate_ = 0;

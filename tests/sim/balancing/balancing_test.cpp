@@ -38,7 +38,7 @@ TEST_CASE("balance comes within a minute of a start, a jump, a crash and a retur
   CHECK(simulation.seconds_until_balanced(100) <= 60);
   simulation.jump(simulation.tenants().size() - 1, 1);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
-  const node_id crashed = simulation.assignees(0)[0];
+  const member_id crashed = simulation.assignees(0)[0];
   simulation.net.stop(crashed, presence::silent);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
   simulation.net.start(crashed);
@@ -78,7 +78,7 @@ TEST_CASE("a shared tenant that goes quiet leaves no claim and no stale load", "
   simulation.run(100);
   CHECK(simulation.ring_of(1).claim_of(simulation.tenants()[tenant].segment) == nullptr);
   double reported_load = 0;
-  for (node_id at = 1; at <= setup.members; ++at)
+  for (member_id at = 1; at <= setup.members; ++at)
     reported_load += simulation.machine(at).load();
   CHECK(reported_load < 1.05 * setup.rate * setup.members);
 }
@@ -97,7 +97,7 @@ TEST_CASE("both parts of a partition balance, and the greatest fan-out holds aft
   const std::uint32_t fan_out = GENERATE(1u, 4u);
   balanced_cluster simulation(small_cluster(fan_out));
   simulation.run(60);
-  node_set left(1, 4), right(5, 8);
+  member_set left(1, 4), right(5, 8);
   left.add(9);
   right.add(10);
   simulation.net.faults.cut(simulation.net.world.now(), left, right);
@@ -119,8 +119,8 @@ TEST_CASE("the members that share a tenant are in different zones", "[balancer]"
   setup.zones = {"a", "b", "c"};
   balanced_cluster simulation(setup);
   simulation.run(120);
-  std::set<node_id> zones;
-  for (const node_id at : simulation.assignees(0))
+  std::set<member_id> zones;
+  for (const member_id at : simulation.assignees(0))
     zones.insert(at % 3);
   CHECK(zones.size() == 3);
 }
@@ -142,14 +142,14 @@ TEST_CASE("nothing moves below the least load, and no tenant stays shared there"
 TEST_CASE("paused members move nothing until they resume", "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
   simulation.run(100);
-  for (node_id at = 1; at <= 8; ++at)
+  for (member_id at = 1; at <= 8; ++at)
     simulation.machine(at).set_paused(true);
   simulation.run(2);
   const auto frozen = simulation.ring_of(1).fingerprint();
   simulation.jump(simulation.tenants().size() - 1, 2);
   CHECK(simulation.run(120).busiest > 1.5);
   CHECK(simulation.ring_of(1).fingerprint() == frozen);
-  for (node_id at = 1; at <= 8; ++at)
+  for (member_id at = 1; at <= 8; ++at)
     simulation.machine(at).set_paused(false);
   CHECK(simulation.seconds_until_balanced(100) <= 60);
 }
@@ -159,10 +159,10 @@ TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balan
   simulation.set_claims(3, {.pins = {{simulation.tenants()[0].key, 0}}});
   simulation.run(120);
   const auto end = simulation.run(10);
-  CHECK(simulation.assignees(0) == std::vector<node_id>{3});
+  CHECK(simulation.assignees(0) == std::vector<member_id>{3});
   CHECK(end.bound > 1.3);
   CHECK(end.busiest < 1.05 * end.bound);
-  for (node_id at = 1; at <= 8; ++at)
+  for (member_id at = 1; at <= 8; ++at)
     CHECK(std::ranges::count(simulation.machine(at).claims().segments,
                              simulation.tenants()[0].segment) == 0);
 }
@@ -174,7 +174,7 @@ TEST_CASE("members that drain, pause or are dedicated take nothing", "[balancer]
   simulation.machine(3).set_paused(true);
   simulation.set_claims(4, {.dedicated = true});
   simulation.run(120);
-  for (node_id at = 2; at <= 4; ++at)
+  for (member_id at = 2; at <= 4; ++at)
     CHECK(simulation.machine(at).accepted_offers() == 0);
   CHECK(simulation.machine(5).accepted_offers() + simulation.machine(6).accepted_offers() > 0);
 }
@@ -188,7 +188,7 @@ TEST_CASE("a member evacuates only after minutes, only if it may, and takes its 
   balanced_cluster simulation(setup);
   simulation.jump(0, 2);
   simulation.run(110);
-  const node_id assignee = simulation.assignees(0)[0];
+  const member_id assignee = simulation.assignees(0)[0];
   CHECK_FALSE(simulation.machine(assignee).claims().claims_only);
   simulation.run(50);
   CHECK(simulation.machine(assignee).claims().claims_only == may_shed);
@@ -207,7 +207,7 @@ TEST_CASE("only one member evacuates, and it is the one with the largest tenant"
     for (int second = 0; second < seconds; second += 5) {
       simulation.run(5);
       int evacuating = 0;
-      for (node_id at = 1; at <= setup.members; ++at)
+      for (member_id at = 1; at <= setup.members; ++at)
         evacuating += simulation.machine(at).claims().claims_only ? 1 : 0;
       REQUIRE(evacuating <= 1);
     }
@@ -257,7 +257,7 @@ TEST_CASE("a pause reaches members that restart, and so does the resumption", "[
   balanced_cluster simulation(small_cluster(8));
   simulation.machine(1).set_cluster_paused(true);
   simulation.run(10);
-  for (node_id at = 1; at <= 8; ++at) {
+  for (member_id at = 1; at <= 8; ++at) {
     simulation.restart(at, 1);
     simulation.run(15);
   }
@@ -303,7 +303,7 @@ TEST_CASE("a tenant that all members share makes none of them evacuate", "[balan
   balanced_cluster simulation(setup);
   for (int round = 0; round < 100; ++round) {
     simulation.run(5);
-    for (node_id at = 1; at <= setup.members; ++at)
+    for (member_id at = 1; at <= setup.members; ++at)
       REQUIRE_FALSE(simulation.machine(at).claims().claims_only);
   }
 }

@@ -7,7 +7,8 @@ namespace {
 
 /// Three tenants for every four members run a job in turn. Each adds `size` times a member's load,
 /// for two fifths of a period.
-void run_jobs(balanced_cluster& simulation, node_id members, int second, int period, double size) {
+void run_jobs(balanced_cluster& simulation, member_id members, int second, int period,
+              double size) {
   const int jobs = static_cast<int>(members) * 3 / 4;
   for (int job = 0; job < jobs; ++job) {
     const int phase = (second + job * period / jobs) % period;
@@ -16,32 +17,32 @@ void run_jobs(balanced_cluster& simulation, node_id members, int second, int per
   }
 }
 
-void bursts(balanced_cluster& simulation, node_id members, int second) {
+void bursts(balanced_cluster& simulation, member_id members, int second) {
   run_jobs(simulation, members, second, 100, 0.6);
 }
 
-void large_bursts(balanced_cluster& simulation, node_id members, int second) {
+void large_bursts(balanced_cluster& simulation, member_id members, int second) {
   run_jobs(simulation, members, second, 60, 1.5);
 }
 
 /// Bursts that last just long enough for a member to evacuate.
-void long_bursts(balanced_cluster& simulation, node_id members, int second) {
+void long_bursts(balanced_cluster& simulation, member_id members, int second) {
   run_jobs(simulation, members, second, 400, 0.8);
 }
 
-void fails_fast(balanced_cluster& simulation, node_id, int) {
+void fails_fast(balanced_cluster& simulation, member_id, int) {
   simulation.set_cost(1, 0.05);
 }
 
-void port_blocked(balanced_cluster& simulation, node_id, int) {
+void port_blocked(balanced_cluster& simulation, member_id, int) {
   simulation.set_cost(1, 0);
 }
 
-void nothing(balanced_cluster&, node_id, int) {}
+void nothing(balanced_cluster&, member_id, int) {}
 
 /// One of eight members is restarted every ten seconds, and warms up for ninety.
-void rollout(balanced_cluster& simulation, node_id members, int second) {
-  for (node_id at = 1; at <= members; ++at) {
+void rollout(balanced_cluster& simulation, member_id members, int second) {
+  for (member_id at = 1; at <= members; ++at) {
     if (static_cast<int>((at - 1) * 80 / members) == second) simulation.restart(at, 90);
   }
 }
@@ -68,7 +69,7 @@ double quantile(std::vector<double> values, double fraction) {
   return values[static_cast<std::size_t>(fraction * static_cast<double>(values.size() - 1) + 0.5)];
 }
 
-hardship_figures run_hardship(const hardship& kind, node_id members, std::uint64_t seed,
+hardship_figures run_hardship(const hardship& kind, member_id members, std::uint64_t seed,
                               const std::optional<balancer_options>& options) {
   balanced_cluster simulation({.members = members,
                                .tenants = kind.tenants_per_member * static_cast<int>(members),

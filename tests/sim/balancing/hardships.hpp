@@ -17,7 +17,7 @@ struct hardship {
   double skew;
   int quiet_seconds;  ///< Seconds before the first `act`, which are not measured.
   int seconds;
-  void (*act)(balanced_cluster& simulation, node_id members,
+  void (*act)(balanced_cluster& simulation, member_id members,
               int second);  ///< Called in every second.
   int cold_seconds = 0;
   bool drifts = false;
@@ -32,7 +32,7 @@ struct hardship_figures {
 };
 
 /// Without `options` there is no balancer.
-hardship_figures run_hardship(const hardship& kind, node_id members, std::uint64_t seed,
+hardship_figures run_hardship(const hardship& kind, member_id members, std::uint64_t seed,
                               const std::optional<balancer_options>& options);
 
 double quantile(std::vector<double> values, double fraction);

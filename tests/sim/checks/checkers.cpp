@@ -11,12 +11,12 @@ namespace {
 using swim::precedence;
 
 /// Clusters up to this size have every row looked at after every step.
-constexpr node_id rows_at_once = 8;
+constexpr member_id rows_at_once = 8;
 
 }  // namespace
 
-std::string_view broken_record(const std::optional<precedence>& before,
-                               const std::optional<precedence>& now) noexcept {
+std::string_view check_row_order(const std::optional<precedence>& before,
+                                 const std::optional<precedence>& now) noexcept {
   if (!before) return {};
   if (!now) return is_present(before->state) ? "a present member was forgotten" : "";
   if (now->epoch < before->epoch) return "the recorded epoch fell";
@@ -33,10 +33,10 @@ std::string_view broken_record(const std::optional<precedence>& before,
   return {};
 }
 
-std::string_view broken_self(const std::optional<precedence>& own, bool leaving,
-                             bool held_down) noexcept {
+std::string_view check_own_row(const std::optional<precedence>& own, bool leaving,
+                               bool is_damped) noexcept {
   if (!own) return "a running member doesn't list itself";
-  if (held_down) {
+  if (is_damped) {
     return own->state == member_state::failed ? ""
                                               : "a member that is held down lists itself alive";
   }
@@ -45,7 +45,7 @@ std::string_view broken_self(const std::optional<precedence>& own, bool leaving,
   return {};
 }
 
-std::string_view broken_limit(const table_sizes& sizes, const swim::config& limits) noexcept {
+std::string_view check_limits(const table_sizes& sizes, const swim::config& limits) noexcept {
   if (sizes.present > limits.limits.members) return "more members than the limit";
   if (sizes.tombstones > limits.limits.tombstones) return "more tombstones than the limit";
   if (sizes.queued > sizes.present + sizes.tombstones + 1)
@@ -55,35 +55,36 @@ std::string_view broken_limit(const table_sizes& sizes, const swim::config& limi
   return {};
 }
 
-std::string_view broken_view(const views::sums& told, const views::sums& held) noexcept {
-  if (told.present != held.present) return "events told of other members than the view holds";
-  if (told.share != held.share) return "the ring isn't the function of the members";
-  if (told.content != held.content) return "a member changed without an event";
+std::string_view check_view_sums(const views::sums& from_events, const views::sums& held) noexcept {
+  if (from_events.present != held.present)
+    return "events told of other members than the view holds";
+  if (from_events.share != held.share) return "the ring isn't the function of the members";
+  if (from_events.content != held.content) return "a member changed without an event";
   return {};
 }
 
-checkers::checkers(cluster& of, const views& told)
+checkers::checkers(cluster& of, const views& from_events)
     : cluster_(of),
-      told_(told),
-      nodes_(of.size() + std::size_t{1}),
+      from_events_(from_events),
+      members_(of.size() + std::size_t{1}),
       forgettable_(of.size() + std::size_t{1}),
       names_(of.size() + std::size_t{1}) {
-  for (node_id which = 1; which <= of.size(); ++which)
+  for (member_id which = 1; which <= of.size(); ++which)
     names_[which] = name_of(which);
 }
 
-void checkers::on_started(node_id which) {
-  nodes_[which] = state{};
-  if (cluster_.size() <= rows_followed) nodes_[which].cells.resize(cluster_.size() + 1UL);
+void checkers::on_started(member_id which) {
+  members_[which] = state{};
+  if (cluster_.size() <= rows_followed) members_[which].cells.resize(cluster_.size() + 1UL);
 }
 
-void checkers::on_step(node_id at, const swim::packet* heard) {
+void checkers::on_step(member_id at, const swim::packet* heard) {
   if (!cluster_.running(at)) return;
-  state& mine = nodes_[at];
+  state& mine = members_[at];
   check_row(at, at);
   if (heard != nullptr) check_rows_heard(at, *heard);
   // In larger clusters the rows take turns, so each is checked every few steps.
-  for (node_id i = 0; i < std::min(rows_at_once, cluster_.size()); ++i) {
+  for (member_id i = 0; i < std::min(rows_at_once, cluster_.size()); ++i) {
     check_row(at, mine.next_row);
     mine.next_row = mine.next_row % cluster_.size() + 1;
   }
@@ -94,9 +95,9 @@ void checkers::on_step(node_id at, const swim::packet* heard) {
   }
 }
 
-void checkers::check_rows_heard(node_id at, const swim::packet& heard) {
+void checkers::check_rows_heard(member_id at, const swim::packet& heard) {
   const auto check = [&](std::string_view name) {
-    const node_id subject = node_of(name);
+    const member_id subject = id_of_name(name);
     if (subject != 0 && subject <= cluster_.size()) check_row(at, subject);
   };
   check(heard.from.name);
@@ -109,7 +110,7 @@ void checkers::check_rows_heard(node_id at, const swim::packet& heard) {
   }
 }
 
-void checkers::check_row(node_id at, node_id subject) {
+void checkers::check_row(member_id at, member_id subject) {
   ++checks_;
   swim::view_row row;
   std::optional<precedence> now;
@@ -119,17 +120,17 @@ void checkers::check_row(node_id at, node_id subject) {
   if (at == subject) {
     const bool away = cluster_.at(at).stopping();
     const bool held = cluster_.at(at).machine().out_of_ring();
-    if (const auto wrong = broken_self(now, away, held); !wrong.empty()) {
+    if (const auto wrong = check_own_row(now, away, held); !wrong.empty()) {
       cluster_.broken.add(at, std::string(wrong));
     }
   }
-  auto& cells = nodes_[at].cells;
+  auto& cells = members_[at].cells;
   if (cells.empty()) return;
   cell& last = cells[subject];
   const auto before = last.known
                           ? std::optional(precedence{last.epoch, last.incarnation, last.state})
                           : std::nullopt;
-  const auto wrong = broken_record(before, now);
+  const auto wrong = check_row_order(before, now);
   if (!wrong.empty() && !(forgettable_[subject] && !now)) {
     cluster_.broken.add(at, "about " + names_[subject] + ": " + std::string(wrong));
   }
@@ -141,19 +142,20 @@ void checkers::check_row(node_id at, node_id subject) {
   last.state = now->state;
 }
 
-void checkers::check_sizes(node_id at) {
+void checkers::check_sizes(member_id at) {
   const auto& machine = cluster_.at(at).machine();
   const table_sizes sizes{machine.present_members(), machine.tombstones(), machine.queued_updates(),
                           machine.gauges().suspicions, machine.local_health()};
-  const auto wrong = broken_limit(sizes, machine.settings());
+  const auto wrong = check_limits(sizes, machine.settings());
   if (!wrong.empty()) cluster_.broken.add(at, std::string(wrong));
 }
 
-void checkers::check_view(node_id at) {
+void checkers::check_view(member_id at) {
   // A leaving member lists itself as left before its process ends.
   if (cluster_.at(at).stopping()) return;
-  const views::sums told{told_.content(at), told_.share(at), told_.present(at)};
-  const auto wrong = broken_view(told, told_.sums_of(at));
+  const views::sums from_events{from_events_.content(at), from_events_.share(at),
+                                from_events_.present(at)};
+  const auto wrong = check_view_sums(from_events, from_events_.sums_of(at));
   if (!wrong.empty()) cluster_.broken.add(at, std::string(wrong));
 }
 

@@ -1,9 +1,9 @@
 // The invariants, checked at every step of every run.
 //
-// Each rule is a function of what it judges, so that its own test can hand it a bad history; the
-// class below gathers histories from a running cluster and hands them to the rules. Rules about the
-// order of events are in views.hpp, about one value per incarnation in record_pool.hpp, about sizes
-// of packets in cluster.cpp.
+// Each rule is a pure function, so that its own test can hand it a bad history. The class below
+// gathers histories from a running cluster and passes them to the rules. Other invariants are
+// checked elsewhere: the order of events in views.hpp, one record per incarnation in
+// record_pool.hpp, and the sizes of packets in cluster.cpp.
 #pragma once
 
 #include <cstdint>
@@ -22,14 +22,14 @@ namespace lifering::sim {
 
 /// A member's row about a peer never regresses. The order is epoch, then incarnation, then alive <
 /// suspect < failed; a leave is final. A present member isn't forgotten.
-std::string_view broken_record(const std::optional<swim::precedence>& before,
-                               const std::optional<swim::precedence>& now) noexcept;
+std::string_view check_row_order(const std::optional<swim::precedence>& before,
+                                 const std::optional<swim::precedence>& now) noexcept;
 
 /// A running member lists itself as alive, or as left while it is leaving.
-std::string_view broken_self(const std::optional<swim::precedence>& own, bool leaving,
-                             bool held_down = false) noexcept;
+std::string_view check_own_row(const std::optional<swim::precedence>& own, bool leaving,
+                               bool is_damped = false) noexcept;
 
-/// The sizes of a machine's tables against their limits.
+/// The sizes of a member's tables, which must stay within their limits.
 struct table_sizes {
   std::size_t present = 0;
   std::size_t tombstones = 0;
@@ -37,26 +37,26 @@ struct table_sizes {
   std::size_t suspicions = 0;
   unsigned health = 0;
 };
-std::string_view broken_limit(const table_sizes& sizes, const swim::config& limits) noexcept;
+std::string_view check_limits(const table_sizes& sizes, const swim::config& limits) noexcept;
 
 /// The view and the ring derived from events equal those derived from the member table.
-std::string_view broken_view(const views::sums& told, const views::sums& held) noexcept;
+std::string_view check_view_sums(const views::sums& from_events, const views::sums& held) noexcept;
 
 class checkers final : public observer {
  public:
-  /// Rows are followed one by one up to this many members; beyond, their history would take more
-  /// memory than the machines, and the rules about events have to do.
-  static constexpr node_id rows_followed = 3000;
+  /// Each row's history is checked in clusters up to this size. In larger ones that would take more
+  /// memory than the members themselves, so only their events are checked.
+  static constexpr member_id rows_followed = 3000;
 
-  checkers(cluster& of, const views& told);
+  checkers(cluster& of, const views& from_events);
 
-  /// The operator has this member forgotten: its rows may go.
-  void may_be_forgotten(node_id subject) { forgettable_[subject] = true; }
+  /// An operator has force-left this member, so its rows may disappear.
+  void may_be_forgotten(member_id subject) { forgettable_[subject] = true; }
 
   std::uint64_t checks() const noexcept { return checks_; }
 
-  void on_started(node_id which) override;
-  void on_step(node_id at, const swim::packet* heard) override;
+  void on_started(member_id which) override;
+  void on_step(member_id at, const swim::packet* heard) override;
 
  private:
   struct cell {
@@ -67,18 +67,18 @@ class checkers final : public observer {
   };
   struct state {
     std::vector<cell> cells;  // By subject.
-    node_id next_row = 1;
+    member_id next_row = 1;
     unsigned steps = 0;
   };
 
-  void check_row(node_id at, node_id subject);
-  void check_rows_heard(node_id at, const swim::packet& heard);
-  void check_sizes(node_id at);
-  void check_view(node_id at);
+  void check_row(member_id at, member_id subject);
+  void check_rows_heard(member_id at, const swim::packet& heard);
+  void check_sizes(member_id at);
+  void check_view(member_id at);
 
   cluster& cluster_;
-  const views& told_;
-  std::vector<state> nodes_;
+  const views& from_events_;
+  std::vector<state> members_;
   std::vector<bool> forgettable_;
   std::vector<std::string> names_;
   std::uint64_t checks_ = 0;

@@ -22,11 +22,11 @@ double seconds(duration time) {
 
 }  // namespace
 
-disagreement::disagreement(cluster& of, const views& told)
-    : cluster_(of), told_(told), place_of_(of.size() + std::size_t{1}, watched_max) {
+disagreement::disagreement(cluster& of, const views& from_events)
+    : cluster_(of), from_events_(from_events), place_of_(of.size() + std::size_t{1}, watched_max) {
   const std::size_t count = std::min<std::size_t>(of.size(), watched_max);
   for (std::size_t i = 0; i < count; ++i) {
-    const auto which = static_cast<node_id>(1 + i * of.size() / count);
+    const auto which = static_cast<member_id>(1 + i * of.size() / count);
     place_of_[which] = i;
     watched_.push_back(which);
   }
@@ -38,46 +38,47 @@ double disagreement::integral() const {
   return total_ + present_ * seconds(cluster_.world.now() - since_);
 }
 
-void disagreement::on_stopped(node_id which) {
+void disagreement::on_stopped(member_id which) {
   const std::size_t place = place_of_[which];
   if (place == watched_max) return;
   rings_[place].reset();
   measure_soon();
 }
 
-void disagreement::on_step(node_id at, const swim::packet*) {
+void disagreement::on_step(member_id at, const swim::packet*) {
   if (place_of_[at] != watched_max && cluster_.running(at)) look(at);
 }
 
-void disagreement::look(node_id at) {
+void disagreement::look(member_id at) {
   const std::size_t place = place_of_[at];
   if (place == watched_max) return;
-  if (rings_[place] && seen_[place] == told_.published(at)) return;
+  if (rings_[place] && seen_[place] == from_events_.published(at)) return;
   // Between two publications a member's ring is older than its view, and stays as it is here.
-  if (told_.published(at) != told_.share(at)) return;
-  seen_[place] = told_.published(at);
+  if (from_events_.published(at) != from_events_.share(at)) return;
+  seen_[place] = from_events_.published(at);
   rings_[place] = ring_of(at);
   measure_soon();
 }
 
-disagreement::ring_pointer disagreement::ring_of(node_id at) {
-  const std::uint64_t set = told_.share(at);
+disagreement::ring_pointer disagreement::ring_of(member_id at) {
+  const std::uint64_t set = from_events_.share(at);
   if (const auto found = known_.find(set); found != known_.end()) return found->second;
-  std::vector<ring_node> nodes;
-  nodes.reserve(told_.present(at));
-  for (node_id subject = 1; subject <= cluster_.size(); ++subject) {
-    const auto belief = told_.of(at, subject);
-    if (belief && belief->present()) nodes.push_back(ring_node_of(*belief->record->value));
+  std::vector<ring_node> member_count;
+  member_count.reserve(from_events_.present(at));
+  for (member_id subject = 1; subject <= cluster_.size(); ++subject) {
+    const auto view_entry = from_events_.of(at, subject);
+    if (view_entry && view_entry->present())
+      member_count.push_back(ring_node_of(*view_entry->record->value));
   }
   hash_ring ring(placement());
-  ring.assign(std::move(nodes));
+  ring.assign(std::move(member_count));
   ++built_;
   auto result = std::make_shared<shared_ring>();
   result->fingerprint = ring.fingerprint();
   const auto view = ring.view();
-  for (std::size_t i = 0; i < tokens; ++i) {
+  for (std::size_t i = 0; i < sample_hashes; ++i) {
     const ring_node* owner = view.owner_at(static_cast<std::uint32_t>(i << 24));
-    result->owners[i] = owner == nullptr ? 0 : static_cast<std::uint16_t>(node_of(owner->name));
+    result->owners[i] = owner == nullptr ? 0 : static_cast<std::uint16_t>(id_of_name(owner->name));
   }
   const auto [entry, is_new] = by_fingerprint_.try_emplace(result->fingerprint, set);
   if (!is_new && entry->second != set) {
@@ -114,14 +115,14 @@ void disagreement::measure() {
   // Of n members, those that name one owner form groups; pairs within a group agree.
   std::uint64_t agreeing = 0;
   std::vector<std::uint32_t> votes(cluster_.size() + std::size_t{1});
-  for (std::size_t i = 0; i < tokens; ++i) {
+  for (std::size_t i = 0; i < sample_hashes; ++i) {
     for (const auto* ring : running)
       agreeing += votes[ring->owners[i]]++;
     for (const auto* ring : running)
       votes[ring->owners[i]] = 0;
   }
-  const double pairs =
-      static_cast<double>(running.size()) * static_cast<double>(running.size() - 1) / 2 * tokens;
+  const double pairs = static_cast<double>(running.size()) *
+                       static_cast<double>(running.size() - 1) / 2 * sample_hashes;
   present_ = 1 - static_cast<double>(agreeing) / pairs;
 }
 

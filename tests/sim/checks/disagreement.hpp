@@ -22,38 +22,40 @@ class disagreement final : public observer {
  public:
   /// Up to this many members, evenly spread, are watched.
   static constexpr std::size_t watched_max = 32;
-  /// Tokens at which owners are compared.
-  static constexpr std::size_t tokens = 256;
+  /// The number of hashes whose owners are compared.
+  static constexpr std::size_t sample_hashes = 256;
   static constexpr duration resolution = std::chrono::milliseconds{10};
 
-  disagreement(cluster& of, const views& told);
+  disagreement(cluster& of, const views& from_events);
 
-  /// Seconds in all since the world began.
+  /// The disagreement in seconds, summed since the start of the run.
   double integral() const;
   double at_present() const noexcept { return present_; }
   std::uint64_t rings_built() const noexcept { return built_; }
 
-  void on_started(node_id which) override { look(which); }
-  void on_stopped(node_id which) override;
-  void on_step(node_id at, const swim::packet* heard) override;
+  void on_started(member_id which) override { look(which); }
+  void on_stopped(member_id which) override;
+  void on_step(member_id at, const swim::packet* heard) override;
 
  private:
   struct shared_ring {
     std::uint64_t fingerprint = 0;
-    std::array<std::uint16_t, tokens> owners{};
+    std::array<std::uint16_t, sample_hashes> owners{};
   };
   using ring_pointer = std::shared_ptr<const shared_ring>;
 
-  void look(node_id at);
-  ring_pointer ring_of(node_id at);
+  void look(member_id at);
+  ring_pointer ring_of(member_id at);
   void measure_soon();
   void measure();
 
   cluster& cluster_;
-  const views& told_;
-  std::vector<node_id> watched_;
-  std::vector<std::size_t> place_of_;  // In watched_, by node_id; watched_max for the others.
-  std::vector<ring_pointer> rings_;    // Of the watched; null while they don't run.
+  const views& from_events_;
+  std::vector<member_id> watched_;
+  // The index into watched_, by member_id; watched_max for the others.
+  std::vector<std::size_t> place_of_;
+  // The rings of the watched members; null while a member doesn't run.
+  std::vector<ring_pointer> rings_;
   std::vector<std::uint64_t> seen_;
   std::map<std::uint64_t, ring_pointer> known_;
   std::map<std::uint64_t, std::uint64_t> by_fingerprint_;

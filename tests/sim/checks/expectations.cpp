@@ -15,8 +15,8 @@ std::string with_places(double value) {
   return text;
 }
 
-std::string about(node_id node) {
-  return name_of(node);
+std::string about(member_id member) {
+  return name_of(member);
 }
 
 bool is_everywhere(wanted what) {
@@ -30,7 +30,7 @@ time_point moment(base::duration since_begin) {
 
 }  // namespace
 
-expectations::expectations(const scenario& from, evidence_of_run run,
+expectations::expectations(const scenario& from, run_data run,
                            std::vector<base::duration> disturbances)
     : scenario_(from),
       run_(run),
@@ -50,18 +50,18 @@ expectations::expectations(const scenario& from, evidence_of_run run,
     }
     if (item.what == wanted::one_event_everywhere || item.what == wanted::changes_at_most ||
         item.what == wanted::no_failures_of) {
-      for (const node_id subject : item.targets.members(run_.world.size()))
-        run_.story.note_events_about(subject);
+      for (const member_id subject : item.targets.members(run_.world.size()))
+        run_.history.note_events_about(subject);
     }
     if (item.what == wanted::health_at_most) worst_health_[i] = 0;
   }
 }
 
-void expectations::on_started(node_id which) {
+void expectations::on_started(member_id which) {
   started_[which] = run_.world.world.now();
 }
 
-void expectations::on_step(node_id at, const swim::packet*) {
+void expectations::on_step(member_id at, const swim::packet*) {
   if (worst_health_.empty() || !run_.world.running(at)) return;
   const std::uint64_t health = run_.world.at(at).machine().local_health();
   for (auto& [which, worst] : worst_health_)
@@ -120,32 +120,33 @@ verdict expectations::judge_agreement(const expectation& item) const {
   const base::duration next = later == disturbances_.end() ? scenario_.until + duration{1} : *later;
   const time_point from = moment(std::min(item.moment + item.within, next - duration{1}));
   verdict result;
-  result.met = run_.story.agreed_throughout(from, moment(next));
+  result.met = run_.history.agreed_throughout(from, moment(next));
   if (result.met) {
     // How long it really took: the start of the stretch of agreement that `from` lies in.
     time_point since = moment(item.moment);
-    for (const auto& turn : run_.story.turns())
-      if (turn.at <= from && turn.agreed) since = std::max(since, turn.at);
+    for (const auto& agreement_change : run_.history.agreement_changes())
+      if (agreement_change.at <= from && agreement_change.agreed)
+        since = std::max(since, agreement_change.at);
     result.detail = "agreed after " + to_string(since - moment(item.moment));
-  } else if (run_.story.agreed_at(from)) {
+  } else if (run_.history.agreed_at(from)) {
     result.detail = "agreed in time, but not throughout";
   } else {
-    for (const auto& turn : run_.story.turns())
-      if (turn.agreed && turn.at > from) {
-        result.detail = "agreed only after " + to_string(turn.at - moment(item.moment));
+    for (const auto& agreement_change : run_.history.agreement_changes())
+      if (agreement_change.agreed && agreement_change.at > from) {
+        result.detail = "agreed only after " + to_string(agreement_change.at - moment(item.moment));
         return result;
       }
-    result.detail =
-        "not agreed to the end; distinct views now: " + std::to_string(run_.told.distinct_views());
+    result.detail = "not agreed to the end; distinct views now: " +
+                    std::to_string(run_.from_events.distinct_views());
   }
   return result;
 }
 
 verdict expectations::judge_absence(const expectation& item) const {
   const time_point after = moment(item.moment);
-  const auto& failures = run_.story.false_failures();
+  const auto& failures = run_.history.false_failures();
   if (item.what == wanted::no_suspicions) {
-    const auto& times = run_.story.suspicions();
+    const auto& times = run_.history.suspicions();
     const auto count =
         std::count_if(times.begin(), times.end(), [&](time_point at) { return at >= after; });
     return {0, {}, count == 0, std::to_string(count) + " suspicions"};
@@ -164,17 +165,17 @@ verdict expectations::judge_absence(const expectation& item) const {
 /// Among the listed members no failure is excused; at other observers the usual excuses apply.
 verdict expectations::judge_failures(const expectation& item) const {
   const time_point after = moment(item.moment);
-  const auto broken = [](node_id subject, node_id by, time_point at) {
+  const auto broken = [](member_id subject, member_id by, time_point at) {
     const std::string when = to_string(at - world_begin);
     return verdict{0, {}, false, about(by) + " had " + about(subject) + " failed at " + when};
   };
-  for (const auto& one : run_.story.noted()) {
+  for (const auto& one : run_.history.noted()) {
     if (one.kind == event_kind::failed && one.at >= after && item.targets.contains(one.subject) &&
         item.targets.contains(one.observer)) {
       return broken(one.subject, one.observer, one.at);
     }
   }
-  for (const auto& one : run_.story.false_failures()) {
+  for (const auto& one : run_.history.false_failures()) {
     if (one.at >= after && item.targets.contains(one.subject)) {
       return broken(one.subject, one.observer, one.at);
     }
@@ -191,7 +192,7 @@ verdict expectations::judge_amount(item_id which) const {
   const auto& sent = run_.sent.so_far();
   const auto seconds = static_cast<double>(sent.member_seconds - from.sent.member_seconds);
   if (item.what == wanted::rows_at_most) {
-    seen = static_cast<double>(run_.story.rows_max());
+    seen = static_cast<double>(run_.history.rows_max());
   } else if (item.what == wanted::health_at_most) {
     seen = static_cast<double>(worst_health_.at(which));
   } else if (item.what == wanted::disagreement_at_most) {
@@ -210,10 +211,10 @@ verdict expectations::judge_amount(item_id which) const {
            static_cast<double>(now.probes - from.probes);
   } else {
     distribution versions;
-    for (node_id node = 1; node <= run_.world.size(); ++node) {
-      if (!judges(node, moment(item.moment))) continue;
-      const auto before = node < from.versions.size() ? from.versions[node] : 0;
-      versions.add(run_.told.versions(node) - before);
+    for (member_id member = 1; member <= run_.world.size(); ++member) {
+      if (!counts_view_of(member, moment(item.moment))) continue;
+      const auto before = member < from.versions.size() ? from.versions[member] : 0;
+      versions.add(run_.from_events.versions(member) - before);
     }
     seen = static_cast<double>(versions.percentile(95));
   }
@@ -221,18 +222,19 @@ verdict expectations::judge_amount(item_id which) const {
 }
 
 verdict expectations::judge_events(const expectation& item) const {
-  const node_id count = run_.world.size();
-  std::map<std::pair<node_id, node_id>, std::uint64_t> events;
-  for (const auto& one : run_.story.noted()) {
+  const member_id count = run_.world.size();
+  std::map<std::pair<member_id, member_id>, std::uint64_t> events;
+  for (const auto& one : run_.history.noted()) {
     if (one.at < moment(item.moment) || one.observer == one.subject) continue;
     if (one.kind == event_kind::suspected || one.kind == event_kind::recovered) continue;
     if (item.what == wanted::changes_at_most && one.kind == event_kind::updated) continue;
     ++events[{one.observer, one.subject}];
   }
   std::uint64_t most = 0;
-  for (const node_id subject : item.targets.members(count)) {
-    for (node_id at = 1; at <= count; ++at) {
-      if (at == subject || item.targets.contains(at) || !judges(at, moment(item.moment))) continue;
+  for (const member_id subject : item.targets.members(count)) {
+    for (member_id at = 1; at <= count; ++at) {
+      if (at == subject || item.targets.contains(at) || !counts_view_of(at, moment(item.moment)))
+        continue;
       const std::uint64_t seen = events[{at, subject}];
       most = std::max(most, seen);
       if (item.what == wanted::one_event_everywhere ? seen != 1 : seen > item.limit) {
@@ -247,14 +249,14 @@ verdict expectations::judge_events(const expectation& item) const {
 }
 
 verdict expectations::judge_isolation(const expectation& item) const {
-  for (const node_id node : item.targets.members(run_.world.size())) {
-    const auto at = run_.story.isolated_at(node);
+  for (const member_id member : item.targets.members(run_.world.size())) {
+    const auto at = run_.history.isolated_at(member);
     if (!at || *at < moment(item.moment) || *at > moment(item.moment + item.within)) {
       return {0,
               {},
               false,
-              about(node) + (at ? " said so at " + to_string(*at - world_begin)
-                                : std::string(" never said so"))};
+              about(member) + (at ? " said so at " + to_string(*at - world_begin)
+                                  : std::string(" never said so"))};
     }
   }
   return {0, {}, true, {}};
@@ -262,9 +264,9 @@ verdict expectations::judge_isolation(const expectation& item) const {
 
 /// Whether a member's view counts: it has run since then, and is neither stalled nor leaving. A
 /// throttled member counts although it is paused most of the time.
-bool expectations::judges(node_id which, time_point since) const {
+bool expectations::counts_view_of(member_id which, time_point since) const {
   return run_.world.running(which) &&
-         (!run_.world.hosts.hampered(which) || run_.world.is_throttled(which)) &&
+         (!run_.world.hosts.is_stalled(which) || run_.world.is_throttled(which)) &&
          !run_.world.at(which).stopping() && started_[which] <= since;
 }
 
@@ -276,9 +278,9 @@ void expectations::look_now(item_id which) {
   }
   verdict result{0, {}, true, {}};
   std::uint64_t missed = 0;
-  for (const node_id subject : item.targets.members(run_.world.size())) {
-    for (node_id at = 1; at <= run_.world.size(); ++at) {
-      if (at == subject || !judges(at, moment(item.moment))) continue;
+  for (const member_id subject : item.targets.members(run_.world.size())) {
+    for (member_id at = 1; at <= run_.world.size(); ++at) {
+      if (at == subject || !counts_view_of(at, moment(item.moment))) continue;
       const std::string lack = missing(item, at, subject);
       if (lack.empty()) continue;
       if (missed++ == 0) result.detail = about(at) + ": " + about(subject) + " " + lack;
@@ -289,22 +291,22 @@ void expectations::look_now(item_id which) {
   early_[which] = result;
 }
 
-std::string expectations::missing(const expectation& item, node_id at, node_id subject) const {
-  const auto belief = run_.told.of(at, subject);
-  const std::string state = belief ? std::string(to_string(belief->state)) : "unknown";
+std::string expectations::missing(const expectation& item, member_id at, member_id subject) const {
+  const auto view_entry = run_.from_events.of(at, subject);
+  const std::string state = view_entry ? std::string(to_string(view_entry->state)) : "unknown";
   switch (item.what) {
     case wanted::failed_everywhere:
-      return belief && belief->state == member_state::failed ? "" : "is " + state;
+      return view_entry && view_entry->state == member_state::failed ? "" : "is " + state;
     case wanted::left_everywhere:
-      return belief && belief->state == member_state::left ? "" : "is " + state;
+      return view_entry && view_entry->state == member_state::left ? "" : "is " + state;
     default:
       break;
   }
   if (!run_.world.running(subject)) return "doesn't run";
   const auto& own = run_.world.pool.intern(run_.world.at(subject).machine().self());
-  if (!belief || !belief->present()) return "is " + state;
-  if (belief->record->value->epoch != own.value->epoch) return "is known in an older instance";
-  if (item.what == wanted::known_everywhere && belief->record->content != own.content) {
+  if (!view_entry || !view_entry->present()) return "is " + state;
+  if (view_entry->record->value->epoch != own.value->epoch) return "is known in an older instance";
+  if (item.what == wanted::known_everywhere && view_entry->record->content != own.content) {
     return "is known with older data";
   }
   return {};
@@ -312,13 +314,14 @@ std::string expectations::missing(const expectation& item, node_id at, node_id s
 
 verdict expectations::judge_deliveries(item_id which) const {
   const expectation& item = scenario_.expectations[which];
-  const auto found = run_.story.deliveries().find(item.text);
-  node_set origin;
-  for (const auto& what : scenario_.happenings)
-    if (what.what == happening::kind::broadcast && what.text == item.text) origin = what.targets;
-  for (node_id at = 1; at <= run_.world.size(); ++at) {
-    if (origin.contains(at) || !judges(at, moment(item.moment))) continue;
-    const std::uint32_t times = found == run_.story.deliveries().end() ? 0 : found->second[at];
+  const auto found = run_.history.deliveries().find(item.text);
+  member_set origin;
+  for (const auto& what : scenario_.actions)
+    if (what.what == scenario_action::kind::broadcast && what.text == item.text)
+      origin = what.targets;
+  for (member_id at = 1; at <= run_.world.size(); ++at) {
+    if (origin.contains(at) || !counts_view_of(at, moment(item.moment))) continue;
+    const std::uint32_t times = found == run_.history.deliveries().end() ? 0 : found->second[at];
     if (times != 1) {
       return {0, {}, false, about(at) + " heard it " + std::to_string(times) + " times"};
     }
@@ -334,8 +337,8 @@ expectations::snapshot expectations::take_snapshot() const {
   counts counted = run_.counted.all();
   result.probes = counted["probes"];
   result.tcp_probes = counted["stream_probes"];
-  for (node_id node = 0; node <= run_.world.size(); ++node)
-    result.versions.push_back(run_.told.versions(node));
+  for (member_id member = 0; member <= run_.world.size(); ++member)
+    result.versions.push_back(run_.from_events.versions(member));
   return result;
 }
 

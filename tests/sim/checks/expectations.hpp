@@ -1,4 +1,4 @@
-// Whether what a scenario expects came true.
+// Checks the expectations of a scenario.
 #pragma once
 
 #include <cstdint>
@@ -24,11 +24,11 @@ struct verdict {
   std::string detail;  ///< What was seen instead, or how well it was met.
 };
 
-/// What expectations are judged by.
-struct evidence_of_run {
+/// The data of a run against which expectations are checked.
+struct run_data {
   cluster& world;
-  const views& told;
-  run_history& story;
+  const views& from_events;
+  run_history& history;
   const disagreement& rings;
   const traffic& sent;
   const tally& counted;
@@ -37,13 +37,13 @@ struct evidence_of_run {
 class expectations final : public observer {
  public:
   /// Schedules the checks. `disturbances` are the times at which something changes, ascending.
-  expectations(const scenario& from, evidence_of_run run, std::vector<base::duration> disturbances);
+  expectations(const scenario& from, run_data run, std::vector<base::duration> disturbances);
 
   /// To be called once, at the end of the run.
   std::vector<verdict> conclude();
 
-  void on_started(node_id which) override;
-  void on_step(node_id at, const swim::packet* heard) override;
+  void on_started(member_id which) override;
+  void on_step(member_id at, const swim::packet* heard) override;
 
  private:
   using item_id = std::size_t;
@@ -53,7 +53,7 @@ class expectations final : public observer {
     std::uint64_t on_links = 0;
     std::uint64_t probes = 0;
     std::uint64_t tcp_probes = 0;
-    std::vector<std::uint64_t> versions;  // By node_id.
+    std::vector<std::uint64_t> versions;  // By member_id.
   };
 
   verdict judge(item_id which);
@@ -66,17 +66,17 @@ class expectations final : public observer {
   verdict judge_isolation(const expectation& item) const;
 
   void look_now(item_id which);
-  std::string missing(const expectation& item, node_id at, node_id subject) const;
+  std::string missing(const expectation& item, member_id at, member_id subject) const;
   snapshot take_snapshot() const;
-  bool judges(node_id which, time_point since) const;
+  bool counts_view_of(member_id which, time_point since) const;
 
   const scenario& scenario_;
-  evidence_of_run run_;
+  run_data run_;
   std::vector<base::duration> disturbances_;
-  std::map<item_id, verdict> early_;       // Decided at their own time.
+  std::map<item_id, verdict> early_;       // The verdicts that were reached during the run.
   std::map<item_id, snapshot> baselines_;  // The state at the time of `after T`.
   std::map<item_id, std::uint64_t> worst_health_;
-  std::vector<time_point> started_;  // By node_id.
+  std::vector<time_point> started_;  // By member_id.
 };
 
 }  // namespace lifering::sim

@@ -4,37 +4,37 @@
 
 namespace lifering::sim {
 
-run_history::run_history(cluster& of, const views& told)
+run_history::run_history(cluster& of, const views& from_events)
     : cluster_(of),
-      told_(told),
+      from_events_(from_events),
       noted_subjects_(of.size() + std::size_t{1}),
-      turns_{{world_begin, false}},
+      agreement_changes_{{world_begin, false}},
       isolated_(of.size() + std::size_t{1}) {}
 
-void run_history::crashed(node_id which, std::uint64_t epoch) {
+void run_history::crashed(member_id which, std::uint64_t epoch) {
   crashes_.push_back({which, cluster_.world.now(), epoch, {}, {}, false, false});
 }
 
-const std::vector<crash_story>& run_history::crashes() {
-  for (auto& story : crashes_)
-    if (!story.closed) settle(story);
+const std::vector<crash_record>& run_history::crashes() {
+  for (auto& history : crashes_)
+    if (!history.closed) settle(history);
   return crashes_;
 }
 
-void run_history::settle(crash_story& story) const {
-  story.complete = story.last.has_value();
-  for (node_id which = 1; which <= cluster_.size() && story.complete; ++which) {
+void run_history::settle(crash_record& history) const {
+  history.complete = history.last.has_value();
+  for (member_id which = 1; which <= cluster_.size() && history.complete; ++which) {
     if (!cluster_.running(which)) continue;
-    const auto belief = told_.of(which, story.node);
-    if (belief && belief->present() && belief->record->value->epoch == story.epoch) {
-      story.complete = false;
+    const auto view_entry = from_events_.of(which, history.member);
+    if (view_entry && view_entry->present() && view_entry->record->value->epoch == history.epoch) {
+      history.complete = false;
     }
   }
 }
 
 bool run_history::agreed_at(time_point when) const {
   bool agreed = false;
-  for (const turn& item : turns_) {
+  for (const agreement_change& item : agreement_changes_) {
     if (item.at > when) break;
     agreed = item.agreed;
   }
@@ -42,30 +42,31 @@ bool run_history::agreed_at(time_point when) const {
 }
 
 bool run_history::agreed_throughout(time_point from, time_point to) const {
-  return agreed_at(from) && std::none_of(turns_.begin(), turns_.end(), [&](const turn& item) {
-           return !item.agreed && item.at > from && item.at < to;
-         });
+  return agreed_at(from) && std::none_of(agreement_changes_.begin(), agreement_changes_.end(),
+                                         [&](const agreement_change& item) {
+                                           return !item.agreed && item.at > from && item.at < to;
+                                         });
 }
 
 std::optional<time_point> run_history::agreed_since() const {
-  if (!turns_.back().agreed) return std::nullopt;
-  return turns_.back().at;
+  if (!agreement_changes_.back().agreed) return std::nullopt;
+  return agreement_changes_.back().at;
 }
 
-void run_history::on_started(node_id which) {
-  for (auto& story : crashes_) {
-    if (story.node != which || story.closed) continue;
-    settle(story);
-    story.closed = true;
+void run_history::on_started(member_id which) {
+  for (auto& history : crashes_) {
+    if (history.member != which || history.closed) continue;
+    settle(history);
+    history.closed = true;
   }
   look();
 }
 
-void run_history::on_stopped(node_id) {
+void run_history::on_stopped(member_id) {
   look();
 }
 
-void run_history::on_event(node_id at, const swim::member_changed& what) {
+void run_history::on_event(member_id at, const swim::member_changed& what) {
   ++events_[static_cast<std::size_t>(what.kind)];
   if (what.kind == event_kind::declared_failed) return;
   if (what.kind == event_kind::isolated) {
@@ -73,7 +74,7 @@ void run_history::on_event(node_id at, const swim::member_changed& what) {
     return;
   }
   if (!what.subject) return;
-  const node_id subject = node_of(what.subject->name());
+  const member_id subject = id_of_name(what.subject->name());
   if (subject == 0 || subject > cluster_.size()) return;
   if (what.kind == event_kind::suspected) suspicions_.push_back(cluster_.world.now());
   if (what.kind == event_kind::failed) failed(at, subject, what.subject->epoch);
@@ -82,20 +83,20 @@ void run_history::on_event(node_id at, const swim::member_changed& what) {
   }
 }
 
-void run_history::failed(node_id at, node_id subject, std::uint64_t epoch) {
+void run_history::failed(member_id at, member_id subject, std::uint64_t epoch) {
   const time_point now = cluster_.world.now();
-  for (auto& story : crashes_) {
-    if (story.closed || story.node != subject || story.epoch != epoch) continue;
-    story.last = now - story.at;
-    if (!story.first) story.first = story.last;
+  for (auto& history : crashes_) {
+    if (history.closed || history.member != subject || history.epoch != epoch) continue;
+    history.last = now - history.at;
+    if (!history.first) history.first = history.last;
   }
-  // The failure of a stopped member or of an older instance is never false.
+  // The failure of a stopped member or of an older epoch is never false.
   if (!cluster_.running(subject)) return;
   if (cluster_.at(subject).machine().self()->epoch != epoch) return;
   if (!cluster_.faults.excuses(now, at, subject)) false_failures_.push_back({now, at, subject});
 }
 
-void run_history::on_step(node_id at, const swim::packet*) {
+void run_history::on_step(member_id at, const swim::packet*) {
   if (cluster_.running(at)) {
     const auto& machine = cluster_.at(at).machine();
     rows_max_ = std::max(rows_max_, machine.present_members() + machine.tombstones());
@@ -104,18 +105,18 @@ void run_history::on_step(node_id at, const swim::packet*) {
 }
 
 void run_history::look() {
-  rings_max_ = std::max(rings_max_, told_.distinct_rings());
-  const bool agreed = told_.agreed();
-  if (agreed == turns_.back().agreed) return;
+  rings_max_ = std::max(rings_max_, from_events_.distinct_rings());
+  const bool agreed = from_events_.agreed();
+  if (agreed == agreement_changes_.back().agreed) return;
   // Several changes within one moment leave the last one.
-  if (turns_.size() > 1 && turns_.back().at == cluster_.world.now()) {
-    turns_.pop_back();
+  if (agreement_changes_.size() > 1 && agreement_changes_.back().at == cluster_.world.now()) {
+    agreement_changes_.pop_back();
   } else {
-    turns_.push_back({cluster_.world.now(), agreed});
+    agreement_changes_.push_back({cluster_.world.now(), agreed});
   }
 }
 
-void run_history::on_user_message(node_id at, const swim::user_received& what) {
+void run_history::on_user_message(member_id at, const swim::user_received& what) {
   auto& heard = deliveries_[what.payload];
   heard.resize(cluster_.size() + std::size_t{1});
   ++heard[at];

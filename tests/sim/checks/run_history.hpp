@@ -16,43 +16,43 @@
 namespace lifering::sim {
 
 /// One crash or vanishing, and how it became known. Times are from the crash.
-struct crash_story {
-  node_id node = 0;
+struct crash_record {
+  member_id member = 0;
   time_point at{};
   std::uint64_t epoch = 0;
   std::optional<duration> first;  ///< The first `failed` event anywhere.
-  std::optional<duration> last;   ///< The latest so far.
-  bool complete = false;          ///< In the end no running member holds that instance present.
-  bool closed = false;  ///< The member started again; what comes later is about another instance.
+  std::optional<duration> last;   ///< The latest `failed` event so far.
+  bool complete = false;          ///< In the end no running member lists that epoch as present.
+  bool closed = false;  ///< The member started again; what comes later is about another epoch.
 };
 
 struct false_failure {
   time_point at;
-  node_id observer;
-  node_id subject;
+  member_id observer;
+  member_id subject;
 };
 
 /// An event that one of the expectations wants to count later.
 struct noted_event {
   time_point at;
-  node_id observer;
-  node_id subject;
+  member_id observer;
+  member_id subject;
   event_kind kind;
 };
 
 class run_history final : public observer {
  public:
-  run_history(cluster& of, const views& told);
+  run_history(cluster& of, const views& from_events);
 
   // Called by the scenario.
 
-  void crashed(node_id which, std::uint64_t epoch);
+  void crashed(member_id which, std::uint64_t epoch);
   /// Keep the events about this member, one by one.
-  void note_events_about(node_id subject) { noted_subjects_[subject] = true; }
+  void note_events_about(member_id subject) { noted_subjects_[subject] = true; }
 
   // Read by reports and expectations.
 
-  const std::vector<crash_story>& crashes();
+  const std::vector<crash_record>& crashes();
   const std::vector<false_failure>& false_failures() const noexcept { return false_failures_; }
   const std::vector<noted_event>& noted() const noexcept { return noted_; }
   std::uint64_t events(event_kind kind) const noexcept {
@@ -60,12 +60,14 @@ class run_history final : public observer {
   }
   const std::vector<time_point>& suspicions() const noexcept { return suspicions_; }
 
-  /// Each change between agreement and not, from the world's beginning (not agreed).
-  struct turn {
+  /// A moment at which the members began or ceased to agree. A run starts without agreement.
+  struct agreement_change {
     time_point at;
     bool agreed;
   };
-  const std::vector<turn>& turns() const noexcept { return turns_; }
+  const std::vector<agreement_change>& agreement_changes() const noexcept {
+    return agreement_changes_;
+  }
   bool agreed_at(time_point when) const;
   /// Agreed without a break in [from, to).
   bool agreed_throughout(time_point from, time_point to) const;
@@ -79,28 +81,28 @@ class run_history final : public observer {
   const std::map<std::string, std::vector<std::uint32_t>>& deliveries() const noexcept {
     return deliveries_;
   }
-  std::optional<time_point> isolated_at(node_id which) const { return isolated_[which]; }
+  std::optional<time_point> isolated_at(member_id which) const { return isolated_[which]; }
 
-  void on_started(node_id which) override;
-  void on_stopped(node_id which) override;
-  void on_event(node_id at, const swim::member_changed& what) override;
-  void on_step(node_id at, const swim::packet* heard) override;
-  void on_user_message(node_id at, const swim::user_received& what) override;
+  void on_started(member_id which) override;
+  void on_stopped(member_id which) override;
+  void on_event(member_id at, const swim::member_changed& what) override;
+  void on_step(member_id at, const swim::packet* heard) override;
+  void on_user_message(member_id at, const swim::user_received& what) override;
 
  private:
-  void failed(node_id at, node_id subject, std::uint64_t epoch);
-  void settle(crash_story& story) const;
+  void failed(member_id at, member_id subject, std::uint64_t epoch);
+  void settle(crash_record& history) const;
   void look();
 
   cluster& cluster_;
-  const views& told_;
-  std::vector<crash_story> crashes_;
+  const views& from_events_;
+  std::vector<crash_record> crashes_;
   std::vector<false_failure> false_failures_;
   std::array<std::uint64_t, static_cast<std::size_t>(event_kind::declared_failed) + 1> events_{};
   std::vector<time_point> suspicions_;
   std::vector<bool> noted_subjects_;
   std::vector<noted_event> noted_;
-  std::vector<turn> turns_;
+  std::vector<agreement_change> agreement_changes_;
   std::map<std::string, std::vector<std::uint32_t>> deliveries_;
   std::vector<std::optional<time_point>> isolated_;
   std::size_t rings_max_ = 0;

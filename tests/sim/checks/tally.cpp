@@ -14,13 +14,13 @@ void add_machine(counts& to, const swim::stats& from) {
 
 }  // namespace
 
-void tally::on_stopping(node_id which) {
+void tally::on_stopping(member_id which) {
   add_machine(machines_, cluster_.at(which).machine().stats());
 }
 
 counts tally::all() const {
   counts result = machines_;
-  for (node_id which = 1; which <= cluster_.size(); ++which)
+  for (member_id which = 1; which <= cluster_.size(); ++which)
     if (cluster_.running(which)) add_machine(result, cluster_.at(which).machine().stats());
   for (const auto& [name, times] : done_)
     result[name] += times;

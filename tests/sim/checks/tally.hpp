@@ -1,4 +1,4 @@
-// How often things really occurred, so that a sweep can prove that it saw them.
+// Counts faults and protocol events, so that a sweep can show that its runs have exercised them.
 #pragma once
 
 #include <cstdint>
@@ -20,11 +20,11 @@ class tally final : public observer {
   /// Counts something that a scenario did.
   void add(const std::string& what, std::uint64_t times = 1) { done_[what] += times; }
 
-  /// Everything by name: what scenarios did, what the network did, what all machines counted, those
-  /// included that have ended.
+  /// All counts by name: the scenario's actions, the network's counters, and the counters of all
+  /// members, including those that have stopped.
   counts all() const;
 
-  void on_stopping(node_id which) override;
+  void on_stopping(member_id which) override;
 
  private:
   cluster& cluster_;

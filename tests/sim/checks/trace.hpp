@@ -1,7 +1,7 @@
-// What happened, as one number and, when wanted, as text.
+// The trace of a run: one hash, and optionally lines of text.
 //
-// The number is a hash over everything that machines were told and did, in order. Equal seeds must
-// give equal numbers on every compiler and in every build type.
+// The number is a hash over all inputs and effects of all members, in order. Equal seeds must give
+// equal numbers on every compiler and in every build type.
 #pragma once
 
 #include <cstdint>
@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "sim/world/world.hpp"
 
 namespace lifering::sim {
@@ -26,11 +26,11 @@ class trace {
   bool prints() const noexcept { return static_cast<bool>(lines_); }
 
   /// One thing that happened to, or was done by, a member.
-  void note(node_id node, std::uint64_t kind, std::uint64_t value);
-  void note(node_id node, std::uint64_t kind, std::span<const std::uint8_t> bytes);
+  void note(member_id member, std::uint64_t kind, std::uint64_t value);
+  void note(member_id member, std::uint64_t kind, std::span<const std::uint8_t> bytes);
 
-  /// A line for people; call only if prints().
-  void line(node_id node, std::string_view text) const;
+  /// Prints a human-readable line; call only if prints().
+  void line(member_id member, std::string_view text) const;
 
   std::uint64_t hash() const noexcept { return hash_; }
 

@@ -24,22 +24,23 @@ class views final : public observer {
  public:
   explicit views(cluster& of);
 
-  struct belief {
-    const pooled* record;
+  struct view_entry {
+    const pooled_record* record;
     member_state state;
     bool present() const noexcept { return is_present(state); }
   };
-  /// What `at` last heard of `subject`; nothing if it never did.
-  std::optional<belief> of(node_id at, node_id subject) const;
+  /// The last event that member `at` had about `subject`, or nothing if it had none.
+  std::optional<view_entry> of(member_id at, member_id subject) const;
 
   // Sums over the present members of a view: equal exactly when the views are equal.
-  std::uint64_t content(node_id at) const noexcept { return nodes_[at].content; }
-  std::uint64_t share(node_id at) const noexcept { return nodes_[at].share; }
-  std::size_t present(node_id at) const noexcept { return nodes_[at].present; }
+  std::uint64_t content(member_id at) const noexcept { return members_[at].content; }
+  std::uint64_t share(member_id at) const noexcept { return members_[at].share; }
+  std::size_t present(member_id at) const noexcept { return members_[at].present; }
 
-  /// The ring that a member has published: the first change at once, later ones gathered.
-  std::uint64_t published(node_id at) const noexcept { return nodes_[at].published; }
-  std::uint64_t versions(node_id at) const noexcept { return nodes_[at].versions; }
+  /// The ring that a member has published: the first change is published at once, and later ones in
+  /// batches.
+  std::uint64_t published(member_id at) const noexcept { return members_[at].published; }
+  std::uint64_t versions(member_id at) const noexcept { return members_[at].versions; }
   std::uint64_t publications() const noexcept { return publications_; }
 
   /// All members that run hold one view, the true one, and one ring.
@@ -49,24 +50,25 @@ class views final : public observer {
   std::size_t distinct_views() const noexcept { return contents_.size(); }
   std::size_t live() const noexcept { return live_; }
 
-  /// How often an instance that had failed was present again: parts that were apart have merged.
+  /// How often a failed member became present again in the same epoch, as happens when a partition
+  /// ends.
   std::uint64_t revivals() const noexcept { return revivals_; }
 
-  /// The same sums taken from the machine's own table; for the checkers.
+  /// The same sums taken from the member's own table; for the checkers.
   struct sums {
     std::uint64_t content = 0;
     std::uint64_t share = 0;
     std::size_t present = 0;
   };
-  sums sums_of(node_id at) const;
+  sums sums_of(member_id at) const;
 
-  /// Later changes of a ring are gathered for this long (issue: at most 0.3 s).
+  /// After a ring is published, further changes are batched for this long.
   static constexpr duration gather = std::chrono::milliseconds{300};
 
-  void on_started(node_id which) override;
-  void on_stopped(node_id which) override;
-  void on_event(node_id at, const swim::member_changed& what) override;
-  void on_step(node_id at, const swim::packet* heard) override;
+  void on_started(member_id which) override;
+  void on_stopped(member_id which) override;
+  void on_event(member_id at, const swim::member_changed& what) override;
+  void on_step(member_id at, const swim::packet* heard) override;
 
  private:
   struct state {
@@ -79,22 +81,22 @@ class views final : public observer {
     time_point may_publish{};
     bool publish_due = false;
     const swim::record* self = nullptr;
-    bool held_down = false;
-    std::vector<std::uint32_t> beliefs;  // By subject: record index + 1 and two bits of state.
+    bool is_damped = false;
+    std::vector<std::uint32_t> entries;  // By subject: record index + 1 and two bits of state.
   };
-  using census = std::map<std::uint64_t, std::uint32_t>;
+  using count_by_hash = std::map<std::uint64_t, std::uint32_t>;
 
-  void believe(node_id at, node_id subject, const pooled& record, member_state now);
+  void set_entry(member_id at, member_id subject, const pooled_record& record, member_state now);
   void count_view(state& of, int change);
-  void follow_self(node_id at);
-  void publish_if_due(node_id at);
-  void publish(node_id at);
-  static void move(census& in, std::uint64_t from, std::uint64_t to);
+  void follow_self(member_id at);
+  void publish_if_due(member_id at);
+  void publish(member_id at);
+  static void move(count_by_hash& in, std::uint64_t from, std::uint64_t to);
 
   cluster& cluster_;
-  std::vector<state> nodes_;
-  census contents_;  // How many running members hold each view, and each published ring.
-  census rings_;
+  std::vector<state> members_;
+  count_by_hash contents_;  // How many running members hold each view, and each published ring.
+  count_by_hash rings_;
   std::uint64_t truth_ = 0;  // The sum over the running members' own records.
   std::vector<std::uint64_t> true_content_;
   std::size_t live_ = 0;

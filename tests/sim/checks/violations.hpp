@@ -5,14 +5,14 @@
 #include <string>
 #include <vector>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "sim/world/world.hpp"
 
 namespace lifering::sim {
 
 struct violation {
   duration at;  ///< Since the world began.
-  node_id node;
+  member_id member;
   std::string what;
 };
 
@@ -23,9 +23,9 @@ class violations {
 
   explicit violations(const world& clock) : clock_(clock) {}
 
-  void add(node_id node, std::string what) {
+  void add(member_id member, std::string what) {
     ++count_;
-    if (list_.size() < kept) list_.push_back({clock_.elapsed(), node, std::move(what)});
+    if (list_.size() < kept) list_.push_back({clock_.elapsed(), member, std::move(what)});
   }
 
   const std::vector<violation>& list() const noexcept { return list_; }

@@ -5,7 +5,7 @@
 namespace lifering::sim {
 namespace {
 
-/// Sums of a few of these are durations still.
+/// The longest duration in a scenario. The sum of a few such durations does not overflow.
 constexpr auto longest = std::chrono::hours{24 * 365};
 
 }  // namespace
@@ -80,9 +80,9 @@ ppm line_reader::take_probability(std::string_view what) {
   return *value;
 }
 
-node_set line_reader::take_nodes() {
+member_set line_reader::take_members() {
   const word& found = take("members");
-  const auto value = node_set::parse(found.text);
+  const auto value = member_set::parse(found.text);
   if (!value) fail("\"" + found.text + "\" names no members; 3, 1-10, 1-10,14 and * would");
   return *value;
 }

@@ -24,14 +24,14 @@ class line_reader {
   /// Takes the next word if it is this one.
   bool accept(std::string_view text);
   void expect(std::string_view text);
-  /// The line must be over.
+  /// Throws unless all words of the line have been read.
   void finish();
 
   std::string take_word(std::string_view what);
   std::string take_quoted(std::string_view what);
   base::duration take_duration(std::string_view what);
   ppm take_probability(std::string_view what);
-  node_set take_nodes();
+  member_set take_members();
   std::uint64_t take_number(std::string_view what, std::uint64_t min, std::uint64_t max);
   lifering::weight take_weight();
 

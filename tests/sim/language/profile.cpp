@@ -47,7 +47,8 @@ profile local() {
   return result;
 }
 
-/// Far beyond what is sensible, and far below what overflows a product of them.
+/// The highest value of a parameter. It is far above any sensible one, and products of such values
+/// don't overflow.
 constexpr std::uint64_t number_max = 1'000'000;
 constexpr auto duration_max = std::chrono::hours(24 * 30);
 

@@ -1,4 +1,4 @@
-// The parameter sets that scenarios name, as the machine takes them.
+// The parameter sets that scenarios name, as the protocol takes them.
 #pragma once
 
 #include <optional>
@@ -12,7 +12,7 @@ namespace lifering::sim {
 /// `lan`, `wan` and `local` are lifering's presets.
 struct profile {
   swim::config machine;
-  network_options network;  ///< The latency that goes with it.
+  network_options network;  ///< The network latency that suits this profile.
 };
 
 std::optional<profile> find_profile(std::string_view name);

@@ -11,7 +11,7 @@
 namespace lifering::sim {
 namespace {
 
-using kind = happening::kind;
+using kind = scenario_action::kind;
 using namespace std::chrono_literals;
 
 constexpr std::string_view fault_names[] = {
@@ -28,20 +28,21 @@ class drawer {
         result_(given) {}
 
   scenario draw() {
-    const auto spread = part_.nodes_max - part_.nodes_min;
-    result_.nodes = part_.nodes_min + static_cast<node_id>(random_.below(spread + 1ULL));
+    const auto spread = part_.members_max - part_.members_min;
+    result_.member_count = part_.members_min + static_cast<member_id>(random_.below(spread + 1ULL));
     result_.masked = part_.masked;
     result_.random.reset();
     draw_network();
     draw_stops();
     draw_network_faults();
-    draw_hampering();
+    draw_stalls();
     draw_changes();
     draw_jerks();
     draw_roles();
     calm_down();
-    std::stable_sort(result_.happenings.begin(), result_.happenings.end(),
-                     [](const happening& a, const happening& b) { return a.at < b.at; });
+    std::stable_sort(
+        result_.actions.begin(), result_.actions.end(),
+        [](const scenario_action& a, const scenario_action& b) { return a.at < b.at; });
     return result_;
   }
 
@@ -50,8 +51,8 @@ class drawer {
     return std::find(part_.masked.begin(), part_.masked.end(), fault) != part_.masked.end();
   }
 
-  void add(std::string_view fault, happening what) {
-    if (!masked(fault)) result_.happenings.push_back(std::move(what));
+  void add(std::string_view fault, scenario_action what) {
+    if (!masked(fault)) result_.actions.push_back(std::move(what));
   }
 
   /// Whole tenths of a second within the time of faults, the last tenth of it left out.
@@ -63,25 +64,28 @@ class drawer {
     return 100ms *
            static_cast<std::int64_t>(1 + random_.below(static_cast<std::uint64_t>(max_tenths)));
   }
-  node_id draw_node() { return 1 + static_cast<node_id>(random_.below(result_.nodes)); }
-  node_set draw_some() {
-    const node_id first = draw_node();
-    const node_id last = std::min<node_id>(
-        first + static_cast<node_id>(random_.below(result_.nodes / 3 + 1ULL)), result_.nodes);
+  member_id draw_member() {
+    return 1 + static_cast<member_id>(random_.below(result_.member_count));
+  }
+  member_set draw_some() {
+    const member_id first = draw_member();
+    const member_id last = std::min<member_id>(
+        first + static_cast<member_id>(random_.below(result_.member_count / 3 + 1ULL)),
+        result_.member_count);
     return {first, last};
   }
-  happening draw_of_some(kind what) {
-    happening made;
+  scenario_action draw_of_some(kind what) {
+    scenario_action made;
     made.what = what;
     made.at = draw_time();
     made.targets = draw_some();
     return made;
   }
-  happening draw_of_one(kind what) {
-    happening made;
+  scenario_action draw_of_one(kind what) {
+    scenario_action made;
     made.what = what;
     made.at = draw_time();
-    made.targets = node_set(draw_node());
+    made.targets = member_set(draw_member());
     return made;
   }
   /// Up to `max`, small numbers more often.
@@ -101,12 +105,12 @@ class drawer {
   /// Crashes, each followed by a restart at some later time; the calm phase starts the rest.
   void draw_stops() {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
-      happening stop;
+      scenario_action stop;
       stop.at = draw_time();
       const bool vanishes = random_.chance(1, 2);
       stop.what = vanishes ? kind::vanish : kind::crash;
       stop.targets = draw_some();
-      happening restart;
+      scenario_action restart;
       restart.what = kind::restart;
       restart.targets = stop.targets;
       restart.at = stop.at + draw_length(300);
@@ -118,8 +122,8 @@ class drawer {
 
   void draw_network_faults() {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
-      happening cut = draw_of_some(kind::cut);
-      cut.other = random_.chance(1, 2) ? node_set::all() : draw_some();
+      scenario_action cut = draw_of_some(kind::cut);
+      cut.other = random_.chance(1, 2) ? member_set::all() : draw_some();
       cut.flag = random_.chance(2, 3);
       cut.length = draw_length(400);
       add("cut", cut);
@@ -127,28 +131,28 @@ class drawer {
     const auto flaps = static_cast<std::int64_t>(random_.below(4) == 0 ? random_.below(6) : 0);
     const base::duration flap_begin = draw_time();
     const base::duration flap_time = draw_length(60);
-    const node_id flapping = draw_node();
+    const member_id flapping = draw_member();
     for (std::int64_t i = 0; i < flaps; ++i) {
-      happening cut;
+      scenario_action cut;
       cut.what = kind::cut;
       cut.at = flap_begin + 2 * i * flap_time;
-      cut.targets = node_set(flapping);
-      cut.other = node_set::all();
+      cut.targets = member_set(flapping);
+      cut.other = member_set::all();
       cut.length = flap_time;
       if (cut.at + flap_time < part_.length) add("flap", cut);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      happening loss = draw_of_some(random_.chance(1, 2) ? kind::loss_in : kind::loss_out);
+      scenario_action loss = draw_of_some(random_.chance(1, 2) ? kind::loss_in : kind::loss_out);
       loss.loss = static_cast<ppm>(random_.below(certain));
       loss.length = draw_length(300);
       add("member_loss", loss);
     }
   }
 
-  void draw_hampering() {
+  void draw_stalls() {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
       const bool pauses = random_.chance(1, 2);
-      happening item = draw_of_some(pauses ? kind::pause : kind::block);
+      scenario_action item = draw_of_some(pauses ? kind::pause : kind::block);
       item.length = draw_length(300);
       add(pauses ? "pause" : "block", item);
     }
@@ -156,21 +160,21 @@ class drawer {
 
   void draw_changes() {
     for (std::uint64_t left = draw_count(3); left > 0; --left) {
-      happening item = draw_of_one(kind::leave);
+      scenario_action item = draw_of_one(kind::leave);
       add("leave", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      happening item = draw_of_one(kind::set_weight);
+      scenario_action item = draw_of_one(kind::set_weight);
       item.weight = *weight::from_thousandths(500 * (1 + random_.below(4)));
       add("weight", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      happening item = draw_of_some(kind::metadata);
+      scenario_action item = draw_of_some(kind::metadata);
       item.text = "v" + std::to_string(random_.below(1000));
       add("metadata", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      happening item = draw_of_one(kind::broadcast);
+      scenario_action item = draw_of_one(kind::broadcast);
       item.text = "message " + std::to_string(left);
       add("broadcast", item);
     }
@@ -178,7 +182,7 @@ class drawer {
 
   void draw_jerks() {
     for (std::uint64_t left = draw_count(3); left > 0; --left) {
-      happening item = draw_of_some(kind::jerk);
+      scenario_action item = draw_of_some(kind::jerk);
       item.length = draw_length(300);
       item.awake = 10ms * static_cast<std::int64_t>(1 + random_.below(20));
       item.asleep = 10ms * static_cast<std::int64_t>(1 + random_.below(150));
@@ -189,10 +193,10 @@ class drawer {
   /// Members that start unready, drain, or are forgotten by an operator.
   void draw_roles() {
     const bool some_join = random_.chance(1, 4);
-    const node_set joining = draw_some();
+    const member_set joining = draw_some();
     if (some_join && !masked("joining")) result_.joining = joining;
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
-      happening item;
+      scenario_action item;
       const bool drains = random_.chance(1, 2);
       item.what = drains ? kind::drain : kind::ready;
       item.at = draw_time();
@@ -200,8 +204,8 @@ class drawer {
       add(drains ? "drain" : "ready", item);
     }
     for (std::uint64_t left = draw_count(4); left > 0; --left) {
-      happening item = draw_of_some(kind::forget);
-      item.other = random_.chance(1, 2) ? node_set::all() : draw_some();
+      scenario_action item = draw_of_some(kind::forget);
+      item.other = random_.chance(1, 2) ? member_set::all() : draw_some();
       add("forget", item);
     }
   }
@@ -210,24 +214,24 @@ class drawer {
   /// that is stuck.
   void calm_down() {
     base::duration end = part_.length;
-    for (auto& item : result_.happenings) {
+    for (auto& item : result_.actions) {
       if (!item.length) continue;
       item.length = std::min(*item.length, part_.length - item.at);
       end = std::max(end, item.at + *item.length);
     }
-    happening heal;
+    scenario_action heal;
     heal.what = kind::heal;
     heal.at = end;
-    result_.happenings.push_back(heal);
-    happening restart;
+    result_.actions.push_back(heal);
+    scenario_action restart;
     restart.what = kind::restart;
-    restart.targets = node_set(1, result_.nodes);
+    restart.targets = member_set(1, result_.member_count);
     restart.at = end + 100ms;
-    result_.happenings.push_back(restart);
+    result_.actions.push_back(restart);
     // Again for members that were still leaving then: all must run, above all the seed.
     restart.at += cluster::leave_deadline + 1s;
-    result_.happenings.push_back(restart);
-    const base::duration bound = agreement_bound(result_.profile.machine, result_.nodes);
+    result_.actions.push_back(restart);
+    const base::duration bound = agreement_bound(result_.profile.machine, result_.member_count);
     expectation agree;
     agree.what = expectation::kind::agree;
     agree.within = bound;
@@ -256,13 +260,13 @@ std::string unknown_fault(const std::vector<std::string>& names) {
   return {};
 }
 
-base::duration agreement_bound(const swim::config& machine, node_id nodes) {
+base::duration agreement_bound(const swim::config& machine, member_id member_count) {
   const auto& timing = machine.timing;
-  const std::int64_t log10 = std::max(base::log10_thousandths(nodes), 1000U);
+  const std::int64_t log10 = std::max(base::log10_thousandths(member_count), 1000U);
   const base::duration shortest =
       timing.suspicion_multiplier * timing.probe_interval * log10 / 1000;
   const base::duration longest = shortest * timing.suspicion_stretch;
-  const unsigned doublings = nodes > 32 ? base::ceil_log2(nodes) - 4 : 1;
+  const unsigned doublings = member_count > 32 ? base::ceil_log2(member_count) - 4 : 1;
   return 2 * longest + timing.push_pull_interval * doublings + timing.stream_timeout +
          20 * timing.gossip_interval;
 }

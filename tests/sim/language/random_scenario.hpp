@@ -21,6 +21,6 @@ std::string unknown_fault(const std::vector<std::string>& names);
 /// The longest time after the last fault that a cluster of this size may take to agree: two
 /// suspicions of the longest kind, a periodic exchange of views, one stream's deadline and some
 /// rounds of gossip.
-base::duration agreement_bound(const swim::config& machine, node_id nodes);
+base::duration agreement_bound(const swim::config& machine, member_id member_count);
 
 }  // namespace lifering::sim

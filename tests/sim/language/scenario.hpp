@@ -9,15 +9,15 @@
 #include <string_view>
 #include <vector>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "sim/language/profile.hpp"
 #include "sim/language/quantity.hpp"
 #include "sim/world/network.hpp"
 
 namespace lifering::sim {
 
-/// Something that a scenario makes happen.
-struct happening {
+/// A fault or a command in a scenario.
+struct scenario_action {
   enum class kind : std::uint8_t {
     crash,
     vanish,
@@ -31,7 +31,7 @@ struct happening {
     link,      ///< Puts `link` between `targets` and `other`.
     block,
     heal,
-    start,        ///< Of members that were absent.
+    start,        ///< Starts members that were absent.
     restart,      ///< `flag`: at a new address.
     readdress,    ///< While running; `flag`: unnoticed by the member.
     stale_flows,  ///< See network::make_flows_stale().
@@ -46,14 +46,14 @@ struct happening {
 
   kind what{};
   base::duration at{};
-  node_set targets;
-  node_set other;
+  member_set targets;
+  member_set other;
   std::optional<base::duration> length;
   base::duration awake{};
   base::duration asleep{};
   link_options link{};
   ppm loss = 0;
-  sim::protocol protocol{};  ///< What a cut stops.
+  sim::protocol protocol{};  ///< The protocol that a cut blocks.
   bool flag = false;
   lifering::weight weight{};
   std::string text;
@@ -61,7 +61,7 @@ struct happening {
   /// Whether the members' views or the network are different from then on.
   bool disturbs() const noexcept { return what != kind::broadcast; }
 
-  friend bool operator==(const happening&, const happening&) = default;
+  friend bool operator==(const scenario_action&, const scenario_action&) = default;
 };
 
 struct expectation {
@@ -90,7 +90,7 @@ struct expectation {
 
   kind what{};
   int line = 0;
-  node_set targets;
+  member_set targets;
   base::duration within{};
   base::duration moment{};  ///< `of T` or `after T`.
   std::uint64_t limit = 0;
@@ -104,8 +104,8 @@ struct expectation {
 
 /// `random 2..40 for 60s`: sizes and faults are drawn from the seed.
 struct random_part {
-  node_id nodes_min = 2;
-  node_id nodes_max = 40;
+  member_id members_min = 2;
+  member_id members_max = 40;
   base::duration length{};
   std::vector<std::string> masked;  ///< Faults that are drawn, but don't happen.
   friend bool operator==(const random_part&, const random_part&) = default;
@@ -113,20 +113,22 @@ struct random_part {
 
 struct scenario {
   std::string name;
-  node_id nodes = 0;
+  member_id member_count = 0;
   bool formed = false;
   base::duration start_apart{};
-  node_set absent;   ///< Don't start by themselves.
-  node_set joining;  ///< Own nothing until they are told `ready`, in each of their instances.
-  node_set seeds{1};
+  member_set absent;  ///< These members don't start by themselves.
+  /// After each start, these members own nothing until they get the command `ready`.
+  member_set joining;
+  member_set seeds{1};
   std::string profile_name = "lan";
   sim::profile profile{};
   std::vector<std::string> adjustments;  ///< The `set` lines, as written.
   unsigned zones = 0;                    ///< Members are spread over this many.
   base::duration until{};
   std::optional<random_part> random;
-  std::vector<std::string> masked;  ///< What was masked when it was drawn, to draw it again.
-  std::vector<happening> happenings;
+  /// The faults that were masked when the scenario was drawn, for the replay command.
+  std::vector<std::string> masked;
+  std::vector<scenario_action> actions;
   std::vector<expectation> expectations;
 };
 
@@ -145,7 +147,7 @@ scenario load_scenario(const std::string& path);
 
 /// A scenario as text that parse_scenario() reads back: how a random one is seen and shrunk.
 std::string to_text(const scenario& from);
-std::string to_text(const happening& from);
+std::string to_text(const scenario_action& from);
 std::string to_text(const expectation& from);
 
 }  // namespace lifering::sim

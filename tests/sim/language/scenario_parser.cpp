@@ -13,33 +13,33 @@
 namespace lifering::sim {
 namespace {
 
-using kind = happening::kind;
+using kind = scenario_action::kind;
 using wanted = expectation::kind;
 
 /// `for D`, if it follows.
-void read_length(line_reader& line, happening& to, bool required) {
+void read_length(line_reader& line, scenario_action& to, bool required) {
   if (required) line.expect("for");
   if (required || line.accept("for")) to.length = line.take_duration("duration");
 }
 
-void read_cut(line_reader& line, happening& to) {
+void read_cut(line_reader& line, scenario_action& to) {
   if (line.accept("datagrams")) {
     to.protocol = protocol::datagrams;
   } else if (line.accept("streams")) {
     to.protocol = protocol::streams;
   }
-  to.targets = line.take_nodes();
+  to.targets = line.take_members();
   if (line.accept("|")) {
     to.flag = true;
   } else if (!line.accept("->")) {
     line.fail("a cut is written A | B (both ways) or A -> B (one way)");
   }
-  to.other = line.take_nodes();
+  to.other = line.take_members();
   read_length(line, to, false);
 }
 
-void read_loss(line_reader& line, happening& to) {
-  to.targets = line.take_nodes();
+void read_loss(line_reader& line, scenario_action& to) {
+  to.targets = line.take_members();
   const std::string direction = line.take_word("in or out");
   if (direction != "in" && direction != "out")
     line.fail("a member loses in or out, not \"" + direction + "\"");
@@ -66,20 +66,20 @@ std::uint64_t read_bandwidth(line_reader& line) {
 }
 
 /// `A | B latency 30ms..40ms`, and perhaps `bandwidth N`.
-void read_link(line_reader& line, happening& to) {
+void read_link(line_reader& line, scenario_action& to) {
   to.what = kind::link;
-  to.targets = line.take_nodes();
+  to.targets = line.take_members();
   line.expect("|");
-  to.other = line.take_nodes();
+  to.other = line.take_members();
   line.expect("latency");
   read_latency(line, to.link.latency_min, to.link.latency_max);
   if (line.accept("bandwidth")) to.link.bandwidth = read_bandwidth(line);
 }
 
 /// `A to 10ms of 100ms for D`.
-void read_throttle(line_reader& line, happening& to) {
+void read_throttle(line_reader& line, scenario_action& to) {
   to.what = kind::throttle;
-  to.targets = line.take_nodes();
+  to.targets = line.take_members();
   line.expect("to");
   to.awake = line.take_duration("quota");
   line.expect("of");
@@ -90,7 +90,7 @@ void read_throttle(line_reader& line, happening& to) {
 }
 
 /// Literal bytes, or a given number of filler bytes that depend on that number.
-void read_metadata(line_reader& line, happening& to) {
+void read_metadata(line_reader& line, scenario_action& to) {
   if (!line.accept("of")) {
     to.text = line.take_quoted("metadata");
     if (to.text.size() > swim::metadata_max) {
@@ -105,13 +105,13 @@ void read_metadata(line_reader& line, happening& to) {
   to.text.resize(size, 'm');
 }
 
-happening read_happening(line_reader& line) {
-  happening result;
+scenario_action read_action(line_reader& line) {
+  scenario_action result;
   result.at = line.take_duration("time");
   const std::string verb = line.take_word("what happens");
   const auto simple = [&](kind what) {
     result.what = what;
-    result.targets = line.take_nodes();
+    result.targets = line.take_members();
   };
   if (verb == "crash") {
     simple(kind::crash);
@@ -167,7 +167,7 @@ happening read_happening(line_reader& line) {
   } else if (verb == "forget") {
     simple(kind::forget);
     line.expect("by");
-    result.other = line.take_nodes();
+    result.other = line.take_members();
   } else {
     line.fail("\"" + verb + "\" is nothing that can happen");
   }
@@ -225,7 +225,7 @@ void read_at_most(line_reader& line, expectation& to) {
   } else if (what == "changes") {
     to.what = wanted::changes_at_most;
     line.expect("of");
-    to.targets = line.take_nodes();
+    to.targets = line.take_members();
     line.expect("everywhere");
   } else {
     line.fail("\"" + what + "\" can't be bounded");
@@ -244,12 +244,12 @@ void read_none(line_reader& line, expectation& to) {
     line.expect("failures");
     line.expect("of");
     to.what = wanted::no_failures_of;
-    to.targets = line.take_nodes();
+    to.targets = line.take_members();
   }
   read_after(line, to, false);
 }
 
-/// `expect failed 3-5 everywhere within 4s of 10s` and its kin.
+/// `expect failed 3-5 everywhere within 4s of 10s` and similar lines.
 void read_everywhere(line_reader& line, const std::string& word, expectation& to) {
   if (word == "failed") {
     to.what = wanted::failed_everywhere;
@@ -262,7 +262,7 @@ void read_everywhere(line_reader& line, const std::string& word, expectation& to
   } else {
     line.fail("\"" + word + "\" can't be expected");
   }
-  to.targets = line.take_nodes();
+  to.targets = line.take_members();
   line.expect("everywhere");
   read_window(line, to);
 }
@@ -288,12 +288,12 @@ expectation read_expectation(line_reader& line) {
     result.what = wanted::one_event_everywhere;
     line.expect("event");
     line.expect("about");
-    result.targets = line.take_nodes();
+    result.targets = line.take_members();
     line.expect("everywhere");
     read_after(line, result, true);
   } else if (word == "isolated") {
     result.what = wanted::isolated;
-    result.targets = line.take_nodes();
+    result.targets = line.take_members();
     read_window(line, result);
   } else {
     read_everywhere(line, word, result);
@@ -301,8 +301,8 @@ expectation read_expectation(line_reader& line) {
   return result;
 }
 
-void read_nodes(line_reader& line, scenario& to) {
-  to.nodes = static_cast<node_id>(line.take_number("number of members", 1, node_limit));
+void read_members(line_reader& line, scenario& to) {
+  to.member_count = static_cast<member_id>(line.take_number("number of members", 1, member_id_max));
   to.formed = line.accept("formed");
 }
 
@@ -310,13 +310,13 @@ void read_random(line_reader& line, scenario& to) {
   random_part part;
   const std::string word = line.take_word("a range of sizes");
   const auto dots = word.find("..");
-  const auto min = node_set::parse(word.substr(0, dots));
-  const auto max = dots == std::string::npos ? min : node_set::parse(word.substr(dots + 2));
+  const auto min = member_set::parse(word.substr(0, dots));
+  const auto max = dots == std::string::npos ? min : member_set::parse(word.substr(dots + 2));
   if (!min || !max || min->greatest() < 2 || min->greatest() > max->greatest()) {
     line.fail("\"" + word + "\" is no range of sizes; 2..40 would be");
   }
-  part.nodes_min = min->greatest();
-  part.nodes_max = max->greatest();
+  part.members_min = min->greatest();
+  part.members_max = max->greatest();
   line.expect("for");
   part.length = line.take_duration("duration");
   if (part.length <= base::duration::zero()) line.fail("faults take some time");
@@ -333,16 +333,16 @@ void read_random(line_reader& line, scenario& to) {
 void read_setting(const std::string& word, line_reader& line, scenario& to) {
   auto& network = to.profile.network;
   if (word == "nodes") {
-    read_nodes(line, to);
+    read_members(line, to);
   } else if (word == "start") {
     to.start_apart = line.take_duration("duration");
     line.expect("apart");
   } else if (word == "absent") {
-    to.absent = line.take_nodes();
+    to.absent = line.take_members();
   } else if (word == "joining") {
-    to.joining = line.take_nodes();
+    to.joining = line.take_members();
   } else if (word == "seeds") {
-    to.seeds = line.take_nodes();
+    to.seeds = line.take_members();
   } else if (word == "latency") {
     read_latency(line, network.latency_min, network.latency_max);
   } else if (word == "loss") {
@@ -394,14 +394,14 @@ void read_profiles(const std::vector<std::string_view>& lines, scenario& to) {
   }
 }
 
-/// Which lines said what.
+/// The line numbers of the settings and actions, for error messages.
 struct lines_seen {
-  std::vector<int> happenings;
+  std::vector<int> actions;
   std::map<std::string, int> settings;  ///< By their first words.
 
   /// A setting given twice is an error.
   void note(const std::string& word, const line_reader& line) {
-    if (word == "set") return;  // each sets another part
+    if (word == "set") return;  // Each `set` line sets another parameter.
     const auto [before, first] = settings.emplace(word, line.number());
     if (!first) {
       line.fail("\"" + word + "\" was said in line " + std::to_string(before->second) + " already");
@@ -426,37 +426,37 @@ void check_random(const scenario& given, const lines_seen& seen) {
   }
 }
 
-/// What can only be seen when all lines are read.
+/// The checks that need the whole scenario.
 void check_whole(const scenario& given, const lines_seen& seen) {
-  if (given.nodes == 0 && !given.random) {
+  if (given.member_count == 0 && !given.random) {
     throw scenario_error(given.name, 1, "a scenario needs a line `nodes N`");
   }
   if (given.until <= base::duration::zero() && !given.random) {
     throw scenario_error(given.name, 1, "a scenario needs a line `until T`");
   }
   if (given.random) return check_random(given, seen);
-  for (std::size_t i = 0; i < given.happenings.size(); ++i) {
-    const happening& item = given.happenings[i];
-    if (std::max(item.targets.greatest(), item.other.greatest()) > given.nodes) {
-      throw scenario_error(given.name, seen.happenings[i],
-                           "there are only " + std::to_string(given.nodes) + " members");
+  for (std::size_t i = 0; i < given.actions.size(); ++i) {
+    const scenario_action& item = given.actions[i];
+    if (std::max(item.targets.greatest(), item.other.greatest()) > given.member_count) {
+      throw scenario_error(given.name, seen.actions[i],
+                           "there are only " + std::to_string(given.member_count) + " members");
     }
     if (item.at > given.until) {
-      throw scenario_error(given.name, seen.happenings[i], "this is after the scenario's end");
+      throw scenario_error(given.name, seen.actions[i], "this is after the scenario's end");
     }
   }
   for (const auto& [word, targets] :
        {std::pair{"absent", &given.absent}, {"seeds", &given.seeds}, {"joining", &given.joining}}) {
     const auto line = seen.settings.find(word);
-    if (line != seen.settings.end() && targets->greatest() > given.nodes) {
+    if (line != seen.settings.end() && targets->greatest() > given.member_count) {
       throw scenario_error(given.name, line->second,
-                           "there are only " + std::to_string(given.nodes) + " members");
+                           "there are only " + std::to_string(given.member_count) + " members");
     }
   }
   for (const expectation& item : given.expectations) {
-    if (item.targets.greatest() > given.nodes) {
+    if (item.targets.greatest() > given.member_count) {
       throw scenario_error(given.name, item.line,
-                           "there are only " + std::to_string(given.nodes) + " members");
+                           "there are only " + std::to_string(given.member_count) + " members");
     }
     if (item.moment + item.within > given.until) {
       throw scenario_error(given.name, item.line, "the scenario ends before that is decided");
@@ -496,8 +496,8 @@ scenario parse_scenario(std::string_view text, std::string_view name) {
     }
     const std::string word = line.take_word("a line");
     if (word == "at") {
-      result.happenings.push_back(read_happening(line));
-      seen.happenings.push_back(number);
+      result.actions.push_back(read_action(line));
+      seen.actions.push_back(number);
     } else if (word == "expect") {
       result.expectations.push_back(read_expectation(line));
     } else {

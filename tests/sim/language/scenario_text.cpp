@@ -4,7 +4,7 @@
 namespace lifering::sim {
 namespace {
 
-using kind = happening::kind;
+using kind = scenario_action::kind;
 using wanted = expectation::kind;
 
 std::string in_quotes(const std::string& text) {
@@ -23,7 +23,9 @@ std::string after(const expectation& from) {
 std::string settings_text(const scenario& from) {
   const network_options& network = from.profile.network;
   std::string text;
-  text.append("nodes ").append(std::to_string(from.nodes)).append(from.formed ? " formed\n" : "\n");
+  text.append("nodes ")
+      .append(std::to_string(from.member_count))
+      .append(from.formed ? " formed\n" : "\n");
   text.append("profile ").append(from.profile_name).append("\n");
   for (const auto& line : from.adjustments)
     text.append(line).append("\n");
@@ -33,8 +35,8 @@ std::string settings_text(const scenario& from) {
   if (from.start_apart != base::duration::zero()) {
     text.append("start ").append(to_string(from.start_apart)).append(" apart\n");
   }
-  if (from.absent != node_set{}) text.append("absent ").append(from.absent.to_string() + '\n');
-  if (from.joining != node_set{}) text.append("joining ").append(from.joining.to_string() + '\n');
+  if (from.absent != member_set{}) text.append("absent ").append(from.absent.to_string() + '\n');
+  if (from.joining != member_set{}) text.append("joining ").append(from.joining.to_string() + '\n');
   if (network.loss != 0) text.append("loss ").append(probability_text(network.loss) + '\n');
   if (network.duplicate != 0) {
     text.append("duplicate ").append(probability_text(network.duplicate) + '\n');
@@ -54,7 +56,7 @@ std::string settings_text(const scenario& from) {
 
 }  // namespace
 
-std::string to_text(const happening& from) {
+std::string to_text(const scenario_action& from) {
   std::string text = "at ";
   text.append(to_string(from.at)).append(" ");
   const std::string targets = from.targets.to_string();
@@ -187,7 +189,7 @@ std::string to_text(const expectation& from) {
 
 std::string to_text(const scenario& from) {
   std::string text = settings_text(from);
-  for (const auto& item : from.happenings)
+  for (const auto& item : from.actions)
     text.append(to_text(item)).append("\n");
   text.append("until ").append(to_string(from.until)).append("\n");
   for (const auto& item : from.expectations)

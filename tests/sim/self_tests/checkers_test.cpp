@@ -22,7 +22,7 @@ constexpr auto failed = member_state::failed;
 constexpr auto left = member_state::left;
 
 std::string_view record_rule(precedence before, precedence now) {
-  return broken_record(before, now);
+  return check_row_order(before, now);
 }
 
 }  // namespace
@@ -32,7 +32,8 @@ TEST_CASE("a recorded incarnation that falls is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, failed}, {1, 4, failed}) == "the recorded incarnation fell");
   CHECK(record_rule({1, 5, alive}, {1, 5, alive}).empty());
   CHECK(record_rule({1, 5, alive}, {1, 6, alive}).empty());
-  CHECK(record_rule({1, 5, alive}, {2, 1, alive}).empty());  // A new instance counts from 1.
+  // A new epoch counts incarnations from 1.
+  CHECK(record_rule({1, 5, alive}, {2, 1, alive}).empty());
 }
 
 TEST_CASE("a recorded epoch that falls is found", "[sim][checkers]") {
@@ -49,7 +50,7 @@ TEST_CASE("a revival without newer evidence is found", "[sim][checkers]") {
   CHECK(record_rule({1, 5, suspect}, {1, 6, alive}).empty());
 }
 
-TEST_CASE("an instance that left stays left", "[sim][checkers]") {
+TEST_CASE("an epoch that has left cannot become present again", "[sim][checkers]") {
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, alive}).empty());
   CHECK_FALSE(record_rule({1, 5, left}, {1, 6, failed}).empty());
   CHECK(record_rule({1, 5, left}, {2, 1, alive}).empty());
@@ -57,21 +58,21 @@ TEST_CASE("an instance that left stays left", "[sim][checkers]") {
 }
 
 TEST_CASE("a present member that is forgotten is found, a tombstone may go", "[sim][checkers]") {
-  CHECK_FALSE(broken_record(precedence{1, 5, alive}, std::nullopt).empty());
-  CHECK_FALSE(broken_record(precedence{1, 5, suspect}, std::nullopt).empty());
-  CHECK(broken_record(precedence{1, 5, failed}, std::nullopt).empty());
-  CHECK(broken_record(precedence{1, 5, left}, std::nullopt).empty());
-  CHECK(broken_record(std::nullopt, precedence{1, 5, failed}).empty());
+  CHECK_FALSE(check_row_order(precedence{1, 5, alive}, std::nullopt).empty());
+  CHECK_FALSE(check_row_order(precedence{1, 5, suspect}, std::nullopt).empty());
+  CHECK(check_row_order(precedence{1, 5, failed}, std::nullopt).empty());
+  CHECK(check_row_order(precedence{1, 5, left}, std::nullopt).empty());
+  CHECK(check_row_order(std::nullopt, precedence{1, 5, failed}).empty());
 }
 
 TEST_CASE("a running member that lists itself dead is found", "[sim][checkers]") {
-  CHECK_FALSE(broken_self(precedence{1, 1, failed}, false).empty());
-  CHECK_FALSE(broken_self(precedence{1, 1, left}, false).empty());
-  CHECK_FALSE(broken_self(std::nullopt, false).empty());
-  CHECK(broken_self(precedence{1, 1, alive}, false).empty());
-  CHECK(broken_self(precedence{1, 1, failed}, false, true).empty());
-  CHECK_FALSE(broken_self(precedence{1, 1, alive}, false, true).empty());
-  CHECK(broken_self(precedence{1, 1, left}, true).empty());
+  CHECK_FALSE(check_own_row(precedence{1, 1, failed}, false).empty());
+  CHECK_FALSE(check_own_row(precedence{1, 1, left}, false).empty());
+  CHECK_FALSE(check_own_row(std::nullopt, false).empty());
+  CHECK(check_own_row(precedence{1, 1, alive}, false).empty());
+  CHECK(check_own_row(precedence{1, 1, failed}, false, true).empty());
+  CHECK_FALSE(check_own_row(precedence{1, 1, alive}, false, true).empty());
+  CHECK(check_own_row(precedence{1, 1, left}, true).empty());
 }
 
 TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") {
@@ -79,19 +80,19 @@ TEST_CASE("tables and queues beyond their limits are found", "[sim][checkers]") 
   limits.limits.members = 10;
   limits.limits.tombstones = 16;
   limits.local_health_max = 8;
-  CHECK(broken_limit({10, 16, 27, 10, 8}, limits).empty());
-  CHECK_FALSE(broken_limit({11, 0, 0, 0, 0}, limits).empty());
-  CHECK_FALSE(broken_limit({10, 17, 0, 0, 0}, limits).empty());
-  CHECK_FALSE(broken_limit({10, 16, 28, 0, 0}, limits).empty());
-  CHECK_FALSE(broken_limit({10, 16, 0, 11, 0}, limits).empty());
-  CHECK_FALSE(broken_limit({10, 16, 0, 0, 9}, limits).empty());
+  CHECK(check_limits({10, 16, 27, 10, 8}, limits).empty());
+  CHECK_FALSE(check_limits({11, 0, 0, 0, 0}, limits).empty());
+  CHECK_FALSE(check_limits({10, 17, 0, 0, 0}, limits).empty());
+  CHECK_FALSE(check_limits({10, 16, 28, 0, 0}, limits).empty());
+  CHECK_FALSE(check_limits({10, 16, 0, 11, 0}, limits).empty());
+  CHECK_FALSE(check_limits({10, 16, 0, 0, 9}, limits).empty());
 }
 
 TEST_CASE("a ring that isn't the function of the members is found", "[sim][checkers]") {
-  CHECK(broken_view({1, 2, 3}, {1, 2, 3}).empty());
-  CHECK_FALSE(broken_view({1, 2, 3}, {1, 9, 3}).empty());
-  CHECK_FALSE(broken_view({1, 2, 3}, {9, 2, 3}).empty());
-  CHECK_FALSE(broken_view({1, 2, 3}, {1, 2, 4}).empty());
+  CHECK(check_view_sums({1, 2, 3}, {1, 2, 3}).empty());
+  CHECK_FALSE(check_view_sums({1, 2, 3}, {1, 9, 3}).empty());
+  CHECK_FALSE(check_view_sums({1, 2, 3}, {9, 2, 3}).empty());
+  CHECK_FALSE(check_view_sums({1, 2, 3}, {1, 2, 4}).empty());
 }
 
 TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]") {
@@ -117,7 +118,7 @@ TEST_CASE("events of a member that don't alternate are found", "[sim][checkers]"
   CHECK_FALSE(misplaced_event(k::left, left, left).empty());
 }
 
-TEST_CASE("a superseded member is a violation, as scenarios run one instance per name",
+TEST_CASE("a superseded member is a violation, as scenarios run one process per name",
           "[sim][checkers]") {
   CHECK_FALSE(misplaced_event(event_kind::superseded, alive, alive).empty());
   CHECK(misplaced_event(event_kind::isolated, alive, alive).empty());

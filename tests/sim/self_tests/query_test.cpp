@@ -14,28 +14,28 @@ namespace {
 
 /// Member 1 asks.
 struct queried_cluster final : observer {
-  explicit queried_cluster(node_id size, ppm loss = 0, std::uint64_t seed = 1)
+  explicit queried_cluster(member_id size, ppm loss = 0, std::uint64_t seed = 1)
       : net(options_for(size, loss, seed)) {
     net.watch(*this);
     net.start_formed();
   }
 
-  static cluster_options options_for(node_id size, ppm loss, std::uint64_t seed) {
+  static cluster_options options_for(member_id size, ppm loss, std::uint64_t seed) {
     cluster_options made{size, seed, *find_profile("lan")};
     made.profile.network.loss = made.profile.network.duplicate = loss;
     return made;
   }
 
-  void on_query(node_id at, const swim::query_received& query) override {
+  void on_query(member_id at, const swim::query_received& query) override {
     ++deliveries[at];
     if (at == stuck) return;
     net.world.after(1ms, [=, this] {
-      net.at(at).tell(
+      net.at(at).handle(
           swim::answer_command{query.ticket, query.payload.empty() ? name_of(at) : query.payload});
     });
   }
-  void on_query_ended(node_id, const swim::query_ended& what) override { ended = what; }
-  void on_inspection_ended(node_id, const swim::inspection_ended& what) override {
+  void on_query_ended(member_id, const swim::query_ended& what) override { ended = what; }
+  void on_inspection_ended(member_id, const swim::inspection_ended& what) override {
     inspected = what.found;
   }
 
@@ -43,7 +43,7 @@ struct queried_cluster final : observer {
   Result run(const Command& command, std::optional<Result>& result) {
     const auto begin = net.world.now();
     result.reset();
-    net.at(1).tell(command);
+    net.at(1).handle(command);
     while (!result && net.world.step(begin + 10s)) {
     }
     took = net.world.now() - begin;
@@ -52,17 +52,17 @@ struct queried_cluster final : observer {
   query_result ask(question asked = {"name"}, duration timeout = 2s) {
     return run(swim::query_command{net.at(1).next_command(), asked, timeout}, ended).result;
   }
-  inspection inspect(node_id target) {
+  inspection inspect(member_id target) {
     return run(swim::inspect_command{net.at(1).next_command(), net.hosts.address(target)},
                inspected);
   }
-  void cut(node_id from, node_id to, protocol what) {
-    net.faults.cut(net.world.now(), node_set(from), node_set(to), what);
+  void cut(member_id from, member_id to, protocol what) {
+    net.faults.cut(net.world.now(), member_set(from), member_set(to), what);
   }
 
   sim::cluster net;
-  node_id stuck = 0;  ///< Its application never answers.
-  std::map<node_id, int> deliveries;
+  member_id stuck = 0;  ///< Its application never answers.
+  std::map<member_id, int> deliveries;
   std::optional<swim::query_ended> ended;
   std::optional<inspection> inspected;
   duration took{};
@@ -76,7 +76,7 @@ TEST_CASE("100 members at 20 % loss all answer within 2 s, and each is asked onc
   const auto result = all.ask();
   REQUIRE(result.answers.size() == 100);
   CHECK(all.took < 2s);
-  for (node_id each = 1; each <= 100; ++each) {
+  for (member_id each = 1; each <= 100; ++each) {
     CHECK(result.answers.at(name_of(each)) == name_of(each));
     CHECK(all.deliveries[each] == 1);
   }
@@ -103,7 +103,7 @@ TEST_CASE("a query names the silent members at its deadline", "[sim][query]") {
 TEST_CASE("a query goes to the named members only, and waits for no absent one", "[sim][query]") {
   queried_cluster all(5);
   const auto result = all.ask({.topic = "name", .to = {name_of(3), "nobody"}});
-  CHECK(all.deliveries == std::map<node_id, int>{{3, 1}});
+  CHECK(all.deliveries == std::map<member_id, int>{{3, 1}});
   CHECK(result.silent == std::vector<std::string>{"nobody"});
   CHECK(all.took < 10ms);
 }
@@ -111,7 +111,7 @@ TEST_CASE("a query goes to the named members only, and waits for no absent one",
 TEST_CASE("members answer a query while either protocol is blocked", "[sim][query]") {
   queried_cluster all(40);
   const auto blocked = GENERATE(protocol::datagrams, protocol::streams);
-  all.net.faults.cut(all.net.world.now(), node_set::all(), node_set(1), blocked);
+  all.net.faults.cut(all.net.world.now(), member_set::all(), member_set(1), blocked);
   CHECK(all.ask().answers.size() == 40);
 }
 
@@ -133,7 +133,7 @@ TEST_CASE("an inspection tells protocols and directions apart", "[sim][inspectio
   all.net.stop(6, presence::refusing);
   all.net.stop(7, presence::silent);
   const std::error_code answered;
-  const auto check = [&](node_id target, std::error_code udp, std::error_code tcp, bool arrived) {
+  const auto check = [&](member_id target, std::error_code udp, std::error_code tcp, bool arrived) {
     CAPTURE(target);
     const auto found = all.inspect(target);
     CHECK(found.udp == udp);

@@ -23,7 +23,7 @@ TEST_CASE("a leave ends soon, and never too early, in a rollout that doesn't pau
 
 TEST_CASE("one change costs a member about the same in a cluster of eight times the size",
           "[scale]") {
-  const auto bytes_for_each_member = [](node_id size) {
+  const auto bytes_for_each_member = [](member_id size) {
     crowd in(size, 1);
     in.leave(size, true);
     in.run(4s);

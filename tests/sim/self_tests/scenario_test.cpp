@@ -47,24 +47,24 @@ expect failed 3-5 everywhere within 4s of 10s
 expect no false failures after 30s
 )",
                                    "x");
-  CHECK(read.nodes == 20);
+  CHECK(read.member_count == 20);
   CHECK(read.formed);
   CHECK(read.profile.machine.timing.probe_interval == 300ms);  // Whatever the order of lines.
   CHECK(read.profile.machine.timing.gossip_peers == 4);
   CHECK(read.profile.network.latency_max == 50ms);
   CHECK(read.profile.network.loss == 50'000);
   CHECK(read.start_apart == 100ms);
-  REQUIRE(read.happenings.size() == 9);
-  CHECK(read.happenings[1].flag);
-  CHECK(read.happenings[1].length == 5s);
-  CHECK_FALSE(read.happenings[2].flag);
-  CHECK(read.happenings[2].other.is_all());
-  CHECK(read.happenings[3].protocol == protocol::datagrams);
-  CHECK(read.happenings[4].what == happening::kind::refuse);
-  CHECK(read.happenings[4].protocol == protocol::streams);
-  CHECK(read.happenings[5].loss == 800'000);
-  CHECK(read.happenings[6].flag);
-  CHECK(read.happenings[8].text == "hello # world");
+  REQUIRE(read.actions.size() == 9);
+  CHECK(read.actions[1].flag);
+  CHECK(read.actions[1].length == 5s);
+  CHECK_FALSE(read.actions[2].flag);
+  CHECK(read.actions[2].other.is_all());
+  CHECK(read.actions[3].protocol == protocol::datagrams);
+  CHECK(read.actions[4].what == scenario_action::kind::refuse);
+  CHECK(read.actions[4].protocol == protocol::streams);
+  CHECK(read.actions[5].loss == 800'000);
+  CHECK(read.actions[6].flag);
+  CHECK(read.actions[8].text == "hello # world");
   REQUIRE(read.expectations.size() == 3);
   CHECK(read.expectations[0].within == 5s);
   CHECK(read.expectations[0].moment == 80s);
@@ -119,7 +119,7 @@ TEST_CASE("a wrong scenario gets one line with its line number", "[sim][scenario
   CHECK(fault_of(text) == fault);
 }
 
-TEST_CASE("a parameter that would stop the machine or overflow it is refused", "[sim][scenario]") {
+TEST_CASE("a parameter that would stop the protocol or overflow it is refused", "[sim][scenario]") {
   const std::string text = GENERATE(
       as<std::string>{}, "probe_interval 0s", "probe_timeout 0s", "gossip_interval 0s",
       "stream_timeout 0s", "tombstone_time 0s", "suspicion_multiplier 0", "suspicion_stretch 0",
@@ -151,9 +151,9 @@ TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim]
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
     const auto drawn = drawn_from(random, seed);
     const auto read = parse_scenario(to_text(drawn), "x");
-    CHECK(read.nodes == drawn.nodes);
+    CHECK(read.member_count == drawn.member_count);
     CHECK(read.joining == drawn.joining);
-    CHECK(read.happenings == drawn.happenings);
+    CHECK(read.actions == drawn.actions);
     CHECK(read.expectations == drawn.expectations);
     CHECK(read.profile.network == drawn.profile.network);
     CHECK(read.until == drawn.until);
@@ -165,23 +165,23 @@ TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim]
 TEST_CASE("masking one fault leaves all the others as they were", "[sim][scenario]") {
   const auto whole = parse_scenario("random 2..40 for 60s\n", "x");
   const auto masked = parse_scenario("random 2..40 for 60s mask cut pause\n", "x");
-  using kind = happening::kind;
+  using kind = scenario_action::kind;
   std::size_t taken_out = 0;
   for (std::uint64_t seed = 1; seed <= 50; ++seed) {
     auto expected = drawn_from(whole, seed);
     const auto found = drawn_from(masked, seed);
-    taken_out += std::erase_if(expected.happenings, [](const happening& item) {
+    taken_out += std::erase_if(expected.actions, [](const scenario_action& item) {
       const bool flap = item.what == kind::cut && !item.flag && item.other.is_all();
       return item.what == kind::pause || (item.what == kind::cut && !flap);
     });
     // One-way cuts to everybody may be cuts or flaps; compare what is neither.
     const auto others = [](const scenario& of) {
-      auto list = of.happenings;
-      std::erase_if(list, [](const happening& item) { return item.what == kind::cut; });
+      auto list = of.actions;
+      std::erase_if(list, [](const scenario_action& item) { return item.what == kind::cut; });
       return list;
     };
     CHECK(others(found) == others(expected));
-    CHECK(found.nodes == expected.nodes);
+    CHECK(found.member_count == expected.member_count);
   }
   CHECK(taken_out > 50);
 }

@@ -51,7 +51,7 @@ TEST_CASE("a crash is found out by all, and reported with its times", "[sim][sim
   CHECK(found.passed());
   CHECK(found.converged);
   REQUIRE(found.crashes.size() == 1);
-  CHECK(found.crashes[0].node == 3);
+  CHECK(found.crashes[0].member == 3);
   CHECK(found.crashes[0].at_s == 5);
   REQUIRE(found.crashes[0].first_s);
   REQUIRE(found.crashes[0].all_s);
@@ -75,7 +75,7 @@ TEST_CASE("an expectation that isn't met fails the run and says why", "[sim][sim
   CHECK(replay_line(found) == "lifering-sim run test --seed 1");
 }
 
-TEST_CASE("what was masked is masked in the replay as well", "[sim][simulation]") {
+TEST_CASE("the replay command masks the same faults as its run", "[sim][simulation]") {
   const auto drawn =
       drawn_from(parse_scenario("random 2..3 for 1s mask cut\nexpect no suspicions\n", "x"), 4);
   CHECK(replay_line(simulation(drawn, 4).run()) == "lifering-sim run x --seed 4 --mask cut");
@@ -109,7 +109,7 @@ TEST_CASE("disagreement counts the time in which rings differ", "[sim][simulatio
   CHECK(apart.fingerprints_max >= 2);
 }
 
-TEST_CASE("the JSON result has what it promises", "[sim][simulation]") {
+TEST_CASE("the JSON result has all documented fields", "[sim][simulation]") {
   const std::string json = to_json(run(small_crash));
   for (const char* key : {"scenario",
                           "seed",
@@ -149,7 +149,7 @@ TEST_CASE("the JSON result has what it promises", "[sim][simulation]") {
   CHECK(json.find('\n') == std::string::npos);
 }
 
-TEST_CASE("a sweep counts what fails, and sees what happened", "[sim][sweep]") {
+TEST_CASE("a sweep counts its failed runs and sums their counters", "[sim][sweep]") {
   scenario read = parse_scenario("random 2..8 for 20s", "test");
   const auto found = run_sweep(read, {1, 6, 2, false});
   CHECK(found.runs == 6);
@@ -201,7 +201,7 @@ TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]"
 }
 
 TEST_CASE("every compiler and build type gives the traces on record", "[sim][traces]") {
-  // After a change of the machine: record_traces.sh in this folder.
+  // After a change of the protocol, run tests/sim/record_traces.sh.
   std::ifstream file(SIM_FOLDER "/traces.txt");
   REQUIRE(file);
   std::string name;

@@ -37,19 +37,19 @@ struct stream_pair final : stream_user {
   /// Returns the log and clears it.
   std::string heard() { return std::exchange(log, {}); }
 
-  void on_opened(node_id node, swim::stream_id) override { note(node, "opened"); }
-  void on_accepted(node_id node, swim::stream_id stream, const endpoint&) override {
+  void on_opened(member_id member, swim::stream_id) override { note(member, "opened"); }
+  void on_accepted(member_id member, swim::stream_id stream, const endpoint&) override {
     accepted = stream;
-    note(node, "accepted");
+    note(member, "accepted");
   }
-  void on_frame(node_id node, swim::stream_id, std::span<const std::uint8_t> bytes) override {
-    note(node, bytes.size() > 20 ? "frame" : std::string(bytes.begin(), bytes.end()));
+  void on_frame(member_id member, swim::stream_id, std::span<const std::uint8_t> bytes) override {
+    note(member, bytes.size() > 20 ? "frame" : std::string(bytes.begin(), bytes.end()));
   }
-  void on_ended(node_id node, swim::stream_id, std::error_code error) override {
-    note(node, error ? "ended: " + error.message() : "closed");
+  void on_ended(member_id member, swim::stream_id, std::error_code error) override {
+    note(member, error ? "ended: " + error.message() : "closed");
   }
-  void note(node_id node, const std::string& what) {
-    log += std::to_string(node) + " " + what + "\n";
+  void note(member_id member, const std::string& what) {
+    log += std::to_string(member) + " " + what + "\n";
   }
 
   world clock;
@@ -118,18 +118,18 @@ TEST_CASE("a lost segment costs 200 ms, and holds up what follows it", "[sim][st
   CHECK(pair.heard() == "2 a\n2 b\n");
 }
 
-TEST_CASE("a cut in either direction holds a stream up until it is mended", "[sim][streams]") {
+TEST_CASE("a cut in either direction holds a stream up until the cut ends", "[sim][streams]") {
   const bool forward = GENERATE(true, false);
   stream_pair pair;
   pair.open();
   pair.run_for(30ms);
   pair.heard();
-  const auto cut = forward ? pair.state.cut(pair.clock.now(), node_set(1), node_set(2))
-                           : pair.state.cut(pair.clock.now(), node_set(2), node_set(1));
+  const auto cut = forward ? pair.state.cut(pair.clock.now(), member_set(1), member_set(2))
+                           : pair.state.cut(pair.clock.now(), member_set(2), member_set(1));
   pair.send("a");
   pair.run_for(500ms);  // Tries after 0, 200 and 600 ms.
   CHECK(pair.heard().empty());
-  pair.state.mend(pair.clock.now(), cut);
+  pair.state.end_cut(pair.clock.now(), cut);
   pair.run_for(109ms);
   CHECK(pair.heard().empty());
   pair.run_for(1ms);
@@ -176,7 +176,7 @@ TEST_CASE("a paused process's kernel accepts, the process hears of it later", "[
   pair.send("a");
   pair.run_for(1s);
   CHECK(pair.heard() == "1 opened\n");
-  pair.where.resume(2, pair.where.instance(2));
+  pair.where.resume(2, pair.where.process_number(2));
   pair.where.drain(2);
   CHECK(pair.heard() == "2 accepted\n2 a\n");
 }

@@ -13,7 +13,7 @@ using namespace lifering;
 using namespace lifering::sim;
 using namespace std::chrono_literals;
 
-TEST_CASE("what is due at one moment runs in the order in which it was added", "[sim]") {
+TEST_CASE("actions that are due at one moment run in the order in which they were added", "[sim]") {
   world clock;
   std::string seen;
   clock.after(2s, [&] { seen += 'c'; });
@@ -36,7 +36,7 @@ TEST_CASE("virtual time doesn't begin at zero", "[sim]") {
   CHECK(world().elapsed() == 0s);
 }
 
-TEST_CASE("what would never be due isn't kept", "[sim]") {
+TEST_CASE("an action that is never due isn't kept", "[sim]") {
   world clock;
   clock.at(base::never, [] { FAIL("never came"); });
   CHECK(clock.pending() == 0);
@@ -49,17 +49,17 @@ struct wire_pair {
   explicit wire_pair(network_options options = {})
       : net(clock, state, where, options, base::rng(7)) {
     net.connect(
-        [this](node_id to, const endpoint&, std::span<const std::uint8_t> bytes) {
+        [this](member_id to, const endpoint&, std::span<const std::uint8_t> bytes) {
           received.push_back({to, clock.elapsed(), bytes.size()});
         },
-        [this](node_id sender, const endpoint&) {
+        [this](member_id sender, const endpoint&) {
           refused.push_back({sender, clock.elapsed(), 0});
         });
     where.start(1, false);
     where.start(2, false);
   }
 
-  void send(node_id from, node_id to, std::size_t size = 10) {
+  void send(member_id from, member_id to, std::size_t size = 10) {
     net.send(from, where.address(to), std::vector<std::uint8_t>(size));
   }
   void run_for(duration time) { clock.run_until(clock.now() + time); }
@@ -71,7 +71,7 @@ struct wire_pair {
   }
 
   struct arrival {
-    node_id node;
+    member_id member;
     duration at;
     std::size_t size;
   };
@@ -92,7 +92,7 @@ TEST_CASE("a datagram takes its latency and no less", "[sim][network]") {
   CHECK(pair.received.empty());
   pair.run_for(1us);
   REQUIRE(pair.received.size() == 1);
-  CHECK(pair.received[0].node == 2);
+  CHECK(pair.received[0].member == 2);
   CHECK(pair.received[0].size == 100);
 }
 
@@ -126,7 +126,7 @@ TEST_CASE("losses of network, sender and receiver add up", "[sim][network]") {
   CHECK(pair.net.counters().lost == 10'000 - pair.received.size());
 }
 
-TEST_CASE("duplicates and late ones arrive as well", "[sim][network]") {
+TEST_CASE("duplicated and reordered datagrams arrive as well", "[sim][network]") {
   network_options options = wire_pair::fixed_latency(1ms);
   options.duplicate = certain;
   wire_pair twice(options);
@@ -165,19 +165,20 @@ TEST_CASE("a fault taken out leaves all other draws as they were", "[sim][networ
 
 TEST_CASE("a cut is one way", "[sim][network]") {
   wire_pair pair;
-  const auto cut = pair.state.cut(pair.clock.now(), node_set(1), node_set::all());
+  const auto cut = pair.state.cut(pair.clock.now(), member_set(1), member_set::all());
   pair.send(1, 2);
   pair.send(2, 1);
   pair.run_for(1s);
   REQUIRE(pair.received.size() == 1);
-  CHECK(pair.received[0].node == 1);
-  pair.state.mend(pair.clock.now(), cut);
+  CHECK(pair.received[0].member == 1);
+  pair.state.end_cut(pair.clock.now(), cut);
   pair.send(1, 2);
   pair.run_for(1s);
   CHECK(pair.received.size() == 2);
 }
 
-TEST_CASE("a living host refuses after a round trip, a gone one is silent", "[sim][network]") {
+TEST_CASE("a host without a process refuses after a round trip, and a vanished host is silent",
+          "[sim][network]") {
   wire_pair pair(wire_pair::fixed_latency(1ms));
   pair.where.stop(2, presence::refusing);
   pair.send(1, 2);
@@ -231,7 +232,7 @@ TEST_CASE("a paused process finds its packets when it wakes, up to its buffer", 
     pair.send(1, 2, 100);
   pair.run_for(1s);
   CHECK(pair.received.empty());
-  pair.where.resume(2, pair.where.instance(2));
+  pair.where.resume(2, pair.where.process_number(2));
   CHECK(pair.received.empty());
   pair.where.drain(2);
   const std::size_t fits = hosts::default_receive_buffer / (100 + hosts::packet_overhead);
@@ -248,7 +249,7 @@ TEST_CASE("a blocked process neither hears nor is heard until its gate opens", "
   pair.run_for(1s);
   CHECK(said.empty());
   CHECK(pair.received.empty());
-  pair.where.unblock(2, pair.where.instance(2));
+  pair.where.unblock(2, pair.where.process_number(2));
   pair.where.drain(2);
   CHECK(said == "out");
   CHECK(pair.received.size() == 1);
@@ -271,19 +272,19 @@ TEST_CASE("declared failures are excused for 30 s after a disturbance, and not l
   const time_point begin = world_begin;
   CHECK_FALSE(state.excuses(begin, 1, 2));
 
-  const auto cut = state.cut(begin, node_set(1), node_set(2));
+  const auto cut = state.cut(begin, member_set(1), member_set(2));
   CHECK(state.excuses(begin + 1h, 1, 2));
   CHECK(state.excuses(begin + 1h, 2, 1));  // In either direction.
   CHECK_FALSE(state.excuses(begin + 1h, 1, 3));
-  state.mend(begin + 1h, cut);
+  state.end_cut(begin + 1h, cut);
   CHECK(state.excuses(begin + 1h + 30s, 1, 2));
   CHECK_FALSE(state.excuses(begin + 1h + 31s, 1, 2));
 
   const time_point later = begin + 2h;
-  state.hampered(later, 3, true);
+  state.is_stalled(later, 3, true);
   CHECK(state.excuses(later, 3, 1));
   CHECK(state.excuses(later, 1, 3));
-  state.hampered(later, 3, false);
+  state.is_stalled(later, 3, false);
   CHECK_FALSE(state.excuses(later + 31s, 3, 1));
 
   state.stopped(later + 1h, 2, true);
@@ -300,11 +301,11 @@ TEST_CASE("declared failures are excused for 30 s after a disturbance, and not l
 
 TEST_CASE("sets of members read as they are written", "[sim]") {
   for (const char* text : {"7", "3-5", "1-10,14", "*"}) {
-    const auto set = node_set::parse(text);
+    const auto set = member_set::parse(text);
     REQUIRE(set);
     CHECK(set->to_string() == text);
   }
   for (const char* text : {"", "0", "5-3", "1-", "a", "1,,2", "70000"})
-    CHECK_FALSE(node_set::parse(text));
-  CHECK(node_set::parse("5,1-3,2-4")->members(4) == std::vector<node_id>{1, 2, 3, 4});
+    CHECK_FALSE(member_set::parse(text));
+  CHECK(member_set::parse("5,1-3,2-4")->members(4) == std::vector<member_id>{1, 2, 3, 4});
 }

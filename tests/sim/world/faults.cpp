@@ -7,21 +7,21 @@
 
 namespace lifering::sim {
 
-faults::faults(node_id nodes) : per_node_(nodes + std::size_t{1}) {}
+faults::faults(member_id member_count) : per_member_(member_count + std::size_t{1}) {}
 
-faults::cut_handle faults::cut(base::time_point, node_set from, node_set to, protocol what,
+faults::cut_handle faults::cut(base::time_point, member_set from, member_set to, protocol what,
                                passage instead) {
   cuts_.push_back({std::move(from), std::move(to), what, instead, std::nullopt});
   active_cuts_.push_back(cuts_.size() - 1);
   return cuts_.size() - 1;
 }
 
-void faults::mend(base::time_point now, cut_handle which) {
+void faults::end_cut(base::time_point now, cut_handle which) {
   LIFERING_CHECK(which < cuts_.size());
   if (std::erase(active_cuts_, which) != 0) cuts_[which].ended = now;
 }
 
-passage faults::path(node_id from, node_id to, protocol what) const noexcept {
+passage faults::path(member_id from, member_id to, protocol what) const noexcept {
   passage found = passage::open;
   if (from == to) return found;
   for (const cut_handle i : active_cuts_) {
@@ -34,12 +34,12 @@ passage faults::path(node_id from, node_id to, protocol what) const noexcept {
   return found;
 }
 
-void faults::set_loss_out(base::time_point now, node_id node, ppm loss) {
-  set_loss(now, per_node_[node], per_node_[node].loss_out, loss);
+void faults::set_loss_out(base::time_point now, member_id member, ppm loss) {
+  set_loss(now, per_member_[member], per_member_[member].loss_out, loss);
 }
 
-void faults::set_loss_in(base::time_point now, node_id node, ppm loss) {
-  set_loss(now, per_node_[node], per_node_[node].loss_in, loss);
+void faults::set_loss_in(base::time_point now, member_id member, ppm loss) {
+  set_loss(now, per_member_[member], per_member_[member].loss_in, loss);
 }
 
 void faults::set_loss(base::time_point now, state& of, ppm& slot, ppm loss) {
@@ -50,22 +50,22 @@ void faults::set_loss(base::time_point now, state& of, ppm& slot, ppm loss) {
 
 void faults::heal(base::time_point now) {
   while (!active_cuts_.empty())
-    mend(now, active_cuts_.back());
-  for (auto& node : per_node_) {
-    set_loss(now, node, node.loss_out, 0);
-    set_loss(now, node, node.loss_in, 0);
+    end_cut(now, active_cuts_.back());
+  for (auto& member : per_member_) {
+    set_loss(now, member, member.loss_out, 0);
+    set_loss(now, member, member.loss_in, 0);
   }
 }
 
-void faults::hampered(base::time_point now, node_id node, bool is) {
-  per_node_[node].hampered.set(now, is);
+void faults::is_stalled(base::time_point now, member_id member, bool is) {
+  per_member_[member].is_stalled.set(now, is);
 }
 
-void faults::stopped(base::time_point now, node_id node, bool is) {
-  per_node_[node].stopped.set(now, is);
+void faults::stopped(base::time_point now, member_id member, bool is) {
+  per_member_[member].stopped.set(now, is);
 }
 
-void faults::spell::set(base::time_point now, bool on) {
+void faults::fault_period::set(base::time_point now, bool on) {
   if (on) {
     ++active;
   } else {
@@ -75,16 +75,16 @@ void faults::spell::set(base::time_point now, bool on) {
   }
 }
 
-bool faults::spell::within(base::time_point now, base::duration window) const noexcept {
+bool faults::fault_period::within(base::time_point now, base::duration window) const noexcept {
   return active > 0 || (ended && now - *ended <= window);
 }
 
-bool faults::excuses(base::time_point now, node_id observer, node_id subject) const noexcept {
-  const auto disturbed = [&](const state& node) {
-    return node.lossy.within(now, excuse_time) || node.hampered.within(now, excuse_time);
+bool faults::excuses(base::time_point now, member_id observer, member_id subject) const noexcept {
+  const auto disturbed = [&](const state& member) {
+    return member.lossy.within(now, excuse_time) || member.is_stalled.within(now, excuse_time);
   };
-  if (disturbed(per_node_[observer]) || disturbed(per_node_[subject])) return true;
-  if (per_node_[subject].stopped.within(now, excuse_time)) return true;
+  if (disturbed(per_member_[observer]) || disturbed(per_member_[subject])) return true;
+  if (per_member_[subject].stopped.within(now, excuse_time)) return true;
   return std::any_of(cuts_.begin(), cuts_.end(), [&](const one_way& item) {
     if (item.what != protocol::all || item.instead != passage::dropped) return false;
     const bool lately = !item.ended || now - *item.ended <= excuse_time;
@@ -95,8 +95,8 @@ bool faults::excuses(base::time_point now, node_id observer, node_id subject) co
 
 bool faults::calm() const noexcept {
   return active_cuts_.empty() &&
-         std::all_of(per_node_.begin(), per_node_.end(), [](const state& node) {
-           return node.lossy.active == 0 && node.hampered.active == 0;
+         std::all_of(per_member_.begin(), per_member_.end(), [](const state& member) {
+           return member.lossy.active == 0 && member.is_stalled.active == 0;
          });
 }
 

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "base/time.hpp"
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 
 namespace lifering::sim {
 
@@ -18,7 +18,7 @@ inline constexpr ppm certain = 1'000'000;
 /// For this long after a fault, failures declared by or about the affected member are excused.
 inline constexpr base::duration excuse_time = std::chrono::seconds{30};
 
-/// What a cut stops, as a firewall does: all, or the packets of one protocol.
+/// What a cut blocks, as a firewall would: all packets, or the packets of one protocol.
 enum class protocol : std::uint8_t { all, datagrams, streams };
 
 /// What becomes of a packet on its way.
@@ -30,53 +30,54 @@ enum class passage : std::uint8_t {
 
 class faults {
  public:
-  explicit faults(node_id nodes);
+  explicit faults(member_id member_count);
 
   // Cuts. Each is one way; they may overlap. The handle ends the cut early.
 
   using cut_handle = std::size_t;
-  cut_handle cut(base::time_point now, node_set from, node_set to, protocol what = protocol::all,
-                 passage instead = passage::dropped);
-  void mend(base::time_point now, cut_handle which);
+  cut_handle cut(base::time_point now, member_set from, member_set to,
+                 protocol what = protocol::all, passage instead = passage::dropped);
+  void end_cut(base::time_point now, cut_handle which);
 
   /// What happens to a packet of that protocol, in this direction. Of streams only the first packet
   /// can be refused; those that are open go on.
-  passage path(node_id from, node_id to, protocol what) const noexcept;
+  passage path(member_id from, member_id to, protocol what) const noexcept;
   bool any_cut() const noexcept { return !active_cuts_.empty(); }
 
-  // Losses of one member's own, in addition to the network's. The last one set holds.
+  // Packet loss at one member, in addition to the network's. The last value that was set applies.
 
-  void set_loss_out(base::time_point now, node_id node, ppm loss);
-  void set_loss_in(base::time_point now, node_id node, ppm loss);
-  ppm loss_out(node_id node) const noexcept { return per_node_[node].loss_out; }
-  ppm loss_in(node_id node) const noexcept { return per_node_[node].loss_in; }
+  void set_loss_out(base::time_point now, member_id member, ppm loss);
+  void set_loss_in(base::time_point now, member_id member, ppm loss);
+  ppm loss_out(member_id member) const noexcept { return per_member_[member].loss_out; }
+  ppm loss_in(member_id member) const noexcept { return per_member_[member].loss_in; }
 
-  /// Ends every cut and every loss of a member's own.
+  /// Ends every cut, and the packet loss of all single members.
   void heal(base::time_point now);
 
   // Records the state of processes; called by `hosts`.
 
-  void hampered(base::time_point now, node_id node, bool is);  ///< Paused or blocked.
-  void stopped(base::time_point now, node_id node, bool is);   ///< No process there.
+  void is_stalled(base::time_point now, member_id member, bool is);  ///< Paused or blocked.
+  void stopped(base::time_point now, member_id member, bool is);     ///< The member has no process.
 
   /// Whether a failure is excused: within the last 30 s the subject was stopped, paused, blocked or
   /// lossy, the observer was paused, blocked or lossy, or the path between them was cut in either
   /// direction. Refusals and cuts of one protocol are no excuse.
-  bool excuses(base::time_point now, node_id observer, node_id subject) const noexcept;
+  bool excuses(base::time_point now, member_id observer, member_id subject) const noexcept;
 
-  /// Nothing is cut, lossy or hampered now. (A stopped member is no fault of the network.)
+  /// No path is cut now, and no member is lossy, paused or blocked. (A stopped member is no fault
+  /// of the network.)
   bool calm() const noexcept;
 
  private:
   struct one_way {
-    node_set from;
-    node_set to;
+    member_set from;
+    member_set to;
     protocol what;
     passage instead;
     std::optional<base::time_point> ended;
   };
   /// A fault that can nest: how many are active, and when the last one ended.
-  struct spell {
+  struct fault_period {
     unsigned active = 0;
     std::optional<base::time_point> ended;
     void set(base::time_point now, bool on);
@@ -85,16 +86,16 @@ class faults {
   struct state {
     ppm loss_out = 0;
     ppm loss_in = 0;
-    spell lossy;
-    spell hampered;
-    spell stopped;
+    fault_period lossy;
+    fault_period is_stalled;
+    fault_period stopped;
   };
 
   void set_loss(base::time_point now, state& of, ppm& slot, ppm loss);
 
   std::vector<one_way> cuts_;  // Ended cuts included; a scenario has few.
   std::vector<cut_handle> active_cuts_;
-  std::vector<state> per_node_;  // By node_id; slot 0 is unused.
+  std::vector<state> per_member_;  // By member_id; slot 0 is unused.
 };
 
 }  // namespace lifering::sim

@@ -11,97 +11,97 @@ constexpr std::uint16_t member_port = 7946;
 
 }  // namespace
 
-hosts::hosts(world& clock, faults& record, node_id nodes, std::size_t receive_buffer)
+hosts::hosts(world& clock, faults& record, member_id member_count, std::size_t receive_buffer)
     : clock_(clock),
       record_(record),
       receive_buffer_(receive_buffer),
-      table_(nodes + std::size_t{1}) {}
+      table_(member_count + std::size_t{1}) {}
 
-endpoint hosts::address_of(node_id node, std::uint8_t moves) {
-  LIFERING_CHECK(node > 0 && node <= node_limit);
+endpoint hosts::address_of(member_id member, std::uint8_t moves) {
+  LIFERING_CHECK(member > 0 && member <= member_id_max);
   return endpoint::v4(
-      {10, moves, static_cast<std::uint8_t>(node >> 8), static_cast<std::uint8_t>(node & 0xff)},
+      {10, moves, static_cast<std::uint8_t>(member >> 8), static_cast<std::uint8_t>(member & 0xff)},
       member_port);
 }
 
-std::optional<node_id> hosts::owner(const endpoint& address) const noexcept {
+std::optional<member_id> hosts::owner(const endpoint& address) const noexcept {
   const auto& bytes = address.bytes;
-  const node_id node = (node_id{bytes[14]} << 8) | bytes[15];
-  if (bytes[12] != 10 || address.port != member_port || node == 0 || node >= table_.size()) {
+  const member_id member = (member_id{bytes[14]} << 8) | bytes[15];
+  if (bytes[12] != 10 || address.port != member_port || member == 0 || member >= table_.size()) {
     return std::nullopt;
   }
-  return node;
+  return member;
 }
 
 presence hosts::at(const endpoint& address) const noexcept {
-  const auto node = owner(address);
-  if (!node) return presence::silent;
-  const host& found = table_[*node];
+  const auto member = owner(address);
+  if (!member) return presence::silent;
+  const host& found = table_[*member];
   const std::uint8_t moves = address.bytes[13];
   if (moves == found.moves) return found.now;
   return moves < found.left_behind.size() ? found.left_behind[moves] : presence::silent;
 }
 
-void hosts::start(node_id node, bool moved) {
-  host& where = table_[node];
+void hosts::start(member_id member, bool moved) {
+  host& where = table_[member];
   LIFERING_CHECK(where.now != presence::running);
   if (moved) {
     LIFERING_CHECK(where.moves < 255);
     where.left_behind.push_back(where.now);
     ++where.moves;
   }
-  if (where.instance > 0) record_.stopped(clock_.now(), node, false);
+  if (where.process_number > 0) record_.stopped(clock_.now(), member, false);
   where.now = presence::running;
-  ++where.instance;
+  ++where.process_number;
 }
 
-void hosts::readdress(node_id node) {
-  host& where = table_[node];
+void hosts::readdress(member_id member) {
+  host& where = table_[member];
   LIFERING_CHECK(where.now == presence::running && where.moves < 255);
   where.left_behind.push_back(presence::silent);
   ++where.moves;
 }
 
-void hosts::stop(node_id node, presence leaves) {
-  host& where = table_[node];
+void hosts::stop(member_id member, presence leaves) {
+  host& where = table_[member];
   LIFERING_CHECK(where.now == presence::running && leaves != presence::running);
   where.now = leaves;
   where.inbox.clear();
   where.outbox.clear();
   where.buffered = 0;
   for (; where.pauses > 0; --where.pauses)
-    record_.hampered(clock_.now(), node, false);
+    record_.is_stalled(clock_.now(), member, false);
   for (; where.blocks > 0; --where.blocks)
-    record_.hampered(clock_.now(), node, false);
-  record_.stopped(clock_.now(), node, true);
+    record_.is_stalled(clock_.now(), member, false);
+  record_.stopped(clock_.now(), member, true);
 }
 
-void hosts::pause(node_id node) {
-  ++table_[node].pauses;
-  record_.hampered(clock_.now(), node, true);
+void hosts::pause(member_id member) {
+  ++table_[member].pauses;
+  record_.is_stalled(clock_.now(), member, true);
 }
 
-void hosts::block(node_id node) {
-  ++table_[node].blocks;
-  record_.hampered(clock_.now(), node, true);
+void hosts::block(member_id member) {
+  ++table_[member].blocks;
+  record_.is_stalled(clock_.now(), member, true);
 }
 
-void hosts::resume(node_id node, std::uint32_t instance) {
-  if (instance != table_[node].instance || table_[node].pauses == 0) return;
-  --table_[node].pauses;
-  record_.hampered(clock_.now(), node, false);
+void hosts::resume(member_id member, std::uint32_t process_number) {
+  if (process_number != table_[member].process_number || table_[member].pauses == 0) return;
+  --table_[member].pauses;
+  record_.is_stalled(clock_.now(), member, false);
 }
 
-void hosts::unblock(node_id node, std::uint32_t instance) {
-  if (instance != table_[node].instance || table_[node].blocks == 0) return;
-  --table_[node].blocks;
-  record_.hampered(clock_.now(), node, false);
+void hosts::unblock(member_id member, std::uint32_t process_number) {
+  if (process_number != table_[member].process_number || table_[member].blocks == 0) return;
+  --table_[member].blocks;
+  record_.is_stalled(clock_.now(), member, false);
 }
 
-void hosts::drain(node_id node, std::size_t at_most) {
-  host& where = table_[node];
+void hosts::drain(member_id member, std::size_t at_most) {
+  host& where = table_[member];
   // A delivery may stop, pause or block the process again.
-  for (; at_most > 0 && !hampered(node) && !drained(node); --at_most) {
+  for (; at_most > 0 && !is_stalled(member) && !drained(member); --at_most) {
     auto& queue = where.outbox.empty() ? where.inbox : where.outbox;
     const auto next = std::move(queue.front());
     queue.pop_front();
@@ -110,10 +110,10 @@ void hosts::drain(node_id node, std::size_t at_most) {
   }
 }
 
-bool hosts::deliver(node_id node, std::size_t datagram_size, world::action what) {
-  host& where = table_[node];
+bool hosts::deliver(member_id member, std::size_t datagram_size, world::action what) {
+  host& where = table_[member];
   LIFERING_CHECK(where.now == presence::running);
-  if (!hampered(node)) {
+  if (!is_stalled(member)) {
     what();
     return true;
   }
@@ -126,9 +126,9 @@ bool hosts::deliver(node_id node, std::size_t datagram_size, world::action what)
   return true;
 }
 
-void hosts::emit(node_id node, world::action what) {
-  host& where = table_[node];
-  if (blocked(node)) {
+void hosts::emit(member_id member, world::action what) {
+  host& where = table_[member];
+  if (blocked(member)) {
     where.outbox.push_back(std::move(what));
   } else {
     what();

@@ -9,7 +9,7 @@
 #include <optional>
 #include <vector>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "sim/world/faults.hpp"
 #include "sim/world/world.hpp"
 
@@ -17,7 +17,7 @@ namespace lifering::sim {
 
 /// What a packet finds at an address.
 enum class presence : std::uint8_t {
-  running,   ///< A process.
+  running,   ///< A running process.
   refusing,  ///< A living host without the process: it answers that nobody listens.
   silent,    ///< No host at all.
 };
@@ -28,58 +28,63 @@ class hosts {
   static constexpr std::size_t default_receive_buffer = 212'992;
   static constexpr std::size_t packet_overhead = 512;
 
-  hosts(world& clock, faults& record, node_id nodes,
+  hosts(world& clock, faults& record, member_id member_count,
         std::size_t receive_buffer = default_receive_buffer);
 
   // Addresses. Member n has 10.m.x.y:7946, where x.y is n and m counts its moves.
 
-  static endpoint address_of(node_id node, std::uint8_t moves);
+  static endpoint address_of(member_id member, std::uint8_t moves);
   /// The member whose address this is or was; nothing for an address of no member.
-  std::optional<node_id> owner(const endpoint& address) const noexcept;
+  std::optional<member_id> owner(const endpoint& address) const noexcept;
   /// The member that listens there now.
   presence at(const endpoint& address) const noexcept;
-  endpoint address(node_id node) const noexcept { return address_of(node, table_[node].moves); }
+  endpoint address(member_id member) const noexcept {
+    return address_of(member, table_[member].moves);
+  }
 
   // Processes.
 
   /// A process starts. `moved`: at a new address; the old host stays as it is.
-  void start(node_id node, bool moved);
+  void start(member_id member, bool moved);
   /// The process ends; what was queued for it is gone.
-  void stop(node_id node, presence leaves);
-  bool running(node_id node) const noexcept { return table_[node].now == presence::running; }
+  void stop(member_id member, presence leaves);
+  bool running(member_id member) const noexcept { return table_[member].now == presence::running; }
   /// Its host gets another address while it runs; nothing answers at the old one.
-  void readdress(node_id node);
+  void readdress(member_id member);
   /// Counts the processes that ran here, so that what was meant for one doesn't reach the next.
-  std::uint32_t instance(node_id node) const noexcept { return table_[node].instance; }
-
-  /// Stopped as by SIGSTOP: the kernel goes on receiving. May nest.
-  void pause(node_id node);
-  /// Lifeguard's gate: before every send and after every receive; timers run.
-  void block(node_id node);
-  /// Ends one pause or block. What was queued is delivered by drain(), not before.
-  void resume(node_id node, std::uint32_t instance);
-  void unblock(node_id node, std::uint32_t instance);
-  void drain(node_id node, std::size_t at_most = ~std::size_t{0});
-  bool drained(node_id node) const noexcept {
-    return table_[node].inbox.empty() && table_[node].outbox.empty();
+  std::uint32_t process_number(member_id member) const noexcept {
+    return table_[member].process_number;
   }
 
-  bool paused(node_id node) const noexcept { return table_[node].pauses > 0; }
-  bool blocked(node_id node) const noexcept { return table_[node].blocks > 0; }
-  bool hampered(node_id node) const noexcept { return paused(node) || blocked(node); }
+  /// Stopped as by SIGSTOP: the kernel goes on receiving. May nest.
+  void pause(member_id member);
+  /// Holds back all packets to and from the process while its timers run, as in the experiments of
+  /// the Lifeguard paper.
+  void block(member_id member);
+  /// Ends one pause or block. What was queued is delivered by drain(), not before.
+  void resume(member_id member, std::uint32_t process_number);
+  void unblock(member_id member, std::uint32_t process_number);
+  void drain(member_id member, std::size_t at_most = ~std::size_t{0});
+  bool drained(member_id member) const noexcept {
+    return table_[member].inbox.empty() && table_[member].outbox.empty();
+  }
 
-  /// Hands something to the process: at once, or when it reads again. A datagram for which the
+  bool paused(member_id member) const noexcept { return table_[member].pauses > 0; }
+  bool blocked(member_id member) const noexcept { return table_[member].blocks > 0; }
+  bool is_stalled(member_id member) const noexcept { return paused(member) || blocked(member); }
+
+  /// Delivers an input to the process: at once, or when it reads again. A datagram for which the
   /// buffer has no room is dropped (false); `datagram_size` 0 marks what is never dropped.
-  bool deliver(node_id node, std::size_t datagram_size, world::action what);
+  bool deliver(member_id member, std::size_t datagram_size, world::action what);
 
-  /// Lets something out of the process: at once, or when its gate opens.
-  void emit(node_id node, world::action what);
+  /// Performs an output of the process: at once, or when the process is no longer blocked.
+  void emit(member_id member, world::action what);
 
  private:
   struct host {
     presence now = presence::silent;
     std::uint8_t moves = 0;
-    std::uint32_t instance = 0;
+    std::uint32_t process_number = 0;
     unsigned pauses = 0;
     unsigned blocks = 0;
     std::vector<presence> left_behind;  // What each old address shows, by number of moves.
@@ -91,7 +96,7 @@ class hosts {
   world& clock_;
   faults& record_;
   std::size_t receive_buffer_;
-  std::vector<host> table_;  // By node_id; slot 0 is unused.
+  std::vector<host> table_;  // By member_id; slot 0 is unused.
 };
 
 }  // namespace lifering::sim

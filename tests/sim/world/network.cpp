@@ -19,9 +19,9 @@ void network::connect(receiver on_receive, refusal on_refusal) {
   on_refusal_ = std::move(on_refusal);
 }
 
-void network::send(node_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
+void network::send(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
   ++counters_.sent;
-  const node_id target = hosts_.owner(to).value_or(0);
+  const member_id target = hosts_.owner(to).value_or(0);
   const bool is_lost = target != 0 && lost(from, target);
   const bool is_double = random_.chance(options_.duplicate, certain);
   const bool is_late = random_.chance(options_.reorder, certain);
@@ -58,18 +58,19 @@ void network::send(node_id from, const endpoint& to, std::span<const std::uint8_
     ++counters_.held_back;
     first += options_.latency_max * held_back;
   }
-  fly(from, to, datagram, line + first);
+  transmit(from, to, datagram, line + first);
   if (is_double) {
     ++counters_.duplicated;
-    fly(from, to, datagram, line + second);
+    transmit(from, to, datagram, line + second);
   }
 }
 
-void network::add_link(const node_set& one, const node_set& other, const link_options& options) {
+void network::add_link(const member_set& one, const member_set& other,
+                       const link_options& options) {
   links_.insert(links_.begin(), {{one, other, options}, {other, one, options}});
 }
 
-std::optional<duration> network::cross_link(node_id from, node_id to, std::size_t bytes) {
+std::optional<duration> network::cross_link(member_id from, member_id to, std::size_t bytes) {
   const auto link = std::find_if(links_.begin(), links_.end(), [&](const one_way_link& each) {
     return each.from.contains(from) && each.to.contains(to);
   });
@@ -90,12 +91,12 @@ std::optional<duration> network::cross_link(node_id from, node_id to, std::size_
          duration{static_cast<std::int64_t>(random_.below(spread + 1))};
 }
 
-void network::make_flows_stale(node_id to, node_id members) {
-  for (node_id from = 1; from <= members; ++from)
+void network::make_flows_stale(member_id to, member_id members) {
+  for (member_id from = 1; from <= members; ++from)
     stale_flows_[{from, to}] = clock_.now();
 }
 
-bool network::follows_stale_flow(node_id from, node_id to) {
+bool network::follows_stale_flow(member_id from, member_id to) {
   const auto flow = stale_flows_.find({from, to});
   if (flow == stale_flows_.end() || clock_.now() - flow->second >= std::chrono::seconds(30))
     return false;
@@ -103,7 +104,7 @@ bool network::follows_stale_flow(node_id from, node_id to) {
   return true;
 }
 
-bool network::lost(node_id from, node_id to) {
+bool network::lost(member_id from, member_id to) {
   // One draw against the product of the three delivery probabilities, in exact integers.
   const auto survives = [](ppm loss) { return std::uint64_t{certain} - loss; };
   const std::uint64_t all = std::uint64_t{certain} * certain * certain;
@@ -112,7 +113,7 @@ bool network::lost(node_id from, node_id to) {
   return random_.below(all) >= good;
 }
 
-bool network::passes(node_id from, node_id to) {
+bool network::passes(member_id from, member_id to) {
   const bool is_lost = lost(from, to);
   return !is_lost && faults_.path(from, to, protocol::streams) != passage::dropped;
 }
@@ -123,12 +124,12 @@ duration network::draw_latency() {
   return options_.latency_min + duration{static_cast<std::int64_t>(random_.below(spread + 1))};
 }
 
-duration network::backlog(node_id from) const noexcept {
+duration network::backlog(member_id from) const noexcept {
   if (from >= busy_until_.size()) return duration::zero();
   return std::max(busy_until_[from] - clock_.now(), duration::zero());
 }
 
-duration network::occupy(node_id from, std::size_t bytes) {
+duration network::occupy(member_id from, std::size_t bytes) {
   if (options_.bandwidth == 0) return duration::zero();
   if (busy_until_.size() <= from) busy_until_.resize(from + std::size_t{1}, clock_.now());
   const auto time = duration{
@@ -137,17 +138,17 @@ duration network::occupy(node_id from, std::size_t bytes) {
   return busy_until_[from] - clock_.now();
 }
 
-void network::fly(node_id from, const endpoint& to, std::span<const std::uint8_t> datagram,
-                  duration time) {
+void network::transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram,
+                       duration time) {
   std::uint32_t slot = 0;
-  if (free_flights_.empty()) {
-    slot = static_cast<std::uint32_t>(flights_.size());
-    flights_.emplace_back();
+  if (free_slots_.empty()) {
+    slot = static_cast<std::uint32_t>(in_transit_.size());
+    in_transit_.emplace_back();
   } else {
-    slot = free_flights_.back();
-    free_flights_.pop_back();
+    slot = free_slots_.back();
+    free_slots_.pop_back();
   }
-  flight& item = flights_[slot];
+  packet_in_transit& item = in_transit_[slot];
   item.from = from;
   item.sender = hosts_.address(from);
   item.to = to;
@@ -156,8 +157,8 @@ void network::fly(node_id from, const endpoint& to, std::span<const std::uint8_t
 }
 
 void network::arrive(std::uint32_t slot) {
-  const node_id target = *hosts_.owner(flights_[slot].to);
-  const flight& arrived = flights_[slot];
+  const member_id target = *hosts_.owner(in_transit_[slot].to);
+  const packet_in_transit& arrived = in_transit_[slot];
   switch (hosts_.at(arrived.to)) {
     case presence::silent:
       ++counters_.nobody;
@@ -168,24 +169,25 @@ void network::arrive(std::uint32_t slot) {
     case presence::running:
       break;
   }
-  const bool fits =
-      hosts_.deliver(target, std::max<std::size_t>(flights_[slot].bytes.size(), 1), [this, slot] {
-        // The datagram leaves its slot meanwhile: what the receiver sends may move the slots.
-        ++counters_.delivered;
-        flight item = std::move(flights_[slot]);
-        on_receive_(*hosts_.owner(item.to), item.sender, item.bytes);
-        flights_[slot] = std::move(item);
-        release(slot);
-      });
+  const bool fits = hosts_.deliver(target, std::max<std::size_t>(in_transit_[slot].bytes.size(), 1),
+                                   [this, slot] {
+                                     // The datagram leaves its slot meanwhile: what the receiver
+                                     // sends may move the slots.
+                                     ++counters_.delivered;
+                                     packet_in_transit item = std::move(in_transit_[slot]);
+                                     on_receive_(*hosts_.owner(item.to), item.sender, item.bytes);
+                                     in_transit_[slot] = std::move(item);
+                                     release(slot);
+                                   });
   if (!fits) {
     ++counters_.overrun;
     release(slot);
   }
 }
 
-void network::refuse(node_id sender, const endpoint& back_to, const endpoint& refused) {
+void network::refuse(member_id sender, const endpoint& back_to, const endpoint& refused) {
   // The host's ICMP message travels back, and may be lost as any packet.
-  const node_id by = *hosts_.owner(refused);
+  const member_id by = *hosts_.owner(refused);
   const duration time = draw_latency();
   const bool is_lost = lost(by, sender);
   if (is_lost || faults_.path(by, sender, protocol::datagrams) == passage::dropped) return;
@@ -199,7 +201,7 @@ void network::refuse(node_id sender, const endpoint& back_to, const endpoint& re
 }
 
 void network::release(std::uint32_t slot) {
-  free_flights_.push_back(slot);
+  free_slots_.push_back(slot);
 }
 
 }  // namespace lifering::sim

@@ -52,19 +52,20 @@ struct network_counters {
   std::uint64_t overrun = 0;    ///< The receiver's socket buffer was full.
   std::uint64_t refused = 0;
   std::uint64_t on_links = 0;  ///< Packets offered to links, those of streams included.
-  std::uint64_t nobody = 0;    ///< No host there.
+  std::uint64_t nobody = 0;    ///< Packets to an address without a host.
 };
 
 class network {
  public:
   /// A sender's queue holds what it can send in this time; more is dropped.
   static constexpr duration send_queue = std::chrono::milliseconds{250};
-  /// The same for a link. Routers have large buffers, so congestion shows as delay before loss.
+  /// A link's queue holds what the link can carry in this time. Routers have large buffers, so
+  /// congestion shows as delay before loss.
   static constexpr duration link_queue = std::chrono::seconds{1};
 
-  using receiver =
-      std::function<void(node_id to, const endpoint& from, std::span<const std::uint8_t> datagram)>;
-  using refusal = std::function<void(node_id sender, const endpoint& refused)>;
+  using receiver = std::function<void(member_id to, const endpoint& from,
+                                      std::span<const std::uint8_t> datagram)>;
+  using refusal = std::function<void(member_id sender, const endpoint& refused)>;
 
   network(world& clock, faults& state, hosts& where, network_options options, base::rng random);
 
@@ -73,55 +74,56 @@ class network {
 
   /// Sends from this member's present address. The draws of one datagram don't depend on its
   /// outcome, so that a fault can be taken out of a scenario without shifting the rest.
-  void send(node_id from, const endpoint& to, std::span<const std::uint8_t> datagram);
+  void send(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram);
 
   // For the streams, which cross the same network.
 
   /// Draws whether one packet of a stream gets from one member to another, cuts included.
-  bool passes(node_id from, node_id to);
+  bool passes(member_id from, member_id to);
   /// Whether a firewall on the path rejects new streams.
-  bool refuses_stream(node_id from, node_id to) const noexcept {
+  bool refuses_stream(member_id from, member_id to) const noexcept {
     return faults_.path(from, to, protocol::streams) == passage::refused;
   }
   duration draw_latency();
   /// Offers one packet to the link between two members. Returns the time that it takes there, which
   /// is zero if there is no link, or nothing if the link's queue is full.
-  std::optional<duration> cross_link(node_id from, node_id to, std::size_t bytes);
+  std::optional<duration> cross_link(member_id from, member_id to, std::size_t bytes);
   /// Queues bytes on the sender's link; returns the time until they are sent.
-  duration occupy(node_id from, std::size_t bytes);
+  duration occupy(member_id from, std::size_t bytes);
 
   const network_counters& counters() const noexcept { return counters_; }
   const network_options& options() const noexcept { return options_; }
 
   /// The router in front of `to` keeps leading the other members' UDP flows to a container that is
   /// gone. As conntrack does, it forgets a flow only after 30 s without a packet.
-  void make_flows_stale(node_id to, node_id members);
+  void make_flows_stale(member_id to, member_id members);
 
   /// Puts a link between two groups. Where several connect the same members, the latest counts.
-  void add_link(const node_set& one, const node_set& other, const link_options& options);
+  void add_link(const member_set& one, const member_set& other, const link_options& options);
 
  private:
   struct one_way_link {
-    node_set from;
-    node_set to;
+    member_set from;
+    member_set to;
     link_options options;
     time_point busy_until{};
   };
 
-  bool follows_stale_flow(node_id from, node_id to);
+  bool follows_stale_flow(member_id from, member_id to);
 
-  struct flight {
-    node_id from = 0;
+  struct packet_in_transit {
+    member_id from = 0;
     endpoint sender;
     endpoint to;
     std::vector<std::uint8_t> bytes;
   };
 
-  bool lost(node_id from, node_id to);
-  duration backlog(node_id from) const noexcept;
-  void fly(node_id from, const endpoint& to, std::span<const std::uint8_t> datagram, duration time);
+  bool lost(member_id from, member_id to);
+  duration backlog(member_id from) const noexcept;
+  void transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram,
+                duration time);
   void arrive(std::uint32_t slot);
-  void refuse(node_id sender, const endpoint& back_to, const endpoint& refused);
+  void refuse(member_id sender, const endpoint& back_to, const endpoint& refused);
   void release(std::uint32_t slot);
 
   world& clock_;
@@ -129,14 +131,15 @@ class network {
   hosts& hosts_;
   network_options options_;
   base::rng random_;
-  std::map<std::pair<node_id, node_id>, time_point> stale_flows_;  // Their last packets.
-  std::vector<one_way_link> links_;                                // The latest comes first.
+  // When each stale flow last had a packet.
+  std::map<std::pair<member_id, member_id>, time_point> stale_flows_;
+  std::vector<one_way_link> links_;  // The latest comes first.
   receiver on_receive_;
   refusal on_refusal_;
   network_counters counters_;
-  std::vector<time_point> busy_until_;  // By node_id.
-  std::vector<flight> flights_;
-  std::vector<std::uint32_t> free_flights_;
+  std::vector<time_point> busy_until_;  // By member_id.
+  std::vector<packet_in_transit> in_transit_;
+  std::vector<std::uint32_t> free_slots_;
 };
 
 }  // namespace lifering::sim

@@ -3,7 +3,7 @@
 
 #include <string_view>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/message.hpp"
 
@@ -13,25 +13,26 @@ class observer {
  public:
   virtual ~observer() = default;
 
-  virtual void on_started(node_id) {}
-  /// Its process is about to end: crashed, vanished, left or superseded. The machine is there yet.
-  virtual void on_stopping(node_id) {}
+  virtual void on_started(member_id) {}
+  /// Its process is about to end: crashed, vanished, left or superseded. Its state machine still
+  /// exists.
+  virtual void on_stopping(member_id) {}
   /// The process has ended.
-  virtual void on_stopped(node_id) {}
+  virtual void on_stopped(member_id) {}
 
-  /// After each call of a machine: first its events in order, then the step as a whole. `heard` is
-  /// the packet that was handed in, if it was one.
-  virtual void on_event(node_id, const swim::member_changed&) {}
-  virtual void on_step(node_id, const swim::packet* /*heard*/) {}
+  /// Called after each call of a member's state machine: first its events in order, then the step
+  /// as a whole. `heard` is the packet that was handed in, if it was one.
+  virtual void on_event(member_id, const swim::member_changed&) {}
+  virtual void on_step(member_id, const swim::packet* /*heard*/) {}
 
-  virtual void on_completed(node_id, const swim::completed&) {}
-  virtual void on_user_message(node_id, const swim::user_received&) {}
-  virtual void on_query(node_id, const swim::query_received&) {}
-  virtual void on_query_ended(node_id, const swim::query_ended&) {}
-  virtual void on_inspection_ended(node_id, const swim::inspection_ended&) {}
+  virtual void on_completed(member_id, const swim::completed&) {}
+  virtual void on_user_message(member_id, const swim::user_received&) {}
+  virtual void on_query(member_id, const swim::query_received&) {}
+  virtual void on_query_ended(member_id, const swim::query_ended&) {}
+  virtual void on_inspection_ended(member_id, const swim::inspection_ended&) {}
 
   /// A datagram leaves, or (with `stream`) a frame.
-  virtual void on_sent(node_id, const swim::packet&, std::size_t /*bytes*/, bool /*stream*/) {}
+  virtual void on_sent(member_id, const swim::packet&, std::size_t /*bytes*/, bool /*stream*/) {}
 };
 
 }  // namespace lifering::sim

@@ -27,23 +27,23 @@ std::uint64_t content_of(const swim::record& from) {
 }
 
 std::uint64_t share_of(const swim::record& from) {
-  const ring_node node = ring_node_of(from);
-  return hash64(102).add(node.name).add(node.weight.thousandths()).add(node.zone).value();
+  const ring_node member = ring_node_of(from);
+  return hash64(102).add(member.name).add(member.weight.thousandths()).add(member.zone).value();
 }
 
 }  // namespace
 
-std::string name_of(node_id node) {
-  return std::string(name_prefix) + std::to_string(node);
+std::string name_of(member_id member) {
+  return std::string(name_prefix) + std::to_string(member);
 }
 
-node_id node_of(std::string_view name) noexcept {
+member_id id_of_name(std::string_view name) noexcept {
   if (!name.starts_with(name_prefix)) return 0;
   name.remove_prefix(name_prefix.size());
-  node_id node = 0;
-  const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), node);
-  if (error != std::errc{} || end != name.data() + name.size() || node > node_limit) return 0;
-  return node;
+  member_id member = 0;
+  const auto [end, error] = std::from_chars(name.data(), name.data() + name.size(), member);
+  if (error != std::errc{} || end != name.data() + name.size() || member > member_id_max) return 0;
+  return member;
 }
 
 ring_node ring_node_of(const swim::record& from) {
@@ -55,23 +55,23 @@ ring_node ring_node_of(const swim::record& from) {
 record_pool::record_pool(conflict on_conflict) : on_conflict_(std::move(on_conflict)) {}
 
 std::size_t record_pool::key_hash::operator()(const key& value) const noexcept {
-  return mix64(mix64(value.epoch + value.node) ^ value.incarnation);
+  return mix64(mix64(value.epoch + value.member) ^ value.incarnation);
 }
 
-const pooled& record_pool::intern(const swim::record_ptr& given) {
-  const node_id node = node_of(given->name());
-  const auto found = by_key_.find({node, given->epoch, given->incarnation});
-  if (found == by_key_.end()) return add(given, node);
-  const pooled& held = entries_[found->second];
+const pooled_record& record_pool::intern(const swim::record_ptr& given) {
+  const member_id member = id_of_name(given->name());
+  const auto found = by_key_.find({member, given->epoch, given->incarnation});
+  if (found == by_key_.end()) return add(given, member);
+  const pooled_record& held = entries_[found->second];
   if (held.value == given || *held.value == *given) return held;
   on_conflict_(*held.value, *given);
-  return add(given, node);
+  return add(given, member);
 }
 
-const pooled& record_pool::add(const swim::record_ptr& given, node_id node) {
+const pooled_record& record_pool::add(const swim::record_ptr& given, member_id member) {
   const auto index = static_cast<std::uint32_t>(entries_.size());
-  entries_.push_back({given, node, index, content_of(*given), share_of(*given)});
-  by_key_[{node, given->epoch, given->incarnation}] = index;
+  entries_.push_back({given, member, index, content_of(*given), share_of(*given)});
+  by_key_[{member, given->epoch, given->incarnation}] = index;
   return entries_.back();
 }
 

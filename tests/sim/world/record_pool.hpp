@@ -1,8 +1,8 @@
-// One shared copy of every record in a simulation, and what of it the comparisons need.
+// One shared copy of every record in a simulation, with the hashes that comparisons of views need.
 //
-// All machines intern what they receive here, so that a row of a view costs a pointer and not a
-// record, and 10,000 full views fit. The pool is also the witness for "one metadata value per
-// incarnation": it sees every record that was ever told to anyone.
+// All members intern the records that they receive here, so that a row of a view costs a pointer
+// and not a record, and 10,000 full views fit into memory. Since the pool sees every record, it
+// also checks that no incarnation has two different records.
 #pragma once
 
 #include <cstdint>
@@ -13,19 +13,19 @@
 #include <string_view>
 #include <unordered_map>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::sim {
 
 /// The name of a simulated member: "node-7". The inverse gives 0 for any other text.
-std::string name_of(node_id node);
-node_id node_of(std::string_view name) noexcept;
+std::string name_of(member_id member);
+member_id id_of_name(std::string_view name) noexcept;
 
 /// A record and its contributions to the hashes of a view.
-struct pooled {
+struct pooled_record {
   swim::record_ptr value;
-  node_id node = 0;
+  member_id member = 0;
   std::uint32_t index = 0;
   std::uint64_t content = 0;  ///< A hash of all but the incarnation.
   std::uint64_t share = 0;    ///< A hash of what decides ownership.
@@ -36,19 +36,19 @@ ring_node ring_node_of(const swim::record& from);
 
 class record_pool {
  public:
-  /// Told of two different records for one (name, epoch, incarnation).
+  /// Called with two different records for one (name, epoch, incarnation).
   using conflict = std::function<void(const swim::record& first, const swim::record& second)>;
   explicit record_pool(conflict on_conflict);
 
   /// The shared copy of a record.
-  const pooled& intern(const swim::record_ptr& given);
+  const pooled_record& intern(const swim::record_ptr& given);
 
-  const pooled& at(std::uint32_t index) const { return entries_[index]; }
+  const pooled_record& at(std::uint32_t index) const { return entries_[index]; }
   std::size_t size() const noexcept { return entries_.size(); }
 
  private:
   struct key {
-    node_id node;
+    member_id member;
     std::uint64_t epoch;
     std::uint64_t incarnation;
     friend bool operator==(const key&, const key&) = default;
@@ -57,10 +57,10 @@ class record_pool {
     std::size_t operator()(const key& value) const noexcept;
   };
 
-  const pooled& add(const swim::record_ptr& given, node_id node);
+  const pooled_record& add(const swim::record_ptr& given, member_id member);
 
   conflict on_conflict_;
-  std::deque<pooled> entries_;  // Their addresses stay.
+  std::deque<pooled_record> entries_;  // A deque, so that references to entries stay valid.
   std::unordered_map<key, std::uint32_t, key_hash> by_key_;
 };
 

@@ -23,31 +23,32 @@ streams::streams(world& clock, hosts& where, network& packets, stream_user& user
       user_(user),
       accepted_deadline_(accepted_deadline) {}
 
-void streams::open(node_id node, swim::stream_id stream, const endpoint& to, duration deadline) {
-  LIFERING_CHECK(!swim::is_accepted(stream) && !ends_.contains({node, stream}));
+void streams::open(member_id member, swim::stream_id stream, const endpoint& to,
+                   duration deadline) {
+  LIFERING_CHECK(!swim::is_accepted(stream) && !ends_.contains({member, stream}));
   auto which = std::make_shared<connection>();
   end& opener = which->ends[0];
-  opener.node = node;
-  opener.instance = hosts_.instance(node);
+  opener.member = member;
+  opener.process_number = hosts_.process_number(member);
   opener.id = stream;
   opener.listening = true;
   which->to = to;
-  which->from = hosts_.address(node);
-  ends_[{node, stream}] = {which, 0};
+  which->from = hosts_.address(member);
+  ends_[{member, stream}] = {which, 0};
   expire_after(which, 0, deadline);
   handshake(which, 0);
 }
 
-void streams::send(node_id node, swim::stream_id stream, std::span<const std::uint8_t> frame) {
+void streams::send(member_id member, swim::stream_id stream, std::span<const std::uint8_t> frame) {
   // The stream may have ended while the process didn't know yet.
-  const auto found = ends_.find({node, stream});
+  const auto found = ends_.find({member, stream});
   if (found == ends_.end()) return;
   const end_ref at = found->second;
   queue(at.of, at.side, item_kind::frame, frame);
 }
 
-void streams::close(node_id node, swim::stream_id stream) {
-  const auto found = ends_.find({node, stream});
+void streams::close(member_id member, swim::stream_id stream) {
+  const auto found = ends_.find({member, stream});
   if (found == ends_.end()) return;
   const end_ref at = found->second;
   at.of->ends[at.side].listening = false;
@@ -55,9 +56,9 @@ void streams::close(node_id node, swim::stream_id stream) {
   queue(at.of, at.side, item_kind::end, {});
 }
 
-void streams::process_ended(node_id node, presence left_behind) {
-  auto next = ends_.lower_bound({node, swim::stream_id{0}});
-  while (next != ends_.end() && next->first.first == node) {
+void streams::process_ended(member_id member, presence left_behind) {
+  auto next = ends_.lower_bound({member, swim::stream_id{0}});
+  while (next != ends_.end() && next->first.first == member) {
     const end_ref at = next->second;
     next = ends_.erase(next);
     at.of->ends[at.side].listening = false;
@@ -68,10 +69,11 @@ void streams::process_ended(node_id node, presence left_behind) {
 void streams::handshake(const link& which, unsigned attempt) {
   end& opener = which->ends[0];
   if (!opener.listening || !alive(*which, 0)) return;
-  const node_id target = hosts_.owner(which->to).value_or(0);
+  const member_id target = hosts_.owner(which->to).value_or(0);
   const duration there = network_.draw_latency();
-  if (target == 0 || !network_.passes(opener.node, target)) return handshake_again(which, attempt);
-  const auto on_link = network_.cross_link(opener.node, target, 0);
+  if (target == 0 || !network_.passes(opener.member, target))
+    return handshake_again(which, attempt);
+  const auto on_link = network_.cross_link(opener.member, target, 0);
   if (!on_link) return handshake_again(which, attempt);
   clock_.after(there + *on_link, [this, which, attempt] { reach_listener(which, attempt); });
 }
@@ -83,15 +85,15 @@ void streams::handshake_again(const link& which, unsigned attempt) {
 }
 
 void streams::reach_listener(const link& which, unsigned attempt) {
-  const node_id target = *hosts_.owner(which->to);
-  const presence found = network_.refuses_stream(which->ends[0].node, target)
+  const member_id target = *hosts_.owner(which->to);
+  const presence found = network_.refuses_stream(which->ends[0].member, target)
                              ? presence::refusing
                              : hosts_.at(which->to);
   duration back = network_.draw_latency();
-  if (found == presence::silent || !network_.passes(target, which->ends[0].node)) {
+  if (found == presence::silent || !network_.passes(target, which->ends[0].member)) {
     return handshake_again(which, attempt);
   }
-  const auto on_link = network_.cross_link(target, which->ends[0].node, 0);
+  const auto on_link = network_.cross_link(target, which->ends[0].member, 0);
   if (!on_link) return handshake_again(which, attempt);
   back += *on_link;
   if (found == presence::refusing) {
@@ -100,8 +102,8 @@ void streams::reach_listener(const link& which, unsigned attempt) {
     return;
   }
   end& acceptor = which->ends[1];
-  acceptor.node = target;
-  acceptor.instance = hosts_.instance(target);
+  acceptor.member = target;
+  acceptor.process_number = hosts_.process_number(target);
   clock_.after(back, [this, which] { establish(which); });
 }
 
@@ -118,8 +120,8 @@ void streams::establish(const link& which) {
     transmit(which, 0, what, 0);
   if (!opener.listening || !alive(*which, 0)) return;
   ++counters_.opened;
-  hosts_.deliver(opener.node, 0, [this, which] {
-    if (which->ends[0].listening) user_.on_opened(which->ends[0].node, which->ends[0].id);
+  hosts_.deliver(opener.member, 0, [this, which] {
+    if (which->ends[0].listening) user_.on_opened(which->ends[0].member, which->ends[0].id);
   });
 }
 
@@ -140,12 +142,12 @@ void streams::transmit(const link& which, int side, const std::shared_ptr<item>&
   // A process that ended sends nothing more; what its kernel still had doesn't matter here.
   if (!alive(*which, side)) return;
   const std::size_t bytes = what->kind == item_kind::frame ? what->bytes.size() : 40;
-  const duration line = network_.occupy(sender.node, attempt == 0 ? bytes : segment);
-  const bool path_back = network_.passes(receiver.node, sender.node);
+  const duration line = network_.occupy(sender.member, attempt == 0 ? bytes : segment);
+  const bool path_back = network_.passes(receiver.member, sender.member);
   for (std::size_t left = what->segments_left; left > 0; --left)
-    if (network_.passes(sender.node, receiver.node) && path_back) --what->segments_left;
-  const auto on_link = network_.cross_link(sender.node, receiver.node, bytes);
-  if (on_link) network_.cross_link(receiver.node, sender.node, 0);  // TCP's acknowledgement.
+    if (network_.passes(sender.member, receiver.member) && path_back) --what->segments_left;
+  const auto on_link = network_.cross_link(sender.member, receiver.member, bytes);
+  if (on_link) network_.cross_link(receiver.member, sender.member, 0);  // TCP's acknowledgement.
   const duration time = line + network_.draw_latency() + on_link.value_or(duration::zero());
   if (what->segments_left > 0 || !on_link ||
       hosts_.at(side == 0 ? which->to : which->from) == presence::silent) {
@@ -189,45 +191,45 @@ void streams::arrive(const link& which, int side, item& what) {
   }
   if (!receiver.listening) return;
   ++counters_.frames;
-  hosts_.deliver(receiver.node, 0, [this, which, other, bytes = std::move(what.bytes)] {
+  hosts_.deliver(receiver.member, 0, [this, which, other, bytes = std::move(what.bytes)] {
     const end& at = which->ends[other];
-    if (at.listening) user_.on_frame(at.node, at.id, bytes);
+    if (at.listening) user_.on_frame(at.member, at.id, bytes);
   });
 }
 
 void streams::accept(const link& which) {
   end& acceptor = which->ends[1];
-  if (accepted_so_far_.size() <= acceptor.node) accepted_so_far_.resize(acceptor.node + 1UL);
-  const std::uint64_t number = ++accepted_so_far_[acceptor.node];
+  if (accepted_so_far_.size() <= acceptor.member) accepted_so_far_.resize(acceptor.member + 1UL);
+  const std::uint64_t number = ++accepted_so_far_[acceptor.member];
   acceptor.id = swim::stream_id{number | swim::accepted_stream_bit};
   acceptor.listening = true;
-  ends_[{acceptor.node, acceptor.id}] = {which, 1};
+  ends_[{acceptor.member, acceptor.id}] = {which, 1};
   expire_after(which, 1, accepted_deadline_);
   ++counters_.accepted;
-  hosts_.deliver(acceptor.node, 0, [this, which] {
+  hosts_.deliver(acceptor.member, 0, [this, which] {
     const end& at = which->ends[1];
-    if (at.listening) user_.on_accepted(at.node, at.id, which->from);
+    if (at.listening) user_.on_accepted(at.member, at.id, which->from);
   });
 }
 
 void streams::end_side(const link& which, int side, std::error_code error) {
   end& at = which->ends[side];
   if (!at.listening || !alive(*which, side)) return;
-  // Told in the order of what came before; a paused process learns it when it wakes.
-  hosts_.deliver(at.node, 0, [this, which, side, error] {
-    end& told = which->ends[side];
-    if (!std::exchange(told.listening, false)) return;
-    ends_.erase({told.node, told.id});
-    user_.on_ended(told.node, told.id, error);
+  // The end is reported after the earlier frames; a paused process learns it when it wakes.
+  hosts_.deliver(at.member, 0, [this, which, side, error] {
+    end& from_events = which->ends[side];
+    if (!std::exchange(from_events.listening, false)) return;
+    ends_.erase({from_events.member, from_events.id});
+    user_.on_ended(from_events.member, from_events.id, error);
   });
 }
 
 void streams::reset_other(const link& which, int side) {
   const end& from = which->ends[side];
   const end& to = which->ends[1 - side];
-  if (to.node == 0 || from.node == 0) return;
+  if (to.member == 0 || from.member == 0) return;
   const duration time = network_.draw_latency();
-  if (!network_.passes(from.node, to.node)) return;
+  if (!network_.passes(from.member, to.member)) return;
   ++counters_.reset;
   clock_.after(time, [this, which, side] {
     end_side(which, 1 - side, std::make_error_code(std::errc::connection_reset));
@@ -245,7 +247,8 @@ void streams::expire_after(const link& which, int side, duration deadline) {
 
 bool streams::alive(const connection& which, int side) const noexcept {
   const end& at = which.ends[side];
-  return at.node != 0 && hosts_.running(at.node) && hosts_.instance(at.node) == at.instance;
+  return at.member != 0 && hosts_.running(at.member) &&
+         hosts_.process_number(at.member) == at.process_number;
 }
 
 }  // namespace lifering::sim

@@ -3,7 +3,7 @@
 // A lost SYN or SYN-ACK costs 1 s, doubling; a lost segment 200 ms, doubling. Cuts block a stream
 // in both directions, since the acknowledgements don't come back either. A paused process's kernel
 // still accepts and receives. A process that ends resets its streams; a host that vanishes says
-// nothing, and the deadline ends what hangs on it.
+// nothing, and its streams end at their deadline.
 #pragma once
 
 #include <cstdint>
@@ -33,15 +33,15 @@ struct stream_counters {
   std::uint64_t retries = 0;  ///< Lost or blocked handshakes and segments.
 };
 
-/// What a process hears of its streams.
+/// The stream events that a process receives.
 class stream_user {
  public:
   virtual ~stream_user() = default;
-  virtual void on_opened(node_id node, swim::stream_id stream) = 0;
-  virtual void on_accepted(node_id node, swim::stream_id stream, const endpoint& from) = 0;
-  virtual void on_frame(node_id node, swim::stream_id stream,
+  virtual void on_opened(member_id member, swim::stream_id stream) = 0;
+  virtual void on_accepted(member_id member, swim::stream_id stream, const endpoint& from) = 0;
+  virtual void on_frame(member_id member, swim::stream_id stream,
                         std::span<const std::uint8_t> bytes) = 0;
-  virtual void on_ended(node_id node, swim::stream_id stream, std::error_code error) = 0;
+  virtual void on_ended(member_id member, swim::stream_id stream, std::error_code error) = 0;
 };
 
 class streams {
@@ -54,12 +54,12 @@ class streams {
   streams(world& clock, hosts& where, network& packets, stream_user& user,
           duration accepted_deadline);
 
-  void open(node_id node, swim::stream_id stream, const endpoint& to, duration deadline);
-  void send(node_id node, swim::stream_id stream, std::span<const std::uint8_t> frame);
+  void open(member_id member, swim::stream_id stream, const endpoint& to, duration deadline);
+  void send(member_id member, swim::stream_id stream, std::span<const std::uint8_t> frame);
   /// After the frames sent before. The closing side hears nothing any more.
-  void close(node_id node, swim::stream_id stream);
-  /// The process of `node` ended; to be called after hosts::stop().
-  void process_ended(node_id node, presence left_behind);
+  void close(member_id member, swim::stream_id stream);
+  /// The process of `member` ended; to be called after hosts::stop().
+  void process_ended(member_id member, presence left_behind);
 
   const stream_counters& counters() const noexcept { return counters_; }
   std::size_t open_ends() const noexcept { return ends_.size(); }
@@ -75,10 +75,10 @@ class streams {
   };
   /// One end, and what travels from it to the other.
   struct end {
-    node_id node = 0;
-    std::uint32_t instance = 0;
+    member_id member = 0;
+    std::uint32_t process_number = 0;
     swim::stream_id id{};
-    bool listening = false;  // The process wants to hear of it.
+    bool listening = false;  // The process still gets the events of this stream.
     std::deque<std::shared_ptr<item>> outgoing;
     time_point last_arrival;
   };
@@ -114,8 +114,8 @@ class streams {
   stream_user& user_;
   duration accepted_deadline_;
   stream_counters counters_;
-  std::vector<std::uint64_t> accepted_so_far_;  // By node_id.
-  std::map<std::pair<node_id, swim::stream_id>, end_ref> ends_;
+  std::vector<std::uint64_t> accepted_so_far_;  // By member_id.
+  std::map<std::pair<member_id, swim::stream_id>, end_ref> ends_;
 };
 
 }  // namespace lifering::sim

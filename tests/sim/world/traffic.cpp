@@ -30,7 +30,7 @@ traffic::traffic(cluster& of)
   cluster_.world.after(std::chrono::seconds{1}, [this] { fold(); });
 }
 
-void traffic::on_sent(node_id from, const swim::packet&, std::size_t bytes, bool stream) {
+void traffic::on_sent(member_id from, const swim::packet&, std::size_t bytes, bool stream) {
   if (!stream) {
     ++packets_now_[from];
     ++totals_.packets;
@@ -40,7 +40,7 @@ void traffic::on_sent(node_id from, const swim::packet&, std::size_t bytes, bool
 }
 
 void traffic::fold() {
-  for (node_id which = 1; which <= cluster_.size(); ++which) {
+  for (member_id which = 1; which <= cluster_.size(); ++which) {
     if (cluster_.running(which)) {
       packets_.add(packets_now_[which]);
       bytes_.add(bytes_now_[which]);

@@ -42,7 +42,7 @@ class traffic final : public observer {
   };
   const totals& so_far() const noexcept { return totals_; }
 
-  void on_sent(node_id from, const swim::packet& what, std::size_t bytes, bool stream) override;
+  void on_sent(member_id from, const swim::packet& what, std::size_t bytes, bool stream) override;
 
  private:
   void fold();
@@ -51,7 +51,7 @@ class traffic final : public observer {
   distribution packets_;
   distribution bytes_;
   totals totals_;
-  std::vector<std::uint64_t> packets_now_;  // This second, by node_id.
+  std::vector<std::uint64_t> packets_now_;  // This second, by member_id.
   std::vector<std::uint64_t> bytes_now_;
 };
 

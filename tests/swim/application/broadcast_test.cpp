@@ -14,8 +14,9 @@ using namespace lifering::swim::test;
 
 namespace {
 
-void shout(test_cluster& v, std::size_t from, const std::string& payload, std::uint64_t id) {
-  v.command(from, send_command{command_id{id}, "", false, payload});
+void broadcast_from(test_cluster& cluster, std::size_t from, const std::string& payload,
+                    std::uint64_t id) {
+  cluster.command(from, send_command{command_id{id}, "", false, payload});
 }
 
 broadcast numbered(std::uint64_t sequence, std::size_t size = 10) {
@@ -25,86 +26,86 @@ broadcast numbered(std::uint64_t sequence, std::size_t size = 10) {
 }  // namespace
 
 TEST_CASE("a broadcast reaches every other member once, and not its sender", "[swim]") {
-  test_cluster v(20);
-  v.form();
+  test_cluster cluster(20);
+  cluster.form();
   for (std::uint64_t i = 0; i < 3; ++i)
-    shout(v, 4, "news " + std::to_string(i), 500 + i);
-  v.run_for(3s);
-  for (std::size_t i = 0; i < v.size(); ++i) {
+    broadcast_from(cluster, 4, "news " + std::to_string(i), 500 + i);
+  cluster.run_for(3s);
+  for (std::size_t i = 0; i < cluster.size(); ++i) {
     CAPTURE(i);
-    CHECK(v.at(i).messages.size() == (i == 4 ? 0 : 3));
-    CHECK(v.machine(i).queued_updates() == 0);
+    CHECK(cluster.at(i).messages.size() == (i == 4 ? 0 : 3));
+    CHECK(cluster.machine(i).queued_updates() == 0);
   }
-  CHECK(v.at(7).messages.front().from == "m5");
+  CHECK(cluster.at(7).messages.front().from == "m5");
 }
 
 TEST_CASE("a member that missed a broadcast pulls it", "[swim]") {
-  test_cluster v(5);
-  v.form();
+  test_cluster cluster(5);
+  cluster.form();
   // Not one copy reaches the last by gossip; only what answers its pull does.
   bool asked = false;
-  v.filter = [&](std::size_t from, std::size_t to, const packet& content) {
+  cluster.filter = [&](std::size_t from, std::size_t to, const packet& content) {
     if (from == 4 && std::holds_alternative<broadcast_pull>(content.body)) asked = true;
     return to != 4 || content.broadcasts.empty() || asked;
   };
-  shout(v, 0, "hello", 500);
-  REQUIRE(v.run_until([&] { return v.at(4).messages.size() == 1; }, 10s));
+  broadcast_from(cluster, 0, "hello", 500);
+  REQUIRE(cluster.run_until([&] { return cluster.at(4).messages.size() == 1; }, 10s));
   CHECK(asked);
-  v.run_for(5s);
-  CHECK(v.at(4).messages.size() == 1);
-  CHECK(v.at(1).messages.size() == 1);
+  cluster.run_for(5s);
+  CHECK(cluster.at(4).messages.size() == 1);
+  CHECK(cluster.at(1).messages.size() == 1);
 }
 
 TEST_CASE("every broadcast is delivered where half of all packets are lost", "[swim]") {
-  test_cluster v(12, {}, 5);
-  v.form();
-  base::rng weather(9);
-  v.filter = [&](std::size_t, std::size_t, const packet&) { return weather.chance(1, 2); };
+  test_cluster cluster(12, {}, 5);
+  cluster.form();
+  base::rng losses(9);
+  cluster.filter = [&](std::size_t, std::size_t, const packet&) { return losses.chance(1, 2); };
   for (std::uint64_t i = 0; i < 20; ++i) {
-    shout(v, i % 3, "news " + std::to_string(i), 500 + i);
-    v.run_for(100ms);
+    broadcast_from(cluster, i % 3, "news " + std::to_string(i), 500 + i);
+    cluster.run_for(100ms);
   }
-  v.run_for(30s);
-  for (std::size_t i = 0; i < v.size(); ++i) {
+  cluster.run_for(30s);
+  for (std::size_t i = 0; i < cluster.size(); ++i) {
     CAPTURE(i);
-    CHECK(v.at(i).messages.size() == (i == 0 || i == 1 ? 13 : i == 2 ? 14 : 20));
+    CHECK(cluster.at(i).messages.size() == (i == 0 || i == 1 ? 13 : i == 2 ? 14 : 20));
   }
 }
 
 TEST_CASE("a newcomer gets no broadcasts from before its join", "[swim]") {
-  test_cluster v(3);
-  v.form();
-  shout(v, 0, "old", 500);
-  v.run_for(10s);
-  const std::size_t last = v.add("m4");
-  v.join(last, 0);
-  v.run_for(10s);
-  CHECK(v.at(last).messages.empty());
-  shout(v, 0, "new", 501);
-  v.run_for(3s);
-  REQUIRE(v.at(last).messages.size() == 1);
-  CHECK(v.at(last).messages.front().payload == "new");
+  test_cluster cluster(3);
+  cluster.form();
+  broadcast_from(cluster, 0, "old", 500);
+  cluster.run_for(10s);
+  const std::size_t last = cluster.add("m4");
+  cluster.join(last, 0);
+  cluster.run_for(10s);
+  CHECK(cluster.at(last).messages.empty());
+  broadcast_from(cluster, 0, "new", 501);
+  cluster.run_for(3s);
+  REQUIRE(cluster.at(last).messages.size() == 1);
+  CHECK(cluster.at(last).messages.front().payload == "new");
 }
 
 TEST_CASE("a broadcast that fits into no datagram is refused and changes nothing", "[swim]") {
-  test_cluster v(2);
-  v.form();
-  const auto before = v.machine(0).self()->incarnation;
-  v.at(0).done.clear();
-  shout(v, 0, std::string(1400, 'x'), 500);
-  REQUIRE(v.at(0).done.size() == 1);
-  CHECK(v.at(0).done.front().error == errc::message_too_large);
-  CHECK(v.machine(0).self()->incarnation == before);
+  test_cluster cluster(2);
+  cluster.form();
+  const auto before = cluster.machine(0).self()->incarnation;
+  cluster.at(0).done.clear();
+  broadcast_from(cluster, 0, std::string(1400, 'x'), 500);
+  REQUIRE(cluster.at(0).done.size() == 1);
+  CHECK(cluster.at(0).done.front().error == errc::message_too_large);
+  CHECK(cluster.machine(0).self()->incarnation == before);
 }
 
 TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagrams", "[swim]") {
-  test_cluster v(2);
-  v.form();
-  const auto peer = v.machine(1).self();
+  test_cluster cluster(2);
+  cluster.form();
+  const auto peer = cluster.machine(1).self();
   const std::string name(peer->name());
-  const std::size_t largest = v.machine(1).broadcast_payload_max();
+  const std::size_t largest = cluster.machine(1).broadcast_payload_max();
   std::vector<std::size_t> relayed;
-  v.filter = [&](std::size_t, std::size_t, const packet& content) {
+  cluster.filter = [&](std::size_t, std::size_t, const packet& content) {
     for (const auto& each : content.broadcasts)
       relayed.push_back(each.payload.size());
     return true;
@@ -117,12 +118,12 @@ TEST_CASE("a broadcast that arrives is passed on only if it fits into our datagr
   made.updates.emplace_back().subject = make_record(announced);
   made.broadcasts = {{name, peer->epoch, 1, std::string(1400, 'x')},
                      {name, peer->epoch, 2, std::string(largest, 'x')}};
-  v.inject(0, peer->address, made);
+  cluster.inject(0, peer->address, made);
   made.broadcasts.clear();
   made.body = broadcast_pull{name, peer->epoch, 0};
-  v.inject(0, peer->address, made);
-  v.run_for(2s);
-  CHECK(v.at(0).messages.size() == 2);
+  cluster.inject(0, peer->address, made);
+  cluster.run_for(2s);
+  CHECK(cluster.at(0).messages.size() == 2);
   REQUIRE_FALSE(relayed.empty());
   CHECK(std::ranges::max(relayed) == largest);
 }
@@ -141,7 +142,7 @@ TEST_CASE("broadcasts are sent as often as the limit says, least often first", "
   CHECK(out[2].sequence == 1);
   CHECK(out[3].sequence == 2);
   CHECK(queue.waiting() == 0);
-  CHECK(queue.fresh() == 0);
+  CHECK(queue.never_sent() == 0);
   queue.take(10'000, 2, out);
   CHECK(out.size() == 4);
 }

@@ -1,4 +1,5 @@
-// What unknown senders, crowds and long names may cost, and what a leave waits for.
+// The limits on the work that unknown senders, many members and long names can cause, and what a
+// leave waits for.
 #include <algorithm>
 #include <lifering/error.hpp>
 #include <set>
@@ -27,93 +28,96 @@ record_fields named(const std::string& name, std::uint8_t host) {
 
 }  // namespace
 
-TEST_CASE("streams that others open leave a quarter of the limit to us", "[swim][bounds]") {
-  config settings = papers();
+TEST_CASE("incoming streams leave a quarter of the stream limit for our own", "[swim][bounds]") {
+  config settings = paper_settings();
   settings.limits.streams = 16;
-  fixture s(3, settings);
+  fixture tested(3, settings);
   for (std::uint64_t i = 0; i < 40; ++i)
-    s.give(stream_accepted{accepted(i), s.part(1)->address});
-  CHECK(s.machine.stats().dropped_stream_limit == 40 - 12);
-  s.streams.clear();
+    tested.handle(stream_accepted{accepted(i), tested.record_of(1)->address});
+  CHECK(tested.machine.stats().dropped_stream_limit == 40 - 12);
+  tested.streams.clear();
   for (std::uint64_t i = 0; i < 6; ++i)
-    s.give(send_command{command_id{i}, "m2", true, "reliable"});
-  CHECK(s.streams.size() == 4);
-  CHECK(std::count_if(s.done.begin(), s.done.end(),
+    tested.handle(send_command{command_id{i}, "m2", true, "reliable"});
+  CHECK(tested.streams.size() == 4);
+  CHECK(std::count_if(tested.done.begin(), tested.done.end(),
                       [](const completed& c) { return c.error == errc::busy; }) == 2);
 }
 
 TEST_CASE("a peer of another cluster or version is told so on its stream", "[swim][bounds]") {
-  fixture s(3);
+  fixture tested(3);
   const bool version = GENERATE(false, true);
-  s.give(stream_accepted{accepted(1), s.part(1)->address});
-  s.give(stream_ended{accepted(1),
-                      make_error_code(version ? errc::wrong_version : errc::wrong_cluster)});
-  REQUIRE(s.frames.size() == 1);
-  const auto* said = std::get_if<refusal>(&s.frames.front().content.body);
-  REQUIRE(said != nullptr);
-  CHECK(said->reason == (version ? refusal_reason::wrong_version : refusal_reason::wrong_cluster));
+  tested.handle(stream_accepted{accepted(1), tested.record_of(1)->address});
+  tested.handle(stream_ended{accepted(1),
+                             make_error_code(version ? errc::wrong_version : errc::wrong_cluster)});
+  REQUIRE(tested.frames.size() == 1);
+  const auto* content = std::get_if<refusal>(&tested.frames.front().content.body);
+  REQUIRE(content != nullptr);
+  CHECK(content->reason ==
+        (version ? refusal_reason::wrong_version : refusal_reason::wrong_cluster));
 }
 
-TEST_CASE("A21 packets of the longest names keep to their datagram", "[swim][bounds]") {
+TEST_CASE("packets of the longest names keep to their datagram", "[swim][bounds]") {
   // As small as the options let a member with such a name have it.
   config settings;
   settings.datagram_budget = 900;
-  test_cluster v(0, settings);
+  test_cluster cluster(0, settings);
   for (const char with : {'a', 'b', 'c', 'd'})
-    v.add(std::string(255, with));
+    cluster.add(std::string(255, with));
   std::size_t largest = 0;
-  v.filter = [&](std::size_t, std::size_t, const packet& content) {
+  cluster.filter = [&](std::size_t, std::size_t, const packet& content) {
     largest = std::max(largest, size_bound(content));
     return true;
   };
-  v.form();
-  v.vanish(3);  // suspicions and pings of a suspect are the largest
-  v.run_for(30s);
-  CHECK(v.count(0, event_kind::failed, v.name(3)) == 1);
+  cluster.form();
+  cluster.vanish(3);  // suspicions and pings of a suspect are the largest
+  cluster.run_for(30s);
+  CHECK(cluster.count(0, event_kind::failed, cluster.name(3)) == 1);
   CHECK(largest > 500);
   CHECK(largest <= 900);
 }
 
-TEST_CASE("a leave waits for as many peers as live, not for more", "[swim][bounds]") {
-  test_cluster v(3);
-  v.form();
-  v.vanish(1);
-  REQUIRE(v.run_until([&] { return v.state(0, "m2") != member_state::alive; }, 10s));
-  const auto start = v.now();
-  v.leave(0);
-  REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 20s));
-  CHECK_FALSE(v.at(0).done.back().error);
-  CHECK(v.at(0).done.back().count == 1);
-  CHECK(v.now() - start < 1s);
+TEST_CASE("a leave waits only for peers that are alive", "[swim][bounds]") {
+  test_cluster cluster(3);
+  cluster.form();
+  cluster.vanish(1);
+  REQUIRE(cluster.run_until([&] { return cluster.state(0, "m2") != member_state::alive; }, 10s));
+  const auto start = cluster.now();
+  cluster.leave(0);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).done.back().error);
+  CHECK(cluster.at(0).done.back().count == 1);
+  CHECK(cluster.now() - start < 1s);
 }
 
-TEST_CASE("a leave doesn't wait for a peer that has left before, unheard", "[swim][bounds]") {
-  fixture s(2);
-  s.run_for(3s);
-  s.silent.insert(2);  // It left a moment ago, and answers nobody.
-  s.give(leave_command{command_id{7}, 10s});
-  s.run_for(300ms);
-  CHECK(s.done.empty());
-  s.hear(1, s.left(2, 1));
-  s.run_for(2s);
-  REQUIRE(s.done.size() == 1);
-  CHECK_FALSE(s.done.front().error);
-  CHECK(s.done.front().count == 1);
+TEST_CASE("a leave doesn't wait for a peer that has left without our knowledge", "[swim][bounds]") {
+  fixture tested(2);
+  tested.run_for(3s);
+  tested.silent.insert(2);  // It left a moment ago, and answers nobody.
+  tested.handle(leave_command{command_id{7}, 10s});
+  tested.run_for(300ms);
+  CHECK(tested.done.empty());
+  tested.receive(1, tested.left(2, 1));
+  tested.run_for(2s);
+  REQUIRE(tested.done.size() == 1);
+  CHECK_FALSE(tested.done.front().error);
+  CHECK(tested.done.front().count == 1);
 }
 
 TEST_CASE("a leave doesn't wait for a peer whose host refuses it", "[swim][bounds]") {
-  test_cluster v(2);
-  v.form();
-  v.crash(1);
-  const auto start = v.now();
-  v.leave(0);
-  REQUIRE(v.run_until([&] { return !v.at(0).done.empty(); }, 20s));
-  CHECK_FALSE(v.at(0).done.back().error);
-  CHECK(v.at(0).done.back().count == 0);
-  CHECK(v.now() - start < 1s);
+  test_cluster cluster(2);
+  cluster.form();
+  cluster.crash(1);
+  const auto start = cluster.now();
+  cluster.leave(0);
+  REQUIRE(cluster.run_until([&] { return !cluster.at(0).done.empty(); }, 20s));
+  CHECK_FALSE(cluster.at(0).done.back().error);
+  CHECK(cluster.at(0).done.back().count == 0);
+  CHECK(cluster.now() - start < 1s);
 }
 
-TEST_CASE("generators of one seed give two addresses of one name two epochs", "[swim][bounds]") {
+TEST_CASE(
+    "two processes with one name and one random seed get different epochs at different addresses",
+    "[swim][bounds]") {
   const base::time_point start{std::chrono::hours(1)};
   const protocol first({}, named("a", 1), base::rng(7), start);
   const protocol second({}, named("a", 2), base::rng(7), start);
@@ -125,7 +129,7 @@ TEST_CASE("generators of one seed give two addresses of one name two epochs", "[
 }
 
 TEST_CASE("a member that restarts repeatedly never reuses an epoch", "[swim][bounds]") {
-  // Peers remember the packet numbers of past instances, and would drop packets with a reused epoch
+  // Peers remember the packet numbers of past processes, and would drop packets with a reused epoch
   // as replays.
   const base::time_point start{std::chrono::hours(1)};
   std::set<std::uint64_t> epochs;
@@ -135,30 +139,30 @@ TEST_CASE("a member that restarts repeatedly never reuses an epoch", "[swim][bou
 }
 
 TEST_CASE("a comparison whose bucket count isn't a power of two is ignored", "[swim][bounds]") {
-  fixture s(9);
-  s.run_for(3s);
+  fixture tested(9);
+  tested.run_for(3s);
   for (const std::size_t count : {0u, 3u, 127u, 256u}) {
-    s.datagrams.clear();
-    s.hear(1, s.saying(1, view_compare{std::vector<std::uint64_t>(count, 1)}));
-    CHECK(s.with<view_summary>().empty());
+    tested.datagrams.clear();
+    tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(count, 1)}));
+    CHECK(tested.with<view_summary>().empty());
   }
-  s.hear(1, s.saying(1, view_compare{std::vector<std::uint64_t>(4, 1)}));
-  CHECK(s.with<view_summary>().size() == 1);
+  tested.receive(1, tested.packet_with(1, view_compare{std::vector<std::uint64_t>(4, 1)}));
+  CHECK(tested.with<view_summary>().size() == 1);
 }
 
 TEST_CASE("local send errors raise the local health score, once per interval", "[swim][bounds]") {
-  fixture s(3);
-  s.silence();
-  const send_failed failed{s.part(1)->address,
+  fixture tested(3);
+  tested.silence();
+  const send_failed failed{tested.record_of(1)->address,
                            std::make_error_code(std::errc::network_unreachable)};
   for (int i = 0; i < 5; ++i)
-    s.give(failed);
-  CHECK(s.machine.local_health() == 1);
-  s.skip_to(s.now() + 999ms);
-  s.give(failed);
-  CHECK(s.machine.local_health() == 1);
-  s.skip_to(s.now() + 1ms);
-  s.give(failed);
-  CHECK(s.machine.local_health() == 2);
-  CHECK(s.count(event_kind::suspected) == 0);
+    tested.handle(failed);
+  CHECK(tested.machine.local_health() == 1);
+  tested.skip_to(tested.now() + 999ms);
+  tested.handle(failed);
+  CHECK(tested.machine.local_health() == 1);
+  tested.skip_to(tested.now() + 1ms);
+  tested.handle(failed);
+  CHECK(tested.machine.local_health() == 2);
+  CHECK(tested.count(event_kind::suspected) == 0);
 }

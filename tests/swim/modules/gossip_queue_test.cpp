@@ -82,10 +82,10 @@ TEST_CASE("a newer update about a subject replaces the older one and starts afre
   queue.put(3, gossip_class::join, make_update(3, 1));
   take(queue, plenty, 4);
   take(queue, plenty, 4);
-  CHECK(queue.fresh() == 0);
+  CHECK(queue.never_sent() == 0);
   queue.put(3, gossip_class::leave, make_update(3, 2));
   CHECK(queue.size() == 1);
-  CHECK(queue.fresh() == 1);
+  CHECK(queue.never_sent() == 1);
   for (int i = 0; i < 4; ++i) {
     const auto sent = take(queue, plenty, 4);
     REQUIRE(sent.size() == 1);
@@ -137,7 +137,7 @@ TEST_CASE("every update is sent to its limit, superseded or removed; none is los
       }
     }
     REQUIRE(queue.size() == waiting.size());
-    REQUIRE(queue.fresh() ==
+    REQUIRE(queue.never_sent() ==
             static_cast<std::size_t>(std::count_if(waiting.begin(), waiting.end(),
                                                    [](auto& w) { return w.second.sent == 0; })));
   }
@@ -151,7 +151,7 @@ TEST_CASE("every update is sent to its limit, superseded or removed; none is los
     CHECK(item.sent == limit);
 }
 
-TEST_CASE("what was sent least often goes first, the freshest first among equals", "[swim]") {
+TEST_CASE("the update sent least often goes first, and among equals the newest", "[swim]") {
   gossip_queue queue;
   const std::size_t two = 2 * size_bound(make_update(1, 1));
   queue.put(1, gossip_class::join, make_update(1, 1));
@@ -231,7 +231,7 @@ TEST_CASE("an update about the receiver itself is left out and keeps its place",
   gossip_queue queue;
   queue.put(1, gossip_class::leave, make_update(1, 1));
   CHECK(take(queue, plenty, 5, 1).empty());
-  CHECK(queue.fresh() == 1);
+  CHECK(queue.never_sent() == 1);
   CHECK(take(queue, plenty, 5, 2).size() == 1);
 }
 
@@ -241,7 +241,7 @@ TEST_CASE("a suspicion goes out in the name of each accuser in turn, the newest 
   CHECK(take(queue, plenty, 20).front().accuser == "anna");
   queue.add_accuser(1, {"bertha", 7, true});
   queue.add_accuser(1, {"carl", 8, false});
-  CHECK(queue.fresh() == 1);
+  CHECK(queue.never_sent() == 1);
   std::vector<std::string> accusers;
   for (int i = 0; i < 6; ++i) {
     const update sent = take(queue, plenty, 20).front();
@@ -301,15 +301,15 @@ TEST_CASE("accusers of a suspicion are bounded, and none is added to other updat
 }
 
 TEST_CASE("slots are reused, so their number is bounded by the peak load", "[swim]") {
-  // Seen through the records: the queue lets go of what it no longer needs.
+  // The records' owner counts show that the queue releases what it no longer needs.
   gossip_queue queue;
   record_ptr last;
   for (int i = 0; i < 100; ++i) {
-    record_fields said;
-    said.name = "m";
-    said.incarnation = static_cast<std::uint64_t>(i);
+    record_fields content;
+    content.name = "m";
+    content.incarnation = static_cast<std::uint64_t>(i);
     update made;
-    made.subject = make_record(said);
+    made.subject = make_record(content);
     last = made.subject;
     queue.put(1, gossip_class::metadata, made);
   }
@@ -329,7 +329,7 @@ TEST_CASE("peek counts no transmission, keeps to its budget and begins with the 
   std::vector<update> shown;
   queue.peek(plenty, shown);
   CHECK(names(shown) == std::vector<std::string>{"2", "3", "1"});
-  CHECK(queue.fresh() == 2);
+  CHECK(queue.never_sent() == 2);
   shown.clear();
   queue.peek(size_bound(make_update(2, 1)), shown);
   CHECK(names(shown) == std::vector<std::string>{"2"});
@@ -355,5 +355,5 @@ TEST_CASE("an update that fits into no packet is dropped, with the one that it r
   CHECK(queue.size() == 1);
   queue.put(1, gossip_class::leave, make_update(1, 2, update_kind::left, 7));
   CHECK(queue.size() == 0);
-  CHECK(queue.fresh() == 0);
+  CHECK(queue.never_sent() == 0);
 }

@@ -11,11 +11,11 @@ using namespace lifering;
 using namespace lifering::swim;
 using namespace std::chrono_literals;
 
-TEST_CASE("the score rises by what went wrong, falls by one, and saturates at both ends",
+TEST_CASE("the score rises by the number of faults, falls by one, and saturates at both ends",
           "[swim]") {
   // After memberlist's awareness_test.go: each row changes the score that the last one left.
   struct row {
-    unsigned worse, better, score;
+    unsigned worsen, improve, score;
     base::duration timeout;
   };
   const row rows[] = {
@@ -25,10 +25,10 @@ TEST_CASE("the score rises by what went wrong, falls by one, and saturates at bo
   };
   local_health health(8);
   for (const row& step : rows) {
-    if (step.worse != 0) health.worse(step.worse);
-    for (unsigned i = 0; i < step.better; ++i)
-      health.better();
-    CAPTURE(step.worse, step.better, step.score);
+    if (step.worsen != 0) health.worsen(step.worsen);
+    for (unsigned i = 0; i < step.improve; ++i)
+      health.improve();
+    CAPTURE(step.worsen, step.improve, step.score);
     CHECK(health.score() == step.score);
     CHECK(health.scale(1s) == step.timeout);
   }
@@ -36,7 +36,7 @@ TEST_CASE("the score rises by what went wrong, falls by one, and saturates at bo
 
 TEST_CASE("at the worst the interval is 9 s and the timeout 4.5 s (Lifeguard IV-A)", "[swim]") {
   local_health health(8);
-  health.worse(100);
+  health.worsen(100);
   CHECK(health.scale(1s) == 9s);
   CHECK(health.scale(500ms) == 4500ms);
 }
@@ -74,7 +74,9 @@ TEST_CASE("the timeout stays within a tenth of the configured one and all of it"
   CHECK(trip.timeout(500ms) == 500ms);
 }
 
-TEST_CASE("above round trips that are all alike a tenth of the timeout is left as room", "[swim]") {
+TEST_CASE(
+    "with constant round trips, the timeout is the round trip plus a tenth of the configured one",
+    "[swim]") {
   round_trip trip;
   for (int i = 0; i < 200; ++i)
     trip.sample(80ms);

@@ -126,13 +126,13 @@ TEST_CASE("under random operations the table equals its reference model", "[swim
       table.erase(found->second.id);
       expected.members.erase(found);
       REQUIRE(table.find(name) == no_row);
-    } else if (chosen < 4) {  // a new instance or a new record
+    } else if (chosen < 4) {  // a new epoch or a new record
       reference_model::entry& e = found->second;
-      const bool new_instance = random.chance(1, 2);
-      e.epoch += new_instance;
-      e.record_incarnation = e.incarnation = new_instance ? 1 : e.incarnation + 1;
+      const bool is_new_epoch = random.chance(1, 2);
+      e.epoch += is_new_epoch;
+      e.record_incarnation = e.incarnation = is_new_epoch ? 1 : e.incarnation + 1;
       const auto state = drawn_state();
-      if (new_instance || state != e.state) e.since = now;
+      if (is_new_epoch || state != e.state) e.since = now;
       e.state = state;
       table.change(e.id, make(name, e.epoch, e.incarnation), e.incarnation, state, now, random);
     } else if (chosen < 9) {  // an update about it
@@ -149,7 +149,7 @@ TEST_CASE("under random operations the table equals its reference model", "[swim
   }
 }
 
-TEST_CASE("the digest depends on instances and incarnations, not on order, states or tombstones",
+TEST_CASE("the digest depends on processes and incarnations, not on order, states or tombstones",
           "[swim]") {
   base::rng random(1);
   member_table one, two;
@@ -240,7 +240,8 @@ TEST_CASE("no member waits longer than 2n - 1 probes for its turn, though others
   CHECK(longest > 12);  // more than one round does happen
 }
 
-TEST_CASE("a member that leaves in the middle of a round costs nobody else the turn", "[swim]") {
+TEST_CASE("a member that leaves in the middle of a round makes no other member miss its probe",
+          "[swim]") {
   base::rng random(9);
   for (int run = 0; run < 200; ++run) {
     member_table table = with(8, random);
@@ -327,7 +328,7 @@ TEST_CASE("a failed member is drawn among the newest tombstones, a left one neve
   CHECK(drawn.size() == 6);
 }
 
-TEST_CASE("a new instance doesn't inherit that its member was heard", "[swim]") {
+TEST_CASE("a new epoch of a member counts as never heard", "[swim]") {
   base::rng random(14);
   member_table table = with(1, random);
   const row_id id = table.find("n0");

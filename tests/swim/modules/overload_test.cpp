@@ -26,16 +26,17 @@ struct throttled_member {
 TEST_CASE_METHOD(throttled_member, "a mass start ends twelve probe intervals after the joins",
                  "[swim][overload]") {
   run(20s, 100);
-  CHECK(load.factor(now) == 4);
+  CHECK(load.slowdown_factor(now) == 4);
   run(5500ms, 0);
   CHECK(is_in_mass_start());
   run(500ms, 0);
   CHECK_FALSE(is_in_mass_start());
   CHECK(load.is_late(now));
-  CHECK(load.factor(now) == 1);
+  CHECK(load.slowdown_factor(now) == 1);
 }
 
-TEST_CASE_METHOD(throttled_member, "a mass start needs many joins, a large cluster and youth",
+TEST_CASE_METHOD(throttled_member,
+                 "a mass start needs many joins, a large cluster and a recent start",
                  "[swim][overload]") {
   SECTION("a trickle of joins") {
     run(20s, 1);

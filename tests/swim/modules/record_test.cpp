@@ -75,17 +75,17 @@ TEST_CASE("records are equal if all their fields are", "[swim][record]") {
   CHECK(differs([](record_fields& r) { r.name = "nnnz", r.zone = "zz"; }));
 }
 
-TEST_CASE("a member is believed as its record says, unless something newer is known",
+TEST_CASE("with_state() copies a record only if its incarnation or state differs",
           "[swim][record]") {
-  record_fields said = with_texts(5, 4, 3, 2, 1);
-  said.incarnation = 4;
-  const record_ptr kept = make_record(said);
+  record_fields content = with_texts(5, 4, 3, 2, 1);
+  content.incarnation = 4;
+  const record_ptr kept = make_record(content);
   CHECK(with_state(kept, 4, member_state::alive) == kept);
   CHECK(kept->owners() == 1);
 
-  said.incarnation = 6;
-  said.state = member_state::suspect;
-  CHECK((to_member(*with_state(kept, 6, member_state::suspect)) == said));
+  content.incarnation = 6;
+  content.state = member_state::suspect;
+  CHECK((to_member(*with_state(kept, 6, member_state::suspect)) == content));
   CHECK(kept->incarnation == 4);
 }
 

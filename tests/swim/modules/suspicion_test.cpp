@@ -1,4 +1,4 @@
-// Suspicion timeouts, and which accusers count as witnesses (Lifeguard, section IV-B).
+// Suspicion timeouts, and which accusers count as accusers (Lifeguard, section IV-B).
 #include "swim/state/suspicion.hpp"
 
 #include <chrono>
@@ -19,7 +19,7 @@ bool near(base::duration a, base::duration b) {
 
 }  // namespace
 
-TEST_CASE("confirmations take 0, .5, .7925 and all of a suspicion's stretch away", "[swim]") {
+TEST_CASE("each confirmation shortens a suspicion by Lifeguard's formula", "[swim]") {
   // Lifeguard IV-B with K = 3: ln(C + 1) / ln(4).
   const base::duration min = 10s;
   const base::duration max = 60s;
@@ -85,28 +85,28 @@ TEST_CASE("the shortest suspicion grows with the logarithm, and with both factor
 }
 
 TEST_CASE("an accuser counts once, and up to a limit", "[swim]") {
-  suspicion s;
-  CHECK(s.add({"a", 1, false}));
-  CHECK_FALSE(s.add({"a", 1, false}));
-  CHECK_FALSE(s.add({"a", 2, false}));  // another instance of it isn't independent
-  CHECK(s.accusers.size() == 1);
+  suspicion running;
+  CHECK(running.add({"a", 1, false}));
+  CHECK_FALSE(running.add({"a", 1, false}));
+  CHECK_FALSE(running.add({"a", 2, false}));  // another epoch of it isn't independent
+  CHECK(running.accusers.size() == 1);
   for (std::size_t i = 1; i < suspicion::accusers_max; ++i)
-    CHECK(s.add({"b" + std::to_string(i), 1, false}));
-  CHECK_FALSE(s.add({"one too many", 1, true}));
-  CHECK(s.accusers.size() == suspicion::accusers_max);
-  CHECK(s.accused_by("a"));
-  CHECK_FALSE(s.accused_by("one too many"));
-  CHECK(s.refusals() == 0);
+    CHECK(running.add({"b" + std::to_string(i), 1, false}));
+  CHECK_FALSE(running.add({"one too many", 1, true}));
+  CHECK(running.accusers.size() == suspicion::accusers_max);
+  CHECK(running.accused_by("a"));
+  CHECK_FALSE(running.accused_by("one too many"));
+  CHECK(running.refusals() == 0);
 }
 
 TEST_CASE("an accuser that is refused later counts as refused, and stays so", "[swim]") {
-  suspicion s;
-  s.add({"a", 1, false});
-  CHECK(s.refusals() == 0);
-  CHECK_FALSE(s.add({"a", 1, true}));
-  CHECK(s.refusals() == 1);
-  s.add({"a", 1, false});
-  CHECK(s.refusals() == 1);
+  suspicion running;
+  running.add({"a", 1, false});
+  CHECK(running.refusals() == 0);
+  CHECK_FALSE(running.add({"a", 1, true}));
+  CHECK(running.refusals() == 1);
+  running.add({"a", 1, false});
+  CHECK(running.refusals() == 1);
 }
 
 TEST_CASE("a host has vanished if three accusers found none, and no accuser found one", "[swim]") {

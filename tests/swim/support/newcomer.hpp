@@ -1,4 +1,4 @@
-// An unknown instance and the packets that it sends.
+// An unknown process and the packets that it sends.
 #pragma once
 
 #include <memory>
@@ -12,15 +12,15 @@ namespace lifering::swim::test {
 
 inline constexpr stream_id accepted_stream{accepted_stream_bit | 1};
 
-/// The first frame that the machine has sent on a stream that it accepted, or null.
-inline const body* first_reply(const fixture& s) {
-  for (const auto& each : s.frames)
+/// The first frame that the tested member has sent on a stream that it accepted, or null.
+inline const body* first_reply(const fixture& tested) {
+  for (const auto& each : tested.frames)
     if (each.to == endpoint{}) return &each.content.body;
   return nullptr;
 }
 
-inline const refusal* refused(const fixture& s) {
-  return std::get_if<refusal>(first_reply(s));
+inline const refusal* refused(const fixture& tested) {
+  return std::get_if<refusal>(first_reply(tested));
 }
 
 inline record_fields newcomer(const std::string& name = "newcomer",
@@ -33,65 +33,65 @@ inline record_fields newcomer(const std::string& name = "newcomer",
   return made;
 }
 
-inline packet said_by(const fixture& s, const record_fields& instance) {
-  packet made = s.from(1);
-  made.from.name = instance.name;
-  made.from.epoch = instance.epoch;
+inline packet packet_of(const fixture& tested, const record_fields& process) {
+  packet made = tested.packet_from(1);
+  made.from.name = process.name;
+  made.from.epoch = process.epoch;
   made.from.known_members = 1;
   made.from.view_digest = 0;
   return made;
 }
 
-inline update update_of(const record_fields& instance) {
+inline update update_of(const record_fields& process) {
   update made;
-  made.subject = make_record(instance);
-  made.incarnation = instance.incarnation;
+  made.subject = make_record(process);
+  made.incarnation = process.incarnation;
   return made;
 }
 
-inline packet own_row(const fixture& s, const record_fields& instance,
+inline packet own_row(const fixture& tested, const record_fields& process,
                       member_state state = member_state::alive) {
   view_rows own;
-  own.rows.push_back({make_record(instance), instance.incarnation, state});
+  own.rows.push_back({make_record(process), process.incarnation, state});
   own.last = true;
-  packet made = said_by(s, instance);
+  packet made = packet_of(tested, process);
   made.body = std::move(own);
   return made;
 }
 
-/// The instance opens a stream, requests our view and sends its own row.
-inline void request_by_stream(fixture& s, const record_fields& instance, bool fresh = false) {
-  s.datagrams.clear();
-  s.frames.clear();
-  s.events.clear();
-  packet asked = said_by(s, instance);
+/// The process opens a stream, requests our view and sends its own row.
+inline void request_by_stream(fixture& tested, const record_fields& process, bool fresh = false) {
+  tested.datagrams.clear();
+  tested.frames.clear();
+  tested.events.clear();
+  packet asked = packet_of(tested, process);
   asked.body = sync_request{true, fresh};
-  s.give(stream_accepted{accepted_stream, endpoint::v4({10, 0, 0, 77}, 50000)});
-  s.give(stream_received{accepted_stream, asked});
-  s.give(stream_received{accepted_stream, own_row(s, instance)});
+  tested.handle(stream_accepted{accepted_stream, endpoint::v4({10, 0, 0, 77}, 50000)});
+  tested.handle(stream_received{accepted_stream, asked});
+  tested.handle(stream_received{accepted_stream, own_row(tested, process)});
 }
 
-inline std::vector<ping> pings_for(const fixture& s, const record_fields& instance) {
+inline std::vector<ping> pings_for(const fixture& tested, const record_fields& process) {
   std::vector<ping> found;
-  for (const auto& sent : s.with<ping>()) {
+  for (const auto& sent : tested.with<ping>()) {
     const auto& asked = std::get<ping>(sent.content.body);
-    if (sent.to == instance.address && asked.target == instance.name &&
-        asked.target_epoch == instance.epoch) {
+    if (sent.to == process.address && asked.target == process.name &&
+        asked.target_epoch == process.epoch) {
       found.push_back(asked);
     }
   }
   return found;
 }
 
-inline void answer_ping(fixture& s, const record_fields& instance) {
-  packet made = said_by(s, instance);
-  made.body = ack{pings_for(s, instance).back().sequence};
-  s.give(packet_received{instance.address, made});
+inline void answer_ping(fixture& tested, const record_fields& process) {
+  packet made = packet_of(tested, process);
+  made.body = ack{pings_for(tested, process).back().sequence};
+  tested.handle(packet_received{process.address, made});
 }
 
-/// A machine beside three silent others, so that only what concerns the newcomer happens.
+/// A member with three peers that cause no gossip, so that only the newcomer's admission happens.
 struct quiet_fixture : fixture {
-  explicit quiet_fixture(config settings = papers()) : fixture(3, std::move(settings)) {}
+  explicit quiet_fixture(config settings = paper_settings()) : fixture(3, std::move(settings)) {}
 };
 
 }  // namespace lifering::swim::test

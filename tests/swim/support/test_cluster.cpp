@@ -57,7 +57,8 @@ void test_cluster::run_for(base::duration time) {
     if (next > end) break;
     now_ = std::max(now_, next);
     if (member_index != nobody) {
-      call(member_index, [this](protocol& m, effects& out) { m.advance(now_, out); });
+      call(member_index,
+           [this](protocol& state_machine, effects& out) { state_machine.advance(now_, out); });
     } else {
       const auto what = std::move(agenda_.begin()->second);
       agenda_.erase(agenda_.begin());
@@ -84,35 +85,38 @@ void test_cluster::call(std::size_t member_index,
 }
 
 void test_cluster::carry_out(std::size_t member_index, effects& out) {
-  for (const effect& e : out.list()) {
-    if (const auto* d = std::get_if<send_datagram>(&e)) {
-      send(member_index, d->to, out.packet_at(d->packet));
-    } else if (const auto* o = std::get_if<open_stream>(&e)) {
-      connect(member_index, *o);
-    } else if (const auto* f = std::get_if<send_frame>(&e)) {
-      push_frame(member_index, f->stream, out.packet_at(f->packet));
-    } else if (const auto* c = std::get_if<close_stream>(&e)) {
-      close(member_index, c->stream);
-    } else if (const auto* r = std::get_if<resolve_seed>(&e)) {
+  for (const effect& output : out.list()) {
+    if (const auto* datagram = std::get_if<send_datagram>(&output)) {
+      send(member_index, datagram->to, out.packet_at(datagram->packet));
+    } else if (const auto* opening = std::get_if<open_stream>(&output)) {
+      connect(member_index, *opening);
+    } else if (const auto* frame = std::get_if<send_frame>(&output)) {
+      push_frame(member_index, frame->stream, out.packet_at(frame->packet));
+    } else if (const auto* closing = std::get_if<close_stream>(&output)) {
+      close(member_index, closing->stream);
+    } else if (const auto* lookup = std::get_if<resolve_seed>(&output)) {
       seed_resolved answer;
-      answer.seed = r->seed;
+      answer.seed = lookup->seed;
       if (resolver)
-        answer = resolver(r->seed);
-      else if (const auto parsed = endpoint::parse(r->seed))
+        answer = resolver(lookup->seed);
+      else if (const auto parsed = endpoint::parse(lookup->seed))
         answer.addresses.push_back(*parsed);
       after(latency, [this, member_index, answer] {
         deliver(member_index, [this, member_index, answer] {
-          call(member_index, [&](protocol& m, effects& made) { m.handle(now_, answer, made); });
+          call(member_index, [&](protocol& state_machine, effects& made) {
+            state_machine.handle(now_, answer, made);
+          });
         });
       });
-    } else if (const auto* n = std::get_if<member_changed>(&e)) {
+    } else if (const auto* change = std::get_if<member_changed>(&output)) {
       at(member_index)
-          .events.push_back({now_, n->kind, std::string(n->subject->name()), n->subject->epoch});
-    } else if (std::holds_alternative<bootstrapped>(e)) {
+          .events.push_back(
+              {now_, change->kind, std::string(change->subject->name()), change->subject->epoch});
+    } else if (std::holds_alternative<bootstrapped>(output)) {
       at(member_index).bootstrapped_at = now_;
-    } else if (const auto* done = std::get_if<completed>(&e)) {
+    } else if (const auto* done = std::get_if<completed>(&output)) {
       at(member_index).done.push_back(*done);
-    } else if (const auto* message = std::get_if<user_received>(&e)) {
+    } else if (const auto* message = std::get_if<user_received>(&output)) {
       at(member_index).messages.push_back(*message);
     }
   }
@@ -139,23 +143,26 @@ void test_cluster::send(std::size_t from, const endpoint& to, const packet& cont
       const endpoint refused = at(target).address;
       after(latency, [this, from, refused] {
         deliver(from, [this, from, refused] {
-          call(from,
-               [&](protocol& m, effects& out) { m.handle(now_, peer_refused{refused}, out); });
+          call(from, [&](protocol& state_machine, effects& out) {
+            state_machine.handle(now_, peer_refused{refused}, out);
+          });
         });
       });
       return;
     }
     const endpoint source = at(from).address;
     deliver(target, [this, target, source, content] {
-      call(target, [&](protocol& m, effects& out) {
-        m.handle(now_, packet_received{source, content}, out);
+      call(target, [&](protocol& state_machine, effects& out) {
+        state_machine.handle(now_, packet_received{source, content}, out);
       });
     });
   });
 }
 
 void test_cluster::inject(std::size_t to, const endpoint& from, const packet& content) {
-  call(to, [&](protocol& m, effects& out) { m.handle(now_, packet_received{from, content}, out); });
+  call(to, [&](protocol& state_machine, effects& out) {
+    state_machine.handle(now_, packet_received{from, content}, out);
+  });
 }
 
 void test_cluster::connect(std::size_t from, const open_stream& asked) {
@@ -164,8 +171,8 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   if (!reachable || (!at(target).running && !at(target).host_up)) {
     after(asked.deadline, [this, from, asked] {
       deliver(from, [this, from, asked] {
-        call(from, [&](protocol& m, effects& out) {
-          m.handle(now_, stream_ended{asked.stream, errc::timed_out}, out);
+        call(from, [&](protocol& state_machine, effects& out) {
+          state_machine.handle(now_, stream_ended{asked.stream, errc::timed_out}, out);
         });
       });
     });
@@ -177,8 +184,8 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   if (error) {
     after(2 * latency, [this, from, asked, error] {
       deliver(from, [this, from, asked, error] {
-        call(from, [&](protocol& m, effects& out) {
-          m.handle(now_, stream_ended{asked.stream, error}, out);
+        call(from, [&](protocol& state_machine, effects& out) {
+          state_machine.handle(now_, stream_ended{asked.stream, error}, out);
         });
       });
     });
@@ -192,60 +199,60 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   after(latency, [this, target, server, from] {
     const endpoint source = at(from).address;
     deliver(target, [this, target, server, source] {
-      call(target, [&](protocol& m, effects& out) {
-        m.handle(now_, stream_accepted{server, source}, out);
+      call(target, [&](protocol& state_machine, effects& out) {
+        state_machine.handle(now_, stream_accepted{server, source}, out);
       });
     });
   });
 }
 
 test_cluster::pipe* test_cluster::find_pipe(std::size_t member_index, stream_id stream) {
-  for (auto& p : pipes_) {
-    if ((p->client == member_index && p->client_id == stream) ||
-        (p->server == member_index && p->server_id == stream)) {
-      return p.get();
+  for (auto& connection : pipes_) {
+    if ((connection->client == member_index && connection->client_id == stream) ||
+        (connection->server == member_index && connection->server_id == stream)) {
+      return connection.get();
     }
   }
   return nullptr;
 }
 
 void test_cluster::push_frame(std::size_t from, stream_id stream, const packet& content) {
-  const pipe* p = find_pipe(from, stream);
-  if (!p) return;
-  const bool upwards = p->client == from && p->client_id == stream;
-  const std::size_t target = upwards ? p->server : p->client;
-  const stream_id theirs = upwards ? p->server_id : p->client_id;
+  const pipe* connection = find_pipe(from, stream);
+  if (!connection) return;
+  const bool is_client = connection->client == from && connection->client_id == stream;
+  const std::size_t target = is_client ? connection->server : connection->client;
+  const stream_id peer_stream = is_client ? connection->server_id : connection->client_id;
   if (target == nobody || is_cut(from, target)) return;
-  after(2 * latency, [this, target, theirs, content] {
-    deliver(target, [this, target, theirs, content] {
-      call(target, [&](protocol& m, effects& out) {
-        m.handle(now_, stream_received{theirs, content}, out);
+  after(2 * latency, [this, target, peer_stream, content] {
+    deliver(target, [this, target, peer_stream, content] {
+      call(target, [&](protocol& state_machine, effects& out) {
+        state_machine.handle(now_, stream_received{peer_stream, content}, out);
       });
     });
   });
 }
 
 void test_cluster::close(std::size_t from, stream_id stream) {
-  const pipe* p = find_pipe(from, stream);
-  if (!p) return;
-  const bool upwards = p->client == from && p->client_id == stream;
-  const std::size_t target = upwards ? p->server : p->client;
-  const stream_id theirs = upwards ? p->server_id : p->client_id;
+  const pipe* connection = find_pipe(from, stream);
+  if (!connection) return;
+  const bool is_client = connection->client == from && connection->client_id == stream;
+  const std::size_t target = is_client ? connection->server : connection->client;
+  const stream_id peer_stream = is_client ? connection->server_id : connection->client_id;
   if (target == nobody) return;
-  after(3 * latency, [this, target, theirs] {
-    deliver(target, [this, target, theirs] {
-      call(target, [&](protocol& m, effects& out) {
-        m.handle(now_, stream_ended{theirs, {}}, out);
+  after(3 * latency, [this, target, peer_stream] {
+    deliver(target, [this, target, peer_stream] {
+      call(target, [&](protocol& state_machine, effects& out) {
+        state_machine.handle(now_, stream_ended{peer_stream, {}}, out);
       });
     });
   });
 }
 
 std::size_t test_cluster::by_address(const endpoint& address) const {
-  if (holder) {
-    if (const std::size_t found = holder(address); found < members_.size()) return found;
+  if (member_at) {
+    if (const std::size_t found = member_at(address); found < members_.size()) return found;
   }
-  // The newest holder of an address, as after a restart elsewhere.
+  // If several members have had this address, the newest one answers.
   for (std::size_t i = size(); i-- > 0;) {
     if (members_[i]->address == address) return i;
   }
@@ -266,19 +273,21 @@ void test_cluster::form() {
 
 void test_cluster::join(std::size_t member_index, std::size_t seed) {
   const join_command asked{command_id{++commands_}, {at(seed).address.to_string()}, 10s};
-  call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+  call(member_index,
+       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
 }
 
 void test_cluster::leave(std::size_t member_index) {
   const leave_command asked{command_id{++commands_}, 5s};
-  call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+  call(member_index,
+       [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
 }
 
 void test_cluster::crash(std::size_t member_index) {
   at(member_index).running = false;
-  for (auto& p : pipes_) {
-    if (p->client == member_index) close(member_index, p->client_id);
-    if (p->server == member_index) close(member_index, p->server_id);
+  for (auto& connection : pipes_) {
+    if (connection->client == member_index) close(member_index, connection->client_id);
+    if (connection->server == member_index) close(member_index, connection->server_id);
   }
 }
 
@@ -300,24 +309,24 @@ void test_cluster::thaw(std::size_t member_index) {
 }
 
 void test_cluster::restart(std::size_t member_index, const std::string& address,
-                           const std::string& told) {
-  test_member& v = at(member_index);
-  for (auto& p : pipes_) {  // the new process counts its streams anew
-    if (p->client == member_index) p->client = nobody;
-    if (p->server == member_index) p->server = nobody;
+                           const std::string& advertised) {
+  test_member& process = at(member_index);
+  for (auto& connection : pipes_) {  // the new process counts its streams anew
+    if (connection->client == member_index) connection->client = nobody;
+    if (connection->server == member_index) connection->server = nobody;
   }
   record_fields self;
-  self.name = v.name;
+  self.name = process.name;
   self.phase = first_phase;
   self.weight = first_weight;
-  if (!address.empty()) v.address = *endpoint::parse(address);
-  self.address = told.empty() ? v.address : *endpoint::parse(told);
-  v.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
-  v.running = v.host_up = true;
-  v.frozen = false;
-  v.held.clear();
-  v.events.clear();
-  v.bootstrapped_at = base::never;
+  if (!address.empty()) process.address = *endpoint::parse(address);
+  self.address = advertised.empty() ? process.address : *endpoint::parse(advertised);
+  process.machine = std::make_unique<protocol>(settings_, self, base::rng(random_.next()), now_);
+  process.running = process.host_up = true;
+  process.frozen = false;
+  process.held.clear();
+  process.events.clear();
+  process.bootstrapped_at = base::never;
 }
 
 void test_cluster::cut(std::size_t from, std::size_t to) {
@@ -332,22 +341,23 @@ void test_cluster::cut_off(std::size_t member_index) {
   }
 }
 
-void test_cluster::mend() {
+void test_cluster::heal() {
   cuts_.clear();
 }
 
 std::size_t test_cluster::count(std::size_t member_index, event_kind kind,
                                 const std::string& about) const {
   const auto& events = members_[member_index]->events;
-  return static_cast<std::size_t>(std::count_if(events.begin(), events.end(), [&](const seen& e) {
-    return e.kind == kind && (about.empty() || e.name == about);
-  }));
+  return static_cast<std::size_t>(
+      std::count_if(events.begin(), events.end(), [&](const seen& output) {
+        return output.kind == kind && (about.empty() || output.name == about);
+      }));
 }
 
 base::time_point test_cluster::last(std::size_t member_index, event_kind kind) const {
   const auto& events = members_[member_index]->events;
   const auto found = std::find_if(events.rbegin(), events.rend(),
-                                  [kind](const seen& e) { return e.kind == kind; });
+                                  [kind](const seen& output) { return output.kind == kind; });
   LIFERING_CHECK(found != events.rend());
   return found->at;
 }
@@ -367,18 +377,18 @@ bool test_cluster::everywhere(const std::string& about, member_state wanted) con
 }
 
 bool test_cluster::all_see(std::size_t present) const {
-  return std::all_of(members_.begin(), members_.end(), [present](const auto& v) {
-    return !v->running || v->machine->present_members() == present;
+  return std::all_of(members_.begin(), members_.end(), [present](const auto& process) {
+    return !process->running || process->machine->present_members() == present;
   });
 }
 
 bool test_cluster::same_view() const {
   const test_member* first = nullptr;
-  for (const auto& v : members_) {
-    if (!v->running) continue;
+  for (const auto& process : members_) {
+    if (!process->running) continue;
     if (!first)
-      first = v.get();
-    else if (v->machine->view_digest() != first->machine->view_digest())
+      first = process.get();
+    else if (process->machine->view_digest() != first->machine->view_digest())
       return false;
   }
   return true;

@@ -1,5 +1,5 @@
-// A small in-memory cluster of protocol machines: latency is fixed, streams are pipes, and every
-// path can be cut. For realistic networks see the simulator in tests/sim.
+// A small in-memory cluster of protocol state machines: latency is fixed, streams are pipes, and
+// every path can be cut. For realistic networks see the simulator in tests/sim.
 #pragma once
 
 #include <chrono>
@@ -37,8 +37,8 @@ struct test_member {
   base::time_point bootstrapped_at = base::never;
   bool running = true;                     ///< Its process exists.
   bool host_up = true;                     ///< Its host answers for closed ports.
-  bool frozen = false;                     ///< Stopped: neither hears nor acts.
-  std::deque<std::function<void()>> held;  ///< What arrived while frozen.
+  bool frozen = false;                     ///< The process is paused, as by SIGSTOP.
+  std::deque<std::function<void()>> held;  ///< The inputs that have arrived during the pause.
 };
 
 class test_cluster {
@@ -51,7 +51,7 @@ class test_cluster {
   base::time_point now() const noexcept { return now_; }
   const std::string& name(std::size_t index) const { return members_[index]->name; }
 
-  /// Adds another one, running, that knows nobody.
+  /// Starts another member, which knows no peer yet.
   std::size_t add(const std::string& name, const std::string& address = "");
 
   void run_for(base::duration time);
@@ -59,12 +59,13 @@ class test_cluster {
   /// Runs until the condition holds; false if it didn't within `limit`.
   bool run_until(const std::function<bool()>& condition, base::duration limit);
 
-  /// Every machine but the first joins the first; runs until all see all.
+  /// Every other member joins the first, and time runs until all views are complete.
   void form();
 
   template <class Command>
   void command(std::size_t member_index, const Command& asked) {
-    call(member_index, [&](protocol& m, effects& out) { m.handle(now_, asked, out); });
+    call(member_index,
+         [&](protocol& state_machine, effects& out) { state_machine.handle(now_, asked, out); });
   }
   void join(std::size_t member_index, std::size_t seed);
   void leave(std::size_t member_index);
@@ -72,34 +73,34 @@ class test_cluster {
   void vanish(std::size_t member_index);  ///< Its host is silent.
   void freeze(std::size_t member_index);
   void thaw(std::size_t member_index);
-  /// A new process under the same name. `told`: the address that it advertises, if that is wrong.
+  /// A new process under the same name. `advertised` is set if it advertises a wrong address.
   void restart(std::size_t member_index, const std::string& address = "",
-               const std::string& told = "");
+               const std::string& advertised = "");
 
   /// No packet and no stream from `from` to `to`.
   void cut(std::size_t from, std::size_t to);
   void cut_off(std::size_t member_index);
-  void mend();
+  void heal();
 
-  /// Hands a packet to a machine as if it had come from `from`.
+  /// Hands a packet to a member as if it had come from `from`.
   void inject(std::size_t to, const endpoint& from, const packet& content);
 
   std::size_t count(std::size_t member_index, event_kind kind, const std::string& about) const;
-  /// When it last saw an event of that kind; it must have seen one.
+  /// When the member last saw an event of that kind. It must have seen one.
   base::time_point last(std::size_t member_index, event_kind kind) const;
   bool everywhere(const std::string& about, member_state state) const;
   bool all_see(std::size_t present) const;
   member_state state(std::size_t member_index, const std::string& about) const;
   bool same_view() const;
 
-  /// Sees every packet on its way; false drops it.
+  /// Called for every datagram between members. If it returns false, the datagram is dropped.
   std::function<bool(std::size_t from, std::size_t to, const packet&)> filter;
-  /// Sees the datagrams to addresses that no member has.
+  /// Called for the datagrams to addresses that no member has.
   std::function<void(std::size_t from, const endpoint& to, const packet&)> outside;
-  /// Whether a firewall turns streams away, and says so.
+  /// Whether a firewall rejects connections between these members.
   std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
   /// Chooses the member that answers at a shared address; by default the newest.
-  std::function<std::size_t(const endpoint&)> holder;
+  std::function<std::size_t(const endpoint&)> member_at;
   /// Whether the two members have different cluster ids or keys: the error of their streams.
   std::function<std::error_code(std::size_t from, std::size_t to)> mismatch;
   /// The phase and weight with which add() and restart() start a member.

@@ -1,4 +1,4 @@
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 
 #include <algorithm>
 #include <charconv>
@@ -6,25 +6,25 @@
 namespace lifering::sim {
 namespace {
 
-std::optional<node_id> parse_node(std::string_view text) {
-  node_id value = 0;
+std::optional<member_id> parse_member(std::string_view text) {
+  member_id value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   if (error != std::errc{} || end != text.data() + text.size()) return std::nullopt;
-  if (value == 0 || value > node_limit) return std::nullopt;
+  if (value == 0 || value > member_id_max) return std::nullopt;
   return value;
 }
 
 }  // namespace
 
-std::optional<node_set> node_set::parse(std::string_view text) {
+std::optional<member_set> member_set::parse(std::string_view text) {
   if (text == "*") return all();
-  node_set result;
+  member_set result;
   while (true) {
     const auto comma = text.find(',');
     const auto part = text.substr(0, comma);
     const auto dash = part.find('-');
-    const auto first = parse_node(part.substr(0, dash));
-    const auto last = dash == std::string_view::npos ? first : parse_node(part.substr(dash + 1));
+    const auto first = parse_member(part.substr(0, dash));
+    const auto last = dash == std::string_view::npos ? first : parse_member(part.substr(dash + 1));
     if (!first || !last || *first > *last) return std::nullopt;
     result.ranges_.push_back({*first, *last});
     if (comma == std::string_view::npos) return result;
@@ -32,29 +32,29 @@ std::optional<node_set> node_set::parse(std::string_view text) {
   }
 }
 
-std::vector<node_id> node_set::members(node_id count) const {
-  std::vector<node_id> result;
+std::vector<member_id> member_set::members(member_id count) const {
+  std::vector<member_id> result;
   for (const auto& [first, last] : ranges_)
-    for (node_id node = first; node <= std::min(last, count); ++node)
-      result.push_back(node);
+    for (member_id member = first; member <= std::min(last, count); ++member)
+      result.push_back(member);
   std::sort(result.begin(), result.end());
   result.erase(std::unique(result.begin(), result.end()), result.end());
   return result;
 }
 
-node_id node_set::greatest() const noexcept {
-  node_id result = 0;
+member_id member_set::greatest() const noexcept {
+  member_id result = 0;
   if (!is_all())
     for (const auto& item : ranges_)
       result = std::max(result, item.last);
   return result;
 }
 
-bool node_set::is_all() const noexcept {
-  return ranges_.size() == 1 && ranges_[0].first == 1 && ranges_[0].last == node_limit;
+bool member_set::is_all() const noexcept {
+  return ranges_.size() == 1 && ranges_[0].first == 1 && ranges_[0].last == member_id_max;
 }
 
-std::string node_set::to_string() const {
+std::string member_set::to_string() const {
   if (is_all()) return "*";
   std::string text;
   for (const auto& [first, last] : ranges_) {

@@ -1,4 +1,4 @@
-#include "sim/world/node.hpp"
+#include "sim/world/simulated_member.hpp"
 
 #include <algorithm>
 #include <type_traits>
@@ -10,7 +10,7 @@
 namespace lifering::sim {
 namespace {
 
-/// A machine that wants to be woken this often at one moment would spin for ever.
+/// A state machine that wants to be woken this often at one moment would spin for ever.
 constexpr unsigned wakes_at_once_max = 1000;
 
 template <class... Handlers>
@@ -22,28 +22,28 @@ overloaded(Handlers...) -> overloaded<Handlers...>;
 
 }  // namespace
 
-void node::start(swim::config settings, swim::record_fields self, base::rng random) {
+void simulated_member::start(swim::config settings, swim::record_fields self, base::rng random) {
   LIFERING_CHECK(!machine_);
   machine_.emplace(std::move(settings), std::move(self), random, clock());
   last_command_.reset();
-  armed_ = base::never;
+  wake_at_ = base::never;
 }
 
-void node::stop() noexcept {
+void simulated_member::stop() noexcept {
   machine_.reset();
 }
 
-void node::tell_packet(const endpoint& from, const swim::packet& content) {
+void simulated_member::handle_packet(const endpoint& from, const swim::packet& content) {
   machine_->handle(clock(), swim::packet_received{from, content}, effects());
-  settle(&content);
+  apply_effects(&content);
 }
 
-void node::tell_frame(swim::stream_id stream, const swim::packet& content) {
+void simulated_member::handle_frame(swim::stream_id stream, const swim::packet& content) {
   machine_->handle(clock(), swim::stream_received{stream, content}, effects());
-  settle(&content);
+  apply_effects(&content);
 }
 
-void node::wake() {
+void simulated_member::wake() {
   if (!machine_ || machine_->next_deadline() > clock()) return;
   wakes_at_once_ = last_wake_ == clock() ? wakes_at_once_ + 1 : 0;
   last_wake_ = clock();
@@ -52,33 +52,33 @@ void node::wake() {
     return stop();
   }
   machine_->advance(clock(), effects());
-  settle(nullptr);
+  apply_effects(nullptr);
 }
 
-void node::arm() {
+void simulated_member::schedule_wake() {
   if (!machine_) return;
   const time_point wanted = std::max(machine_->next_deadline(), clock());
-  if (wanted >= armed_) return;  // An earlier wake-up will look again.
-  armed_ = wanted;
-  cluster_.world.at(wanted, [this, instance = cluster_.hosts.instance(id_)] {
-    if (!machine_ || instance != cluster_.hosts.instance(id_)) return;
-    if (armed_ == clock()) armed_ = base::never;
+  if (wanted >= wake_at_) return;  // An earlier wake-up will look again.
+  wake_at_ = wanted;
+  cluster_.world.at(wanted, [this, process_number = cluster_.hosts.process_number(id_)] {
+    if (!machine_ || process_number != cluster_.hosts.process_number(id_)) return;
+    if (wake_at_ == clock()) wake_at_ = base::never;
     if (cluster_.hosts.paused(id_)) return;  // The end of the pause wakes it.
     wake();
-    arm();
+    schedule_wake();
   });
 }
 
-time_point node::clock() const noexcept {
+time_point simulated_member::clock() const noexcept {
   return cluster_.world.now();
 }
 
-swim::effects& node::effects() const noexcept {
+swim::effects& simulated_member::effects() const noexcept {
   return cluster_.effects();
 }
 
-void node::settle(const swim::packet* heard) {
-  // No effect re-enters a machine, since the network delivers asynchronously.
+void simulated_member::apply_effects(const swim::packet* heard) {
+  // No effect re-enters a state machine, since the network delivers asynchronously.
   bool ends = false;
   for (const swim::effect& effect : effects().list())
     ends = carry_out(effect) || ends;
@@ -87,11 +87,11 @@ void node::settle(const swim::packet* heard) {
   if (ends) {
     cluster_.stop(id_, presence::refusing);
   } else {
-    arm();
+    schedule_wake();
   }
 }
 
-bool node::carry_out(const swim::effect& effect) {
+bool simulated_member::carry_out(const swim::effect& effect) {
   return std::visit(overloaded{
                         [&](const swim::send_datagram& what) {
                           cluster_.send(id_, what.to, effects().packet_at(what.packet),

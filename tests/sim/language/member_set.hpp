@@ -10,44 +10,44 @@
 namespace lifering::sim {
 
 /// The number of a simulated member, from 1.
-using node_id = std::uint32_t;
+using member_id = std::uint32_t;
 
-inline constexpr node_id node_limit = 65'535;  // Two bytes of a simulated address.
+inline constexpr member_id member_id_max = 65'535;  // Two bytes of a simulated address.
 
-class node_set {
+class member_set {
  public:
-  node_set() = default;
-  explicit node_set(node_id only) : ranges_{{only, only}} {}
-  node_set(node_id first, node_id last) : ranges_{{first, last}} {}
+  member_set() = default;
+  explicit member_set(member_id only) : ranges_{{only, only}} {}
+  member_set(member_id first, member_id last) : ranges_{{first, last}} {}
 
-  static node_set all() { return {1, node_limit}; }
+  static member_set all() { return {1, member_id_max}; }
 
   /// The inverse of to_string(). Nothing for other texts, empty ranges and numbers out of bounds.
-  static std::optional<node_set> parse(std::string_view text);
+  static std::optional<member_set> parse(std::string_view text);
 
-  bool contains(node_id node) const noexcept {
+  bool contains(member_id member) const noexcept {
     for (const auto& [first, last] : ranges_)
-      if (node >= first && node <= last) return true;
+      if (member >= first && member <= last) return true;
     return false;
   }
 
   /// The members up to `count`, ascending, each once.
-  std::vector<node_id> members(node_id count) const;
+  std::vector<member_id> members(member_id count) const;
 
   /// The greatest number named; 0 for none and for `*`, which names no number.
-  node_id greatest() const noexcept;
+  member_id greatest() const noexcept;
   bool is_all() const noexcept;
 
-  void add(node_id node) { ranges_.push_back({node, node}); }
+  void add(member_id member) { ranges_.push_back({member, member}); }
 
   std::string to_string() const;
 
-  friend bool operator==(const node_set&, const node_set&) = default;
+  friend bool operator==(const member_set&, const member_set&) = default;
 
  private:
   struct range {
-    node_id first;
-    node_id last;
+    member_id first;
+    member_id last;
     friend bool operator==(const range&, const range&) = default;
   };
   std::vector<range> ranges_;

@@ -1,4 +1,4 @@
-// One simulated member: the real machine and codec, with a minimal driver that only carries
+// One simulated member: the real protocol and codec, with a minimal I/O driver that only carries
 // out effects.
 #pragma once
 
@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "sim/language/node_set.hpp"
+#include "sim/language/member_set.hpp"
 #include "sim/world/world.hpp"
 #include "swim/protocol.hpp"
 
@@ -16,14 +16,14 @@ namespace lifering::sim {
 
 class cluster;
 
-class node {
+class simulated_member {
  public:
-  node(cluster& around, node_id id) : cluster_(around), id_(id) {}
+  simulated_member(cluster& around, member_id id) : cluster_(around), id_(id) {}
 
-  node_id id() const noexcept { return id_; }
+  member_id id() const noexcept { return id_; }
   bool running() const noexcept { return machine_.has_value(); }
 
-  /// The machine of the process that runs; there must be one.
+  /// The state machine of the member's process, which must be running.
   swim::protocol& machine() noexcept { return *machine_; }
   const swim::protocol& machine() const noexcept { return *machine_; }
 
@@ -32,18 +32,18 @@ class node {
 
   /// Hands one input to the machine and carries out its effects.
   template <class Input>
-  void tell(const Input& input) {
+  void handle(const Input& input) {
     machine_->handle(clock(), input, effects());
-    settle(nullptr);
+    apply_effects(nullptr);
   }
-  void tell_packet(const endpoint& from, const swim::packet& content);
-  void tell_frame(swim::stream_id stream, const swim::packet& content);
+  void handle_packet(const endpoint& from, const swim::packet& content);
+  void handle_frame(swim::stream_id stream, const swim::packet& content);
 
   /// Time has passed: advances the machine if something is due.
   void wake();
 
   /// Makes sure that a wake-up is due when the machine wants one.
-  void arm();
+  void schedule_wake();
 
   /// Commands are numbered by the member. `next_command()` is the number of the next one.
   swim::command_id next_command() noexcept { return swim::command_id{++commands_}; }
@@ -55,15 +55,15 @@ class node {
  private:
   time_point clock() const noexcept;
   swim::effects& effects() const noexcept;
-  void settle(const swim::packet* heard);
+  void apply_effects(const swim::packet* heard);
   bool carry_out(const swim::effect& effect);
 
   cluster& cluster_;
-  node_id id_;
+  member_id id_;
   std::optional<swim::protocol> machine_;
   std::optional<swim::command_id> last_command_;
   std::uint64_t commands_ = 0;
-  time_point armed_ = base::never;
+  time_point wake_at_ = base::never;
   time_point last_wake_{};
   unsigned wakes_at_once_ = 0;
 };
