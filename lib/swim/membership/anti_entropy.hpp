@@ -23,8 +23,8 @@ namespace lifering::swim {
 
 class anti_entropy {
  public:
-  anti_entropy(shared_state& shared, admission& gatekeeper, stream_handler& streams)
-      : shared_(shared), admission_(gatekeeper), streams_(streams) {}
+  anti_entropy(shared_state& shared, admission& admissions, stream_handler& streams)
+      : shared_(shared), admission_(admissions), streams_(streams) {}
 
   /// A peer's packet carried a digest that differs from ours. `peer_members` is the number of
   /// alive and suspect members in the peer's view.

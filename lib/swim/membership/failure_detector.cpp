@@ -43,11 +43,11 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   }
   if (reported <= known.precedence() || is_too_high(item.incarnation)) return;
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
-  const row_id accused_by = shared_.table.find(item.accuser);
+  const row_id accuser_row = shared_.table.find(item.accuser);
   // A member under flap damping announces its own failure, which needs no other accuser.
-  if (accused_by == id && from == id)
+  if (accuser_row == id && from == id)
     return declare_failed(id, item.incarnation, accusers_needed_max, item.failures);
-  if (accused_by == no_row || accused_by == id) {
+  if (accuser_row == no_row || accuser_row == id) {
     ++shared_.counters.dropped_bad_accuser;
   } else if (may_be_stale(id)) {
     verify_accusation(id, item.incarnation);
@@ -55,7 +55,7 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     // With too few accusers the update counts as a suspicion.
     if (accepts_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
-  } else if (!shared_.table.at(accused_by).present()) {
+  } else if (!shared_.table.at(accuser_row).present()) {
     // Our table lists the accuser as failed, so it was probably on the other side of a partition.
     // It has declared all members on our side failed, so we verify the accusation.
     verify_accusation(id, item.incarnation);
@@ -100,11 +100,11 @@ bool failure_detector::may_be_stale(row_id id) noexcept {
 /// have raised too many suspicions lately. That limits the harm that one sick or hostile member can
 /// do.
 bool failure_detector::accepts_accuser(row_id id, const update& item) {
-  const row_id accused_by = shared_.find_epoch(item.accuser, item.accuser_epoch);
+  const row_id accuser_row = shared_.find_epoch(item.accuser, item.accuser_epoch);
   const suspicion* running = find(id);
   const bool is_repeated = running != nullptr && running->accused_by(item.accuser);
-  const bool is_forged = accused_by == id || (accused_by == shared_.self_row && !is_repeated);
-  if (accused_by == no_row || !shared_.table.at(accused_by).present() || is_forged) {
+  const bool is_forged = accuser_row == id || (accuser_row == shared_.self_row && !is_repeated);
+  if (accuser_row == no_row || !shared_.table.at(accuser_row).present() || is_forged) {
     ++shared_.counters.dropped_bad_accuser;
     return false;
   }
@@ -115,11 +115,11 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   }
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
-  if (accusations_[accused_by] >= quota) {
+  if (accusations_[accuser_row] >= quota) {
     ++shared_.counters.dropped_accuser_limit;
     return false;
   }
-  ++accusations_[accused_by];
+  ++accusations_[accuser_row];
   return true;
 }
 

@@ -25,11 +25,11 @@ namespace lifering::swim {
 class prober {
  public:
   prober(shared_state& shared, local_member& local, failure_detector& detector,
-         admission& gatekeeper, stream_handler& streams)
+         admission& admissions, stream_handler& streams)
       : shared_(shared),
         local_(local),
         detector_(detector),
-        admission_(gatekeeper),
+        admission_(admissions),
         streams_(streams) {}
 
   /// Starts the probes that other modules have put into shared_state::urgent_probes.

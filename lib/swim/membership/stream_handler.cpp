@@ -298,26 +298,26 @@ void stream_handler::resume(stream_state& current) {
 
 // Ending streams.
 
-void stream_handler::refuse_join(stream_state& current, const sender& from, refusal reason) {
-  if (reason.reason != refusal_reason::busy)
+void stream_handler::refuse_join(stream_state& current, const sender& from, refusal answer) {
+  if (answer.reason != refusal_reason::busy)
     shared_.out->push(
-        join_refused{from.name, current.peer, reason.detail, to_error(reason.reason)});
-  refuse(current, std::move(reason));
+        join_refused{from.name, current.peer, answer.detail, to_error(answer.reason)});
+  refuse(current, std::move(answer));
 }
 
-void stream_handler::refuse(stream_state& current, refusal reason) {
+void stream_handler::refuse(stream_state& current, refusal answer) {
   packet& sent = shared_.frame(current.stream);
   // The record of the incumbent (the member that has the peer's name) makes the peer stop for good.
   // So we attach it only if the incumbent is known to be running: either it has just answered a
   // probe, or it is this member.
   const row_id incumbent =
-      reason.reason == refusal_reason::name_in_use ? shared_.table.find(current.peer_name) : no_row;
+      answer.reason == refusal_reason::name_in_use ? shared_.table.find(current.peer_name) : no_row;
   if (incumbent == shared_.self_row ||
       (incumbent != no_row && admission_.candidate_on(current.stream))) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
-  if (reason.detail.size() > name_max) reason.detail.resize(name_max);
-  sent.body = std::move(reason);
+  if (answer.detail.size() > name_max) answer.detail.resize(name_max);
+  sent.body = std::move(answer);
   close(current);
 }
 

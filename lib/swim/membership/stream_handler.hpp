@@ -41,8 +41,8 @@ class stream_handler {
  public:
   using completion = std::function<void(const stream_outcome& outcome)>;
 
-  stream_handler(shared_state& shared, admission& gatekeeper, local_member& local) noexcept
-      : shared_(shared), admission_(gatekeeper), local_(local) {}
+  stream_handler(shared_state& shared, admission& admissions, local_member& local) noexcept
+      : shared_(shared), admission_(admissions), local_(local) {}
 
   // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
   // If too many streams are open, it returns false and never calls `done`.
@@ -124,8 +124,8 @@ class stream_handler {
   void serve_ping(stream_state& current, const packet& content, const judged_sender& sent_by);
   void serve_message(stream_state& current, const judged_sender& sent_by,
                      const user_message& message);
-  void refuse(stream_state& current, refusal reason);
-  void refuse_join(stream_state& current, const sender& from, refusal reason);
+  void refuse(stream_state& current, refusal answer);
+  void refuse_join(stream_state& current, const sender& from, refusal answer);
   void close(stream_state& current, const stream_outcome& outcome = {});
   void erase(stream_state& current, stream_outcome outcome);
 

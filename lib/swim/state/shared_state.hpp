@@ -104,8 +104,8 @@ struct shared_state {
   /// stored one.
   void set_row(row_id id, record_ptr subject, std::uint64_t incarnation, member_state to);
 
-  /// Returns the record to store in place of `result`: an equal, shared one in a simulation (see
-  /// config::intern), and otherwise `result` itself.
+  /// Returns the record to store in place of `created`: an equal, shared one in a simulation (see
+  /// config::intern), and otherwise `created` itself.
   record_ptr intern(record_ptr created) const;
 
   base::duration probe_interval() const noexcept { return settings.timing.probe_interval; }
