@@ -21,6 +21,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <tuple>
 #include <vector>
 
 #include "swim/application/agreement_tracker.hpp"
@@ -148,7 +149,12 @@ class protocol {
   /// Every call of advance() and handle() starts with begin_call() and ends with finish_call().
   void begin_call(base::time_point now, effects& out);
   void finish_call();
-  void advance_modules();
+
+  /// The modules that have deadlines, in the order in which they are advanced.
+  auto timed_modules() noexcept {
+    return std::tie(prober_, detector_, local_, members_, anti_entropy_, broadcaster_, admission_,
+                    joiner_, leaver_, agreement_, querier_, inspector_, disseminator_);
+  }
 
   void handle(const packet_received& input);
   void handle(const packet_undecryptable& input) { admission_.on_undecryptable(input.from); }
@@ -172,10 +178,10 @@ class protocol {
   void handle(const inspect_command& command) { inspector_.inspect(command); }
 
   void on_record(row_id id, bool unknown);
-  void answer_replaced(const packet_received& input, const judged_sender& sent_by);
-  void handle_member_request(const packet_received& input, const judged_sender& sent_by);
-  void on_ack(const sender& from, const judged_sender& sent_by, const ack& answer);
-  void compare_digests(const sender& from, const judged_sender& sent_by);
+  void answer_replaced(const packet_received& input, const judged_sender& peer);
+  void handle_member_request(const packet_received& input, const judged_sender& peer);
+  void on_ack(const sender& from, const judged_sender& peer, const ack& answer);
+  void compare_digests(const sender& from, const judged_sender& peer);
   void stop_modules();
   void plan_next_call() noexcept;
 

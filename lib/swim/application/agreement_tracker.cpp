@@ -14,7 +14,7 @@ void agreement_tracker::set_fingerprint(std::uint64_t fingerprint) noexcept {
 }
 
 void agreement_tracker::on_new_epoch(row_id id) noexcept {
-  if (id < confirmed_incarnations_.size()) confirmed_incarnations_[id] = 0;
+  if (id < confirmed_.size()) confirmed_[id] = 0;
   restart_idle_rounds();
 }
 
@@ -51,26 +51,24 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 void agreement_tracker::follow_epoch() {
   if (epoch_ == shared_.self->epoch) return;
   epoch_ = shared_.self->epoch;
-  confirmed_incarnations_.clear();
+  confirmed_.clear();
   for (waiter& waiting : waiters_)
     waiting.incarnation = shared_.self->incarnation;
 }
 
-void agreement_tracker::on_packet(row_id sent_by, const packet& content) {
-  if (waiters_.empty() || sent_by == no_row) return;
+void agreement_tracker::on_packet(row_id peer, const packet& content) {
+  if (waiters_.empty() || peer == no_row) return;
   const auto* request = std::get_if<ping>(&content.body);
   if (request != nullptr && request->target_epoch != epoch_) return;
-  confirmed_incarnations_.resize(shared_.table.id_limit());
-  confirmed_incarnations_[sent_by] =
-      std::max(confirmed_incarnations_[sent_by], content.from.ring_incarnation);
+  confirmed_.resize(shared_.table.id_limit());
+  confirmed_[peer] = std::max(confirmed_[peer], content.from.ring_incarnation);
 }
 
 bool agreement_tracker::has_confirmed(row_id id, const waiter& waiting) const noexcept {
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
   // No peer has a record of a member that is refused or under flap damping.
   if (shared_.out_of_ring()) return agrees;
-  return id < confirmed_incarnations_.size() &&
-         confirmed_incarnations_[id] >= waiting.incarnation &&
+  return id < confirmed_.size() && confirmed_[id] >= waiting.incarnation &&
          (agrees || waiting.wanted == confirmation::own_record);
 }
 
@@ -89,11 +87,11 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
       if (has_confirmed(id, waiting)) {
         ++result.count;
       } else {
-        result.names.emplace_back(shared_.table.at(id).subject->name());
+        result.names.emplace_back(shared_.record_of(id).name());
       }
     }
     std::ranges::sort(result.names);
-    shared_.out->push(std::move(result));
+    shared_.emit(std::move(result));
   }
   std::erase_if(waiters_, should_complete);
 }
@@ -132,7 +130,7 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
   sequence_ = shared_.next_sequence();
   // Each member starts at a random row, so that no peer is pinged by everybody at once.
   const std::size_t rows = shared_.table.id_limit();
-  const auto first = static_cast<std::size_t>(shared_.random.below(rows));
+  const auto first = shared_.random_index(rows);
   const bool is_overdue =
       !waiters_.empty() && shared_.now - waiting_since_ >= shared_.probe_timeout();
   std::size_t sent = 0;
@@ -144,7 +142,7 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
     packet& outgoing = shared_.send_ping(*peer.subject, sequence_);
     // A command usually waits for peers to learn of a change of our own record. Attaching the
     // record is faster than gossip.
-    if (!waiters_.empty()) shared_.attach(outgoing, shared_.update_of(shared_.self_row));
+    if (!waiters_.empty()) shared_.attach(outgoing, shared_.own_update());
     // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
     if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())
       shared_.urgent_probes.push_back(id);
@@ -152,9 +150,9 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
   return sent;
 }
 
-bool agreement_tracker::on_ack(std::uint64_t sequence, row_id sent_by) noexcept {
-  if (sequence != sequence_ || sent_by == no_row) return false;
-  shared_.table.mark_round_trip(sent_by, shared_.now - last_round_);
+bool agreement_tracker::on_ack(std::uint64_t sequence, row_id peer) noexcept {
+  if (sequence != sequence_ || peer == no_row) return false;
+  shared_.table.mark_round_trip(peer, shared_.now - last_round_);
   return true;
 }
 

@@ -36,14 +36,14 @@ class agreement_tracker {
   void on_new_epoch(row_id id) noexcept;
 
   /// Notes which of our records the sender's rings have.
-  void on_packet(row_id sent_by, const packet& content);
+  void on_packet(row_id peer, const packet& content);
 
   void wait(const agree_command& command);
   void cancel(command_id target);
   void stop();
 
   /// True if the ack answers one of our extra pings.
-  bool on_ack(std::uint64_t sequence, row_id sent_by) noexcept;
+  bool on_ack(std::uint64_t sequence, row_id peer) noexcept;
 
   /// Completes the waiting commands if all peers agree. Called after each input.
   void complete_confirmed();
@@ -71,7 +71,7 @@ class agreement_tracker {
   shared_state& shared_;
   std::vector<waiter> waiters_;
   /// By row: the highest of our incarnations in `epoch_` that the peer's rings are known to have.
-  std::vector<std::uint64_t> confirmed_incarnations_;
+  std::vector<std::uint64_t> confirmed_;
   std::uint64_t epoch_ = 0;
   base::time_point ring_changed_ = shared_.now;
   base::time_point waiting_since_{};

@@ -11,8 +11,7 @@ std::size_t broadcaster::payload_max() const {
   const broadcast largest{std::string(shared_.self->name()), shared_.self->epoch, ~std::uint64_t{0},
                           std::string(budget, ' ')};
   // The member that relays it may have the longest possible name.
-  const std::size_t sizes =
-      size_bound(largest) + size_bound(sender{.name = std::string(name_max, ' ')});
+  const std::size_t sizes = size_bound(largest) + size_bound(sender{std::string(name_max, ' ')});
   return budget - std::min(budget, sizes - budget);
 }
 
@@ -25,7 +24,7 @@ bool broadcaster::send(const std::string& payload) {
 }
 
 broadcaster::delivery_state& broadcaster::delivery_state_of(row_id id) {
-  const record& subject = *shared_.table.at(id).subject;
+  const record& subject = shared_.record_of(id);
   delivery_state& delivery = deliveries_[id];
   const std::uint64_t name = hash_bytes(subject.name());
   if (delivery.name_hash != name || delivery.epoch != subject.epoch)
@@ -34,7 +33,7 @@ broadcaster::delivery_state& broadcaster::delivery_state_of(row_id id) {
 }
 
 void broadcaster::on_record(row_id id, bool unknown) {
-  const record& subject = *shared_.table.at(id).subject;
+  const record& subject = shared_.record_of(id);
   if (subject.broadcasts == 0 && !deliveries_.contains(id)) return;
   delivery_state& delivery = delivery_state_of(id);
   // The origin's latest sequence number never falls, unless the previous record was forged. The
@@ -56,11 +55,9 @@ void broadcaster::on_broadcast(const broadcast& received) {
   if (shared_.is_self(received.origin)) return;
   const row_id id = shared_.find_epoch(received.origin, received.origin_epoch);
   // A number that the origin's record does not cover yet may be forged, and would then displace the
-  // real broadcast with that number.
-  if (id == no_row || received.sequence > shared_.table.at(id).subject->broadcasts) {
-    ++shared_.counters.broadcasts_early;  // We will pull it when the origin's record has arrived.
-    return;
-  }
+  // real broadcast with that number. We pull the broadcast when the origin's record has arrived.
+  if (id == no_row || received.sequence > shared_.record_of(id).broadcasts)
+    return drop(shared_.counters.broadcasts_early);
   delivery_state& delivery = delivery_state_of(id);
   if (received.sequence <= delivery.delivered || received.sequence - delivery.delivered > window)
     return;
@@ -75,7 +72,7 @@ void broadcaster::on_broadcast(const broadcast& received) {
   // relay.
   if (size_bound(received) + shared_.sender_size() <= shared_.settings.datagram_budget)
     shared_.broadcasts.put(received);
-  shared_.out->push(user_received{received.origin, received.payload, message_kind::broadcast});
+  shared_.emit(user_received{received.origin, received.payload, message_kind::broadcast});
 }
 
 void broadcaster::delivery_state::skip_to(std::uint64_t sequence) noexcept {
@@ -126,7 +123,7 @@ void broadcaster::pull(row_id id, delivery_state& delivery) {
       broadcast_pull{std::string(stored.subject->name()), delivery.epoch, delivery.delivered};
 }
 
-void broadcaster::on_pull(row_id sent_by, const broadcast_pull& request, bool is_proven) {
+void broadcaster::on_pull(row_id peer, const broadcast_pull& request, bool is_proven) {
   packet* answer = nullptr;
   std::size_t datagrams = 0;
   for (const broadcast_queue::entry& kept : shared_.broadcasts.kept()) {
@@ -134,7 +131,7 @@ void broadcaster::on_pull(row_id sent_by, const broadcast_pull& request, bool is
     if (origin != request.origin || epoch != request.epoch || sequence <= request.after) continue;
     if (!answer || size_bound(*answer) + kept.bytes > shared_.settings.datagram_budget) {
       if (datagrams++ == answer_datagrams_max) return;
-      answer = &shared_.datagram(sent_by);
+      answer = &shared_.datagram(peer);
     }
     answer->broadcasts.push_back(kept.content);
     if (!is_proven) return;

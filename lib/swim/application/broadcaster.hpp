@@ -25,7 +25,7 @@ class broadcaster {
   void on_broadcast(const broadcast& received);
   /// A request that may be forged (see judged_sender::is_proven) is answered with one broadcast
   /// only.
-  void on_pull(row_id sent_by, const broadcast_pull& request, bool is_proven);
+  void on_pull(row_id peer, const broadcast_pull& request, bool is_proven);
 
   /// A record was accepted; `unknown` if its name was not in the table before.
   void on_record(row_id id, bool unknown);

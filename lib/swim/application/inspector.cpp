@@ -9,7 +9,7 @@ namespace lifering::swim {
 void inspector::inspect(const inspect_command& command) {
   if (!shared_.active() || attempts_.size() == inspections_max) {
     const errc why = shared_.active() ? errc::busy : errc::stopped;
-    return shared_.out->push(inspection_ended{command.id, {why, why}});
+    return shared_.emit(inspection_ended{command.id, {why, why}});
   }
   auto& [sequence, pending] =
       *attempts_.emplace(shared_.next_sequence(), attempt{command.id, command.address}).first;
@@ -117,7 +117,7 @@ void inspector::end_finished() {
         !std::exchange(pending.asked_again, true))
       open_stream(sequence, pending);
     if (pending.stream_is_open) continue;
-    shared_.out->push(inspection_ended{pending.id, std::move(pending.found)});
+    shared_.emit(inspection_ended{pending.id, std::move(pending.found)});
     attempts_.erase(current);
   }
 }
@@ -140,7 +140,7 @@ base::time_point inspector::next_deadline() const noexcept {
 
 void inspector::stop() {
   for (const auto& [sequence, pending] : std::exchange(attempts_, {}))
-    shared_.out->push(inspection_ended{pending.id, {errc::stopped, errc::stopped}});
+    shared_.emit(inspection_ended{pending.id, {errc::stopped, errc::stopped}});
 }
 
 }  // namespace lifering::swim

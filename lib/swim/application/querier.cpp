@@ -28,14 +28,14 @@ void querier::complete_if(std::error_code error, Predicate should_complete) {
       query.result.silent.push_back(name);
     std::ranges::sort(query.result.silent);
     std::ranges::sort(query.result.declined);
-    shared_.out->push(query_ended{query.id, error, std::move(query.result)});
+    shared_.emit(query_ended{query.id, error, std::move(query.result)});
   }
   pending_.remove_if(should_complete);
 }
 
 void querier::ask(const query_command& command) {
   const auto& [topic, payload, to] = command.question;
-  const auto refuse = [&](errc why) { shared_.out->push(query_ended{command.id, why}); };
+  const auto refuse = [&](errc why) { shared_.emit(query_ended{command.id, why}); };
   if (!shared_.running()) return refuse(errc::stopped);
   if (topic.size() + payload.size() > payload_max()) return refuse(errc::message_too_large);
   if (pending_.size() == queries_max) return refuse(errc::busy);
@@ -48,7 +48,7 @@ void querier::ask(const query_command& command) {
   if (to.empty()) {
     query.waiting.try_emplace(std::string(shared_.self->name()));
     for (const row_id id : shared_.table.others())
-      query.waiting.try_emplace(std::string(shared_.table.at(id).subject->name()));
+      query.waiting.try_emplace(std::string(shared_.record_of(id).name()));
   }
   advance();
 }
@@ -63,7 +63,7 @@ void querier::send_round(pending_query& query) {
     const auto current = next++;
     auto& [name, state] = *current;
     const row_id id = shared_.table.find(name);
-    if (id == no_row || (id != shared_.self_row && !shared_.table.at(id).present())) {
+    if (id != shared_.self_row && !shared_.is_present(id)) {
       query.result.silent.push_back(name);
       query.waiting.erase(current);
     } else if (state.next_try <= shared_.now) {
@@ -75,7 +75,7 @@ void querier::send_round(pending_query& query) {
 }
 
 void querier::send_request(const pending_query& query, row_id to, target_state& state) {
-  const record& target = *shared_.table.at(to).subject;
+  const record& target = shared_.record_of(to);
   query_request request = query.request;
   request.target = hash_bytes(target.name());
   const bool skips_datagrams = to != shared_.self_row && needs_stream(request);
@@ -139,17 +139,14 @@ base::time_point querier::next_deadline() const noexcept {
 
 // Answering.
 
-void querier::on_request(row_id sent_by, const endpoint& source, const query_request& request,
+void querier::on_request(row_id peer, const endpoint& source, const query_request& request,
                          std::optional<stream_id> stream) {
-  if (request.target != hash_bytes(shared_.self->name())) {
-    ++shared_.counters.dropped_not_for_us;
-    return;
-  }
-  if (!stream && sent_by != shared_.self_row && needs_stream(request)) {
-    ++shared_.counters.dropped_bad_sender;  // A real member will repeat the query over TCP.
-    return;
-  }
-  const record_ptr& asker = shared_.table.at(sent_by).subject;
+  if (request.target != hash_bytes(shared_.self->name()))
+    return drop(shared_.counters.dropped_not_for_us);
+  // A real member will repeat this query over TCP.
+  if (!stream && peer != shared_.self_row && needs_stream(request))
+    return drop(shared_.counters.dropped_bad_sender);
+  const record_ptr& asker = shared_.table.at(peer).subject;
   for (received_query& known : received_) {
     if (known.sequence != request.sequence || known.asker->name() != asker->name()) continue;
     if (stream) known.stream = stream;
@@ -157,17 +154,15 @@ void querier::on_request(row_id sent_by, const endpoint& source, const query_req
     return;
   }
   const auto is_unanswered = [](const received_query& query) { return !query.reply; };
-  if (std::cmp_equal(std::ranges::count_if(received_, is_unanswered), unanswered_max)) {
-    ++shared_.counters.dropped_query_limit;
-    return;
-  }
+  if (std::cmp_equal(std::ranges::count_if(received_, is_unanswered), unanswered_max))
+    return drop(shared_.counters.dropped_query_limit);
   static_assert(unanswered_max < remembered_max);
   if (received_.size() == remembered_max) {
     received_.erase(std::ranges::find_if_not(received_, is_unanswered));
   }
   received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});
-  shared_.out->push(query_received{received_.back().ticket, std::string(asker->name()),
-                                   request.topic, request.payload, source});
+  shared_.emit(query_received{received_.back().ticket, std::string(asker->name()), request.topic,
+                              request.payload, source});
 }
 
 void querier::answer(const answer_command& command) {

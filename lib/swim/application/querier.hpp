@@ -33,7 +33,7 @@ class querier {
   void cancel(command_id target);
 
   // Answering. `stream` is the one that the request came on.
-  void on_request(row_id sent_by, const endpoint& source, const query_request& request,
+  void on_request(row_id peer, const endpoint& source, const query_request& request,
                   std::optional<stream_id> stream = {});
   void answer(const answer_command& command);
 

@@ -9,7 +9,7 @@ namespace lifering::swim {
 
 // Senders.
 
-judged_sender admission::judge(const sender& from, bool is_authenticated) const noexcept {
+judged_sender admission::judge(const sender& from, bool has_key) const noexcept {
   const auto classify = [&from](sender_state state, row_id id = no_row) {
     return judged_sender{from.name, from.epoch, state, rights_of(state), id};
   };
@@ -19,33 +19,32 @@ judged_sender admission::judge(const sender& from, bool is_authenticated) const 
   if (from.addressee != 0 && from.addressee != salt_of(shared_.self->epoch))
     return classify(sender_state::misdirected);
   const row_id id = shared_.table.find(from.name);
-  const std::uint64_t known = id == no_row ? 0 : shared_.table.at(id).subject->epoch;
+  const std::uint64_t known = id == no_row ? 0 : shared_.record_of(id).epoch;
   if (id == shared_.self_row)
     return classify(from.epoch == known ? sender_state::invalid : sender_state::same_name);
   if (from.epoch < known) return classify(sender_state::replaced);
   if (from.epoch > known)
-    return classify(is_authenticated ? sender_state::authenticated : sender_state::unknown_sender);
-  return classify(shared_.table.at(id).present() ? sender_state::member : sender_state::tombstone,
-                  id);
+    return classify(has_key ? sender_state::authenticated : sender_state::unknown_sender);
+  return classify(shared_.is_present(id) ? sender_state::member : sender_state::tombstone, id);
 }
 
 judged_sender admission::receive(const packet_received& datagram, bool is_reply) {
-  const auto& [source, content, is_authenticated] = datagram;
-  if (!is_authenticated && !is_member_at(content.from.name, source)) unverified_source_ = source;
-  is_forgeable_ = !is_authenticated;
-  return receive(content, is_authenticated, is_reply, source);
+  const auto& [source, content, has_key] = datagram;
+  if (!has_key && !is_member_at(content.from.name, source)) unverified_source_ = source;
+  is_forgeable_ = !has_key;
+  return receive(content, has_key, is_reply, source);
 }
 
 judged_sender admission::receive(const stream_received& frame) {
   return receive(frame.content, false, !is_accepted(frame.stream), {});
 }
 
-judged_sender admission::receive(const packet& content, bool is_authenticated, bool is_reply,
+judged_sender admission::receive(const packet& content, bool has_key, bool is_reply,
                                  const endpoint& source) {
   const sender& from = content.from;
   const auto judge_with_source = [&] {
-    judged_sender judged = judge(from, is_authenticated);
-    judged.is_proven = is_authenticated || is_reply || is_member_at(from.name, source);
+    judged_sender judged = judge(from, has_key);
+    judged.is_proven = has_key || is_reply || is_member_at(from.name, source);
     judged.rights.may_vouch &= judged.is_proven;
     return judged;
   };
@@ -148,19 +147,16 @@ bool admission::may_store(const record_ptr& subject, const judged_sender& sent_b
   // Once we may have dropped tombstones, an unknown name could be that of a member that died long
   // ago, gossiped by a peer with an old view. From then on we ping such a name even if it is
   // vouched for.
-  const bool may_be_forgotten =
-      shared_.counters.tombstones_evicted > 0 ||
-      shared_.now - shared_.started >= shared_.settings.timing.tombstone_time;
+  const bool may_be_forgotten = shared_.counters.tombstones_evicted > 0 ||
+                                shared_.now - shared_.started >= shared_.timing.tombstone_time;
   const bool is_unknown = shared_.table.find(subject->name()) == no_row;
   if (sent_by.rights.may_vouch && !may_be_forged() && !(may_be_forgotten && is_unknown))
     return true;
   // We follow up on what unknown senders tell us, too. While a cluster forms, most of them are
   // about to become members, and their gossip speeds that up.
-  if (sent_by.rights.may_vouch || candidates_.size() < third_party_max) {
-    add_candidate(subject, sent_by);
-  } else {
-    ++shared_.counters.dropped_bad_sender;
-  }
+  if (!sent_by.rights.may_vouch && candidates_.size() >= third_party_max)
+    return reject(shared_.counters.dropped_bad_sender);
+  add_candidate(subject, sent_by);
   return false;
 }
 
@@ -179,16 +175,15 @@ bool admission::is_new(const record& subject) const noexcept {
 /// slow: every member would have to ping every other, and under packet loss a few pings are not
 /// enough.
 bool admission::may_be_forged() const noexcept {
-  const base::time_point last_change =
-      std::max(shared_.view_changed_at, shared_.digest_differed_at);
+  const base::time_point last_change = std::max(shared_.view_changed_at, shared_.differed_at);
   return is_forgeable_ && shared_.now - last_change >= 2 * shared_.probe_interval();
 }
 
 /// Whether the record gives a present member another address.
 bool admission::has_moved(const record& subject) const noexcept {
-  const row_id id = shared_.find_epoch(subject.name(), subject.epoch);
-  if (id == no_row || !shared_.table.at(id).present()) return false;
-  const record& known = *shared_.table.at(id).subject;
+  const row_id id = shared_.find_epoch(subject);
+  if (!shared_.is_present(id)) return false;
+  const record& known = shared_.record_of(id);
   return subject.incarnation > known.incarnation && subject.address != known.address;
 }
 
@@ -196,19 +191,16 @@ bool admission::has_moved(const record& subject) const noexcept {
 bool admission::is_valid(const record& subject, bool is_fetched) {
   const row_id id = shared_.table.find(subject.name());
   if (id == shared_.self_row) return true;  // local_member refutes false records about us.
-  const std::uint64_t known_epoch = id == no_row ? 0 : shared_.table.at(id).subject->epoch;
-  if (shared_.settings.allows && !shared_.settings.allows(subject.address)) {
-    ++shared_.counters.dropped_not_allowed;
-  } else if (subject.name().empty() || subject.epoch == 0 || subject.incarnation == 0 ||
-             !address_problem(subject.address).empty()) {
-    ++shared_.counters.dropped_bad_record;
-  } else if (generation_of(subject.epoch) > highest_generation(known_epoch, is_fetched) ||
-             subject.incarnation > incarnation_max) {
-    ++shared_.counters.dropped_beyond_window;
-  } else {
-    return true;
-  }
-  return false;
+  const std::uint64_t known_epoch = id == no_row ? 0 : shared_.record_of(id).epoch;
+  if (shared_.settings.allows && !shared_.settings.allows(subject.address))
+    return reject(shared_.counters.dropped_not_allowed);
+  if (subject.name().empty() || subject.epoch == 0 || subject.incarnation == 0 ||
+      !address_problem(subject.address).empty())
+    return reject(shared_.counters.dropped_bad_record);
+  if (generation_of(subject.epoch) > highest_generation(known_epoch, is_fetched) ||
+      subject.incarnation > incarnation_max)
+    return reject(shared_.counters.dropped_beyond_window);
+  return true;
 }
 
 /// The reason why no member of this cluster can have that address, or an empty text if one can.
@@ -224,7 +216,7 @@ std::string_view admission::address_problem(const endpoint& address) const {
 }
 
 void admission::on_record(row_id id) {
-  const record& stored = *shared_.table.at(id).subject;
+  const record& stored = shared_.record_of(id);
   // The record may have come by gossip while the same epoch, or an earlier epoch at the same
   // address, still waits on a stream for our decision. Another member has then verified the
   // address, so the candidate need not wait any longer.
@@ -256,16 +248,13 @@ void admission::on_record(row_id id) {
 
 bool admission::merge_row(const view_row& incoming, const judged_sender& sent_by) {
   if (!incoming.subject || incoming.incarnation < incoming.subject->incarnation ||
-      incoming.incarnation > incarnation_max) {
-    ++shared_.counters.dropped_bad_record;
-    return false;
-  }
+      incoming.incarnation > incarnation_max)
+    return reject(shared_.counters.dropped_bad_record);
   const row_id id = shared_.table.find(incoming.subject->name());
   // We take the tombstone of an unknown epoch only from a sender that may vouch, and not from an
   // unencrypted datagram. No ping can show whether it ever existed, and we would try to reconnect
   // to its address for hours.
-  const bool is_known =
-      shared_.find_epoch(incoming.subject->name(), incoming.subject->epoch) != no_row;
+  const bool is_known = shared_.find_epoch(*incoming.subject) != no_row;
   const bool has_right = (sent_by.rights.may_vouch && !is_forgeable_) ||
                          (sent_by.rights.may_gossip && (incoming.present() || is_known));
   if (!has_right && id != shared_.self_row) return false;
@@ -384,10 +373,7 @@ void admission::add_candidate(const record_ptr& subject, const judged_sender& se
   });
   bool needs_ping = known == candidates_.end();
   if (needs_ping) {
-    if (candidates_.size() >= candidates_max) {
-      ++shared_.counters.dropped_unanswered;
-      return;
-    }
+    if (candidates_.size() >= candidates_max) return drop(shared_.counters.dropped_unanswered);
     known = candidates_.insert(
         known, {.subject = subject, .is_third_party = is_third_party, .pings_allowed = 0});
   } else if (subject->incarnation > known->subject->incarnation &&
@@ -425,8 +411,8 @@ void admission::send_ping(candidate& waiting) {
   // burst of loss does not hit all of them. Together they take half the timeout of a stream, so
   // that a refusal can still be sent on the stream on which the candidate waits.
   constexpr std::int64_t gap_units = tries_max * (tries_max + 1) / 2;
-  const auto total = std::min<base::duration>(
-      base::duration(shared_.settings.timing.stream_timeout) / 2, std::chrono::seconds(5));
+  const auto total = std::min<base::duration>(base::duration(shared_.timing.stream_timeout) / 2,
+                                              std::chrono::seconds(5));
   ++waiting.tries;
   waiting.next_try = shared_.now + (waiting.is_third_party ? shared_.ping_timeout() * waiting.tries
                                                            : total * waiting.tries / gap_units);
@@ -436,11 +422,11 @@ void admission::send_ping(candidate& waiting) {
   packet& sent = shared_.send_ping(target, waiting.sequence);
   // If our table lists the candidate as failed, the ping says so. Its application thus learns that
   // it had lost its keys before it gets them back.
-  const row_id id = shared_.find_epoch(target.name(), target.epoch);
-  if (id != no_row && !shared_.table.at(id).present()) shared_.attach(sent, shared_.update_of(id));
+  const row_id id = shared_.find_epoch(target);
+  if (id != no_row && !shared_.is_present(id)) shared_.attach(sent, shared_.update_of(id));
   const bool asks_reporter = waiting.reported_by && waiting.tries > 1;
   if (asks_reporter) {
-    const auto timeout = static_cast<std::uint32_t>(shared_.settings.timing.probe_timeout.count());
+    const auto timeout = static_cast<std::uint32_t>(shared_.timing.probe_timeout.count());
     shared_.datagram(*waiting.reported_by).set_ping_request(waiting.sequence, target, timeout);
   }
   // We try TCP only if a member named the candidate or the candidate connected to us. The datagram
@@ -481,11 +467,10 @@ bool admission::is_pinging(const endpoint& address) const noexcept {
 /// record.hpp), it is the same process with a raised epoch.
 row_id admission::incumbent_of(const record& subject) const noexcept {
   const row_id id = shared_.table.find(subject.name());
-  if (id == no_row || !shared_.table.at(id).alive()) return no_row;
-  const record& incumbent = *shared_.table.at(id).subject;
-  return incumbent.address != subject.address && salt_of(incumbent.epoch) != salt_of(subject.epoch)
-             ? id
-             : no_row;
+  if (!shared_.is_alive(id)) return no_row;
+  const record& incumbent = shared_.record_of(id);
+  if (incumbent.address == subject.address) return no_row;
+  return salt_of(incumbent.epoch) != salt_of(subject.epoch) ? id : no_row;
 }
 
 void admission::on_verified(candidate& waiting) {
@@ -501,7 +486,7 @@ void admission::on_verified(candidate& waiting) {
 }
 
 bool admission::on_probe_ended(row_id id, bool answered) {
-  const std::uint64_t probed = shared_.table.at(id).subject->epoch;
+  const std::uint64_t probed = shared_.record_of(id).epoch;
   bool was_awaited = false;
   for (candidate& waiting : candidates_) {
     if (waiting.stage != candidate::step::probing_incumbent || incumbent_of(*waiting.subject) != id)
@@ -510,11 +495,10 @@ bool admission::on_probe_ended(row_id id, bool answered) {
     if (!answered) {
       // An earlier candidate in this loop may just have taken the name. This one then has to wait
       // for a probe of the new incumbent.
-      if (shared_.table.at(id).subject->epoch == probed) admit(waiting);
+      if (shared_.record_of(id).epoch == probed) admit(waiting);
       continue;
     }
-    refuse(waiting,
-           {refusal_reason::name_in_use, name_in_use_message(*shared_.table.at(id).subject)});
+    refuse(waiting, {refusal_reason::name_in_use, name_in_use_message(shared_.record_of(id))});
     // The refusal goes on that stream.
     if (waiting.stream && is_accepted(*waiting.stream)) continue;
     packet& sent = shared_.datagram(waiting.subject->address);
@@ -545,8 +529,8 @@ void admission::refuse(candidate& waiting, refusal reason) {
   has_decided_ = true;
   if (waiting.is_third_party) return;
   const record& refused = *waiting.subject;
-  shared_.out->push(join_refused{std::string(refused.name()), refused.address,
-                                 waiting.refusal.detail, to_error(waiting.refusal.reason), true});
+  shared_.emit(join_refused{std::string(refused.name()), refused.address, waiting.refusal.detail,
+                            to_error(waiting.refusal.reason), true});
 }
 
 void admission::refuse_address(candidate& waiting, std::string_view problem) {

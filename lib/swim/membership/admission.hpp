@@ -220,9 +220,8 @@ class admission {
   static constexpr unsigned closed_ports_needed = 4;
 
  private:
-  judged_sender judge(const sender& from, bool is_authenticated) const noexcept;
-  judged_sender receive(const packet& content, bool is_authenticated, bool is_reply,
-                        const endpoint& source);
+  judged_sender judge(const sender& from, bool has_key) const noexcept;
+  judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);
   bool may_store(const record_ptr& subject, const judged_sender& sent_by);
   bool is_valid(const record& subject, bool is_fetched = false);
   bool is_new(const record& subject) const noexcept;

@@ -106,7 +106,7 @@ void anti_entropy::compare_with(row_id peer) {
 base::duration anti_entropy::push_pull_period() noexcept {
   // Above 32 members the period grows with log2 of their number, as memberlist's does, so that
   // the load that whole views put on a cluster stays bounded.
-  const auto period = base::duration(shared_.settings.timing.push_pull_interval);
+  const auto period = base::duration(shared_.timing.push_pull_interval);
   const std::size_t members = shared_.table.present();
   const unsigned scale = members > 32 ? base::ceil_log2(members) - 4 : 1;
   return period * scale / 2 + shared_.jitter(period * scale);
@@ -122,7 +122,7 @@ void anti_entropy::advance() {
   }
   if (awaited_peer_ != no_row && shared_.now >= retry_at_) {
     const row_id peer = std::exchange(awaited_peer_, no_row);
-    const bool can_ask = shared_.table.at(peer).present() && !shared_.view_outdated;
+    const bool can_ask = shared_.is_present(peer) && !shared_.view_outdated;
     if (can_ask && tries_ < tries_max) {
       compare_with(peer);
     } else if (can_ask) {  // No datagram was answered, so we try TCP.
@@ -168,7 +168,7 @@ view_compare anti_entropy::compare_of(std::size_t bytes) const {
 void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee) {
   packet& sent = shared_.datagram(address);
   sent.from.addressee = addressee;
-  sent.updates.push_back(shared_.update_of(shared_.self_row));
+  sent.updates.push_back(shared_.own_update());
   const std::size_t taken = size_bound(sent.updates.back());
   sent.body = compare_of(body_budget() - std::min(body_budget(), taken));
   ++shared_.counters.compares_started;
@@ -254,8 +254,8 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
   std::vector<view_summary> datagrams(1);
   // A peer that knows only itself would ignore a summary from us, so we attach our record.
   const bool attaches_own_record = peer_members <= 1;
-  std::size_t used = attaches_own_record ? size_bound(shared_.update_of(shared_.self_row)) : 0;
-  const auto first = static_cast<std::size_t>(shared_.random.below(count));
+  std::size_t used = attaches_own_record ? size_bound(shared_.own_update()) : 0;
+  const auto first = shared_.random_index(count);
   for (std::size_t i = 0; i < count; ++i) {
     const std::size_t bucket = (first + i) % count;
     if (!differs[bucket]) continue;
@@ -276,7 +276,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     content.bucket_count = static_cast<std::uint32_t>(count);
     content.buckets.push_back(static_cast<std::uint32_t>(bucket));
     for (const row_id id : members[bucket]) {
-      content.names.push_back(hash_bytes(shared_.table.at(id).subject->name()));
+      content.names.push_back(hash_bytes(shared_.record_of(id).name()));
       content.digests.push_back(shared_.table.at(id).digest());
     }
   }
@@ -284,7 +284,7 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     packet& sent = shared_.datagram(peer);
     sent.body = std::move(content);
     if (attaches_own_record && &content == &datagrams.front()) {
-      sent.updates.push_back(shared_.update_of(shared_.self_row));
+      sent.updates.push_back(shared_.own_update());
     }
   }
 }
@@ -312,14 +312,13 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
   std::vector<std::uint64_t> wanted;
   for (const auto& [name, digest] : listed) {
     const row_id id = shared_.table.find_hash(name);
-    if (id != no_row && shared_.table.at(id).present() && shared_.table.at(id).digest() == digest)
-      continue;
+    if (shared_.is_present(id) && shared_.table.at(id).digest() == digest) continue;
     wanted.push_back(name);
     if (id != no_row) lacking.push_back(id);
   }
   for (const auto& bucket : members_of(covered)) {
     for (const row_id id : bucket) {
-      const std::uint64_t name = hash_bytes(shared_.table.at(id).subject->name());
+      const std::uint64_t name = hash_bytes(shared_.record_of(id).name());
       if (!listed.contains(name)) lacking.push_back(id);
     }
   }

@@ -80,7 +80,7 @@ class anti_entropy {
                   const std::vector<std::uint64_t>& wanted);
   void exchange_whole_views(row_id peer);
   bool may_answer();
-  bool periodic() const noexcept { return shared_.settings.timing.push_pull_interval.count() > 0; }
+  bool periodic() const noexcept { return shared_.timing.push_pull_interval.count() > 0; }
   base::duration push_pull_period() noexcept;
 
   shared_state& shared_;

@@ -36,7 +36,7 @@ void disseminator::advance() {
 
 void disseminator::gossip_round() {
   const std::size_t wanted =
-      std::min<std::size_t>(shared_.settings.timing.gossip_peers, shared_.peer_count());
+      std::min<std::size_t>(shared_.timing.gossip_peers, shared_.peer_count());
   if (wanted == 0) return;
   targets_.clear();
   updates_per_packet_ = 0;

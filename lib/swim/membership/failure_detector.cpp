@@ -21,14 +21,15 @@ void failure_detector::accuse(row_id id, bool refused, bool unreachable) {
 void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   ++shared_.counters.suspicions_heard;
   const row& known = shared_.table.at(id);
-  if (precedence{known.subject->epoch, item.incarnation, member_state::suspect} <
-      known.precedence()) {
+  const precedence reported{known.subject->epoch, item.incarnation, member_state::suspect};
+  if (reported < known.precedence()) {
     if (known.state != member_state::suspect) send_outcome(from, id);
     return;
   }
   if (!known.present()) return;
   if (may_be_stale(id)) return shared_.urgent_probes.push_back(id);
-  if (is_too_high(item.incarnation) || !accepts_accuser(id, item)) return;
+  if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
+  if (!accepts_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
 }
 
@@ -41,21 +42,21 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     shared_.table.mark_failures(id, item.failures, shared_.now);
     if (known.failures == item.failures) gossip_failure(id, item.accuser_count);
   }
-  if (reported <= known.precedence() || is_too_high(item.incarnation)) return;
+  if (reported <= known.precedence()) return;
+  if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id accuser_row = shared_.table.find(item.accuser);
   // A member under flap damping announces its own failure, which needs no other accuser.
   if (accuser_row == id && from == id)
     return declare_failed(id, item.incarnation, accusers_needed_max, item.failures);
-  if (accuser_row == no_row || accuser_row == id) {
-    ++shared_.counters.dropped_bad_accuser;
-  } else if (may_be_stale(id)) {
+  if (accuser_row == no_row || accuser_row == id) return drop(shared_.counters.dropped_bad_accuser);
+  if (may_be_stale(id)) {
     verify_accusation(id, item.incarnation);
   } else if (item.accuser_count < accusers_needed(id)) {
     // With too few accusers the update counts as a suspicion.
     if (accepts_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
-  } else if (!shared_.table.at(accuser_row).present()) {
+  } else if (!shared_.is_present(accuser_row)) {
     // Our table lists the accuser as failed, so it was probably on the other side of a partition.
     // It has declared all members on our side failed, so we verify the accusation.
     verify_accusation(id, item.incarnation);
@@ -77,11 +78,11 @@ void failure_detector::on_accusing_row(row_id id, const view_row& incoming, row_
   if (incoming.state != member_state::failed) return;
   shared_.urgent_probes.push_back(id);
   const bool we_suspect = !known.alive() && known.incarnation == incoming.incarnation;
-  if (we_suspect && from != no_row && shared_.table.at(from).present()) {
+  if (we_suspect && shared_.is_present(from)) {
     // We still suspect a member that the peer lists as failed, so we have missed the `failed`
     // update. The peer counts as one more accuser. It is marked `unreachable`, because a single
     // accuser without that mark would rule out the short timeout for a vanished host.
-    const record& accused_by = *shared_.table.at(from).subject;
+    const record& accused_by = shared_.record_of(from);
     suspect(id, incoming.incarnation,
             {std::string(accused_by.name()), accused_by.epoch, false, true});
   }
@@ -104,10 +105,8 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   const suspicion* running = find(id);
   const bool is_repeated = running != nullptr && running->accused_by(item.accuser);
   const bool is_forged = accuser_row == id || (accuser_row == shared_.self_row && !is_repeated);
-  if (accuser_row == no_row || !shared_.table.at(accuser_row).present() || is_forged) {
-    ++shared_.counters.dropped_bad_accuser;
-    return false;
-  }
+  if (!shared_.is_present(accuser_row) || is_forged)
+    return reject(shared_.counters.dropped_bad_accuser);
   if (is_repeated) return true;
   if (shared_.now >= accusations_until_) {
     accusations_.clear();
@@ -115,27 +114,16 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   }
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
-  if (accusations_[accuser_row] >= quota) {
-    ++shared_.counters.dropped_accuser_limit;
-    return false;
-  }
+  if (accusations_[accuser_row] >= quota) return reject(shared_.counters.dropped_accuser_limit);
   ++accusations_[accuser_row];
-  return true;
-}
-
-/// Whether the incarnation is above incarnation_max; counts the dropped update if so.
-bool failure_detector::is_too_high(std::uint64_t incarnation) noexcept {
-  if (incarnation <= incarnation_max) return false;
-  ++shared_.counters.dropped_beyond_window;
   return true;
 }
 
 /// A peer gossips a suspicion whose outcome we already know. Unless it is just a late copy, the
 /// peer has missed that outcome and would wrongly declare the member failed, so we tell it.
 void failure_detector::send_outcome(row_id peer, row_id about) {
-  if (peer == no_row || !shared_.table.at(peer).present()) return;
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
-  if (!is_late_copy) shared_.send_update(peer, about);
+  if (!is_late_copy && shared_.is_present(peer)) shared_.send_update(peer, about);
 }
 
 /// We don't trust an accusation: we ask the member to refute it, and probe the member ourselves.
@@ -149,7 +137,7 @@ void failure_detector::request_refutation(row_id id, const record_ptr& subject,
   update accusation = to_update({subject, incarnation, member_state::suspect});
   accusation.accuser = shared_.self->name();
   accusation.accuser_epoch = shared_.self->epoch;
-  packet& sent = shared_.send_ping(*shared_.table.at(id).subject, shared_.next_sequence());
+  packet& sent = shared_.send_ping(shared_.record_of(id), shared_.next_sequence());
   sent.updates.push_back(std::move(accusation));
   // If the names are so long that not both fit, we drop the ping. The suspicion alone is enough.
   if (size_bound(sent) > shared_.settings.datagram_budget) sent.body = std::monostate{};
@@ -211,9 +199,8 @@ void failure_detector::gossip_suspicion(row_id id, const accuser& accused_by) {
 // Timeouts.
 
 base::duration failure_detector::shortest_suspicion() const noexcept {
-  const base::duration shortest =
-      suspicion_minimum(shared_.settings.timing.suspicion_multiplier, shared_.table.present(),
-                        shared_.probe_interval());
+  const base::duration shortest = suspicion_minimum(
+      shared_.timing.suspicion_multiplier, shared_.table.present(), shared_.probe_interval());
   // In a cluster of two or three, hardly anybody can confirm a suspicion. It lasts longer there, so
   // that our own further probes can take the place of confirmations.
   if (shared_.peer_count() <= 1) return shortest * 2;
@@ -221,13 +208,13 @@ base::duration failure_detector::shortest_suspicion() const noexcept {
 }
 
 base::duration failure_detector::longest_suspicion() const noexcept {
-  return shortest_suspicion() * shared_.settings.timing.suspicion_stretch;
+  return shortest_suspicion() * shared_.timing.suspicion_stretch;
 }
 
 /// How many different accusers the failure of this member needs: three, or as many as there can be.
 std::size_t failure_detector::accusers_needed(row_id id) const noexcept {
   // Possible accusers are ourselves and the other alive members, without the subject.
-  const std::size_t excluded = suspicions_.size() + (shared_.table.at(id).alive() ? 1 : 0);
+  const std::size_t excluded = suspicions_.size() + (shared_.is_alive(id) ? 1 : 0);
   const std::size_t possible =
       shared_.table.present() - std::min(excluded, shared_.table.present());
   // If we have several peers and suspect them all, the fault may well be ours. So our own
@@ -243,7 +230,7 @@ void failure_detector::set_deadline(suspicion& running) {
   // `tolerated_outage` counts from the start of the outage, which was at least one failed probe
   // before the suspicion. The margin gives a host that returns just in time the chance to refute.
   const base::duration margin = interval / 8;
-  const base::duration tolerated = shared_.settings.timing.tolerated_outage - interval + margin;
+  const base::duration tolerated = shared_.timing.tolerated_outage - interval + margin;
   if (running.reported_accusers >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
   } else if (running.host_vanished()) {
@@ -287,7 +274,7 @@ void failure_detector::postpone(base::duration delay) noexcept {
 
 void failure_detector::restart(base::duration paused_for) noexcept {
   postpone(paused_for + shortest_suspicion());
-  if (stalls_since_heard_.allow_another()) shared_.last_peer_heard = shared_.now;
+  if (stalls_since_heard_.allow_another()) shared_.last_heard = shared_.now;
 }
 
 void failure_detector::advance() {
@@ -354,7 +341,7 @@ void failure_detector::expire(suspicion& running) {
 
 void failure_detector::declare_failed(row_id id, std::uint64_t incarnation,
                                       std::uint32_t accuser_count, std::uint32_t failures) {
-  LIFERING_CHECK(shared_.table.at(id).present());
+  LIFERING_CHECK(shared_.is_present(id));
   dismiss(id);
   shared_.set_row(id, nullptr, incarnation, member_state::failed);
   shared_.table.mark_failures(id, failures, shared_.now);
@@ -371,7 +358,7 @@ void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
 /// How often the member has failed recently, including this time. Returns 0 if this failure is not
 /// to count towards flap damping, because many members have failed together (see flap_damping.hpp).
 std::uint32_t failure_detector::count_failure(row_id id) const {
-  const base::duration base_damping = shared_.settings.timing.hold_down;
+  const base::duration base_damping = shared_.timing.hold_down;
   if (base_damping.count() == 0) return 0;
   // Suspects count too, the subject among them. In a partition they are about to fail, and the
   // first of them would otherwise look like a single failure.
@@ -391,7 +378,7 @@ std::uint32_t failure_detector::count_failure(row_id id) const {
 
 bool failure_detector::isolated() const noexcept {
   // With a single peer, its failure and our isolation cannot be told apart.
-  return shared_.peer_count() >= 2 && shared_.now - shared_.last_peer_heard >= longest_suspicion();
+  return shared_.peer_count() >= 2 && shared_.now - shared_.last_heard >= longest_suspicion();
 }
 
 void failure_detector::on_heard(row_id id) {
@@ -404,7 +391,7 @@ void failure_detector::on_heard(row_id id) {
       set_deadline(running);
     }
   }
-  shared_.last_peer_heard = shared_.now;
+  shared_.last_heard = shared_.now;
   stalls_since_heard_ = {};
   isolation_reported_ = false;
 }

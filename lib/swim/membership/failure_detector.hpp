@@ -83,7 +83,6 @@ class failure_detector {
   void gossip_failure(row_id id, std::uint32_t accuser_count);
   void verify_accusation(row_id id, std::uint64_t incarnation);
   void send_outcome(row_id peer, row_id about);
-  bool is_too_high(std::uint64_t incarnation) noexcept;
   bool accepts_accuser(row_id id, const update& item);
   std::size_t accusers_needed(row_id id) const noexcept;
   void set_deadline(suspicion& running);

@@ -40,12 +40,12 @@ bool is_refusal(const stream_outcome& outcome) noexcept {
 
 void joiner::join(const join_command& command) {
   if (is_joining())
-    return shared_.out->push(completed{command.id, errc::busy, 0, "another join is under way"});
+    return shared_.emit(completed{command.id, errc::busy, 0, "another join is under way"});
   for (const std::string& seed : command.seeds) {
     if (std::find(seeds_.begin(), seeds_.end(), seed) == seeds_.end()) seeds_.push_back(seed);
   }
   silent_seeds_.clear();
-  silent_seeds_until_ = shared_.now + shared_.settings.timing.stream_timeout;
+  silent_seeds_until_ = shared_.now + shared_.timing.stream_timeout;
   begin_join(command.id, command.seeds, command.deadline);
 }
 
@@ -58,12 +58,12 @@ bool joiner::has_silent_seed() const noexcept {
 
 void joiner::begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
                         base::duration timeout) {
-  join_attempt& attempt = attempt_.emplace(join_attempt());
-  attempt.number = ++joins_;
-  attempt.id = id;
-  attempt.seeds = std::move(seeds);
-  attempt.deadline = shared_.now + timeout;
-  attempt.was_member = shared_.connectivity == connectivity::joined;
+  join_attempt& join = attempt_.emplace(join_attempt());
+  join.number = ++joins_;
+  join.id = id;
+  join.seeds = std::move(seeds);
+  join.deadline = shared_.now + timeout;
+  join.was_member = shared_.connectivity == connectivity::joined;
   look_up_seeds();
 }
 
@@ -71,7 +71,7 @@ void joiner::look_up_seeds() {
   attempt_->next_lookup = base::never;
   attempt_->resolving = attempt_->seeds;
   for (const std::string& seed : attempt_->seeds)
-    shared_.out->push(resolve_seed{seed});
+    shared_.emit(resolve_seed{seed});
   try_more_addresses();
 }
 
@@ -93,15 +93,15 @@ void joiner::on_resolved(const seed_resolved& answer) {
   report(answer.seed, why.empty() ? why : "seed" + why);
   const bool is_awaited = lookups_pending_.erase(answer.seed) > 0;
   if (attempt_) {
-    join_attempt& attempt = *attempt_;
+    join_attempt& join = *attempt_;
     // This answer is for a lookup that began before the join did.
-    if (std::erase(attempt.resolving, answer.seed) == 0) return;
-    attempt.first_lookup = std::min(attempt.first_lookup, shared_.now);
-    if (!why.empty()) append(attempt.lookup_errors, "seed " + answer.seed + why);
+    if (std::erase(join.resolving, answer.seed) == 0) return;
+    join.first_lookup = std::min(join.first_lookup, shared_.now);
+    if (!why.empty()) append(join.lookup_errors, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
-      if (!contains(attempt.untried, address)) attempt.untried.push_back(address);
-      if (!answer.is_remembered) attempt.given_addresses.push_back(address);
-      if (!answer.is_remembered && attempt.id) silent_seeds_.push_back(address);
+      if (!contains(join.untried, address)) join.untried.push_back(address);
+      if (!answer.is_remembered) join.configured.push_back(address);
+      if (!answer.is_remembered && join.id) silent_seeds_.push_back(address);
     }
     return try_more_addresses();
   }
@@ -110,8 +110,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
     if (leads_to_self) start_background_join();
     return;
   }
-  const endpoint& chosen =
-      addresses[static_cast<std::size_t>(shared_.random.below(addresses.size()))];
+  const endpoint& chosen = addresses[shared_.random_index(addresses.size())];
   if (shared_.table.find_address(chosen) == no_row) return reconnect_to_seed(chosen);
   report(chosen.to_string(), "");
 }
@@ -141,38 +140,36 @@ void joiner::try_more_addresses() {
     attempt_->untried.erase(attempt_->untried.begin());
     try_address(address);
   }
-  const join_attempt& attempt = *attempt_;
-  if (attempt.resolving.empty() && attempt.trying.empty() && attempt.untried.empty() &&
-      attempt.busy.empty())
+  const join_attempt& join = *attempt_;
+  if (join.resolving.empty() && join.trying.empty() && join.untried.empty() && join.busy.empty())
     conclude_join();
 }
 
 /// Called when a join has no address left to try, or no time. If every seed has led to ourselves,
 /// the join succeeds: we are the first member of a new cluster.
 void joiner::conclude_join() {
-  join_attempt& attempt = *attempt_;
-  if (attempt.admitted) return finish({}, 1);
-  if (attempt.refused) return finish(attempt.refused, 0);
-  if (!attempt.resolving.empty() || !attempt.lookup_errors.empty() ||
-      !attempt.given_addresses.empty())
+  join_attempt& join = *attempt_;
+  if (join.admitted) return finish({}, 1);
+  if (join.refused) return finish(join.refused, 0);
+  if (!join.resolving.empty() || !join.lookup_errors.empty() || !join.configured.empty())
     return finish(errc::no_seed_answered, 0);
   // With `bootstrap_expect`, only the number of members decides whether we bootstrap.
   if (shared_.settings.bootstrap_expect > 0) return finish({}, 0);
   // This wait also gives the members of a running cluster time to find us.
   const auto wait =
       std::min<base::duration>(10 * shared_.probe_interval(), std::chrono::seconds(5));
-  if (!awaits_bootstrap() || attempt.seeds.empty() || shared_.now - attempt.first_lookup >= wait) {
+  if (!awaits_bootstrap() || join.seeds.empty() || shared_.now - join.first_lookup >= wait) {
     bootstrap();
     return finish({}, 0);
   }
-  if (attempt.deadline <= shared_.now) {
-    attempt.address_errors =
+  if (join.deadline <= shared_.now) {
+    join.address_errors =
         "every seed leads to ourselves, but it is too early to bootstrap a cluster";
     return finish(errc::no_seed_answered, 0);
   }
-  attempt.next_lookup = shared_.now + wait / balancer_tries_max;
+  join.next_lookup = shared_.now + wait / balancer_tries_max;
   // No caller waits for a join that reconnecting has started, so each lookup gets the full time.
-  if (!attempt.id) attempt.deadline = attempt.next_lookup + shared_.settings.timing.stream_timeout;
+  if (!join.id) join.deadline = join.next_lookup + shared_.timing.stream_timeout;
 }
 
 void joiner::try_address(const endpoint& address) {
@@ -191,36 +188,35 @@ void joiner::try_address(const endpoint& address) {
 }
 
 void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& outcome) {
-  join_attempt& attempt = *attempt_;
-  std::erase(attempt.trying, address);
+  join_attempt& join = *attempt_;
+  std::erase(join.trying, address);
   const std::error_code error = outcome.error;
   report(address, outcome);
   if (may_be_balancer(address, outcome) && !has_serving_peer() &&
-      attempt.balancer_tries++ < balancer_tries_max) {
-    attempt.admitted = attempt.admitted || !error;
-    attempt.untried.push_back(address);
+      join.balancer_tries++ < balancer_tries_max) {
+    join.admitted = join.admitted || !error;
+    join.untried.push_back(address);
     return try_more_addresses();
   }
   if (!error) return finish({}, 1);
   if (outcome.met_ourselves) {
-    std::erase(attempt.given_addresses, address);
+    std::erase(join.configured, address);
     return try_more_addresses();
   }
   // The seed says that we did not answer its pings. If our process has just stalled, that explains
   // it, and it is worth trying again.
   const bool missed_pings = error == errc::invalid_address && shared_.now < shared_.stale_until;
-  if (outcome.ended_unanswered() && !contains(attempt.refused_streams, address))
-    attempt.refused_streams.push_back(address);  // If its UDP port is closed too, nobody is there.
+  if (outcome.ended_unanswered() && !contains(join.refused_streams, address))
+    join.refused_streams.push_back(address);  // If its UDP port is closed too, nobody is there.
   if (error == errc::busy || error == errc::timed_out || missed_pings) return retry_later(address);
   if (error == errc::unreachable && outcome.detail.empty() && fall_back_to_datagrams(address))
     return;
-  append(attempt.address_errors, address.to_string() + ": " + outcome.why());
+  append(join.address_errors, address.to_string() + ": " + outcome.why());
   // These errors are real refusals, which the join reports instead of "no seed answered". A wrong
   // cluster id counts only at a given seed: an address that we remember from our last run may
   // belong to another cluster by now.
-  if (is_refusal(outcome) ||
-      (error == errc::wrong_cluster && contains(attempt.given_addresses, address)))
-    attempt.refused = error;
+  if (is_refusal(outcome) || (error == errc::wrong_cluster && contains(join.configured, address)))
+    join.refused = error;
   try_more_addresses();
 }
 
@@ -229,11 +225,11 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
 /// address has refused too often and should be given up.
 bool joiner::fall_back_to_datagrams(const endpoint& address) {
   constexpr std::ptrdiff_t streams_max = 3;
-  join_attempt& attempt = *attempt_;
-  auto& refused = attempt.refused_streams;
+  join_attempt& join = *attempt_;
+  auto& refused = join.refused_streams;
   refused.push_back(address);
   if (std::ranges::count(refused, address) >= streams_max) return false;
-  attempt.introduced = true;
+  join.introduced = true;
   anti_entropy_.introduce_to(address);
   retry_later(address);
   return true;
@@ -241,38 +237,36 @@ bool joiner::fall_back_to_datagrams(const endpoint& address) {
 
 void joiner::on_port_closed(const endpoint& address) {
   if (!attempt_) return;
-  join_attempt& attempt = *attempt_;
-  if (!contains(attempt.refused_streams, address)) return;
-  if (std::erase(attempt.busy, address) == 0) return;  // Another stream is being tried.
+  join_attempt& join = *attempt_;
+  if (!contains(join.refused_streams, address)) return;
+  if (std::erase(join.busy, address) == 0) return;  // Another stream is being tried.
   std::erase(silent_seeds_, address);
-  append(attempt.address_errors, address.to_string() + ": nobody listens there");
+  append(join.address_errors, address.to_string() + ": nobody listens there");
   try_more_addresses();
 }
 
 /// Sends our record by datagram to the addresses that have not answered yet.
 void joiner::introduce() {
-  join_attempt& attempt = *attempt_;
-  attempt.introduced = true;
+  join_attempt& join = *attempt_;
+  join.introduced = true;
   // Quick repetition helps against packet loss, but makes things worse if the seed is merely slow.
   // So the pauses grow while nobody has answered, and in a large cluster. If we are overloaded
   // ourselves, the answers may just be waiting for us, and we send nothing this time.
   const std::size_t peers = shared_.peer_count();
-  if (peers == 0 || peers > mass_join_size) ++attempt.slow_introductions;
+  if (peers == 0 || peers > mass_join_size) ++join.slow_introductions;
   const base::duration pause =
-      shared_.probe_timeout() / 2 + shared_.jitter(shared_.settings.timing.probe_timeout);
-  attempt.introduce_at = shared_.now + pause * std::clamp(attempt.slow_introductions / 2, 1, 16);
+      shared_.probe_timeout() / 2 + shared_.jitter(shared_.timing.probe_timeout);
+  join.introduce_at = shared_.now + pause * std::clamp(join.slow_introductions / 2, 1, 16);
   if (shared_.is_late()) return;
-  for (const endpoint& address : attempt.trying)
+  for (const endpoint& address : join.trying)
     anti_entropy_.introduce_to(address);
-  for (const endpoint& address : attempt.busy)  // A seed without free streams can still admit us.
+  for (const endpoint& address : join.busy)  // A seed without free streams can still admit us.
     anti_entropy_.introduce_to(address);
   // Addresses that still wait for a free stream get a datagram meanwhile, a batch each time.
-  const auto batch_size =
-      static_cast<std::ptrdiff_t>(std::min(attempt.untried.size(), parallel_tries));
-  for (auto address = attempt.untried.begin(); address != attempt.untried.begin() + batch_size;
-       ++address)
-    anti_entropy_.introduce_to(*address);
-  std::rotate(attempt.untried.begin(), attempt.untried.begin() + batch_size, attempt.untried.end());
+  for (std::size_t i = 0; i < std::min(join.untried.size(), parallel_tries); ++i) {
+    anti_entropy_.introduce_to(join.untried.front());
+    std::rotate(join.untried.begin(), join.untried.begin() + 1, join.untried.end());
+  }
   // Members that we already know of can send us the view, too. Asking several makes it likely that
   // one answer arrives despite packet loss. A large cluster that is forming has enough traffic, so
   // there we ask fewer.
@@ -284,9 +278,9 @@ void joiner::introduce() {
 bool joiner::awaits_answer_from(const endpoint& address) const noexcept {
   if (!attempt_ || !attempt_->introduced) return false;
 
-  const join_attempt& attempt = *attempt_;
-  return contains(attempt.trying, address) || contains(attempt.busy, address) ||
-         contains(attempt.untried, address);
+  const join_attempt& join = *attempt_;
+  return contains(join.trying, address) || contains(join.busy, address) ||
+         contains(join.untried, address);
 }
 
 /// When the pending join next sends datagrams to the addresses that have not answered.
@@ -296,8 +290,8 @@ base::time_point joiner::next_introduction() const noexcept {
 }
 
 void joiner::on_agreement(const endpoint& peer) {
-  if (!attempt_ || is_searching_behind_balancer() ||
-      (attempt_->was_member && !contains(attempt_->given_addresses, peer)))
+  if (!attempt_ || is_retrying_balancer() ||
+      (attempt_->was_member && !contains(attempt_->configured, peer)))
     return;
   shared_.epoch_confirmed = true;
   finish({}, 1);
@@ -305,30 +299,30 @@ void joiner::on_agreement(const endpoint& peer) {
 
 void joiner::retry_later(const endpoint& address) {
   // A seed runs out of streams when a whole cluster joins at once: back off, with jitter.
-  join_attempt& attempt = *attempt_;
-  if (attempt.busy.empty()) {
-    const base::duration first = shared_.settings.timing.probe_timeout;
-    const base::duration full = first * (std::int64_t{1} << std::min(attempt.retries++, 4u));
-    attempt.retry_at = shared_.now + full / 4 + shared_.jitter(full);
+  join_attempt& join = *attempt_;
+  if (join.busy.empty()) {
+    const base::duration first = shared_.timing.probe_timeout;
+    const base::duration full = first * (std::int64_t{1} << std::min(join.retries++, 4u));
+    join.retry_at = shared_.now + full / 4 + shared_.jitter(full);
   }
-  attempt.busy.push_back(address);
+  join.busy.push_back(address);
 }
 
 void joiner::advance_join() {
-  join_attempt& attempt = *attempt_;
-  if (attempt.deadline <= shared_.now) {
-    for (const endpoint& address : attempt.trying)
-      append(attempt.address_errors, address.to_string() + ": no answer in time");
-    for (const endpoint& address : attempt.busy)
-      append(attempt.address_errors, address.to_string() + ": busy, or slow to answer");
-    if (attempt.lookup_errors.empty() && attempt.address_errors.empty()) {
-      append(attempt.address_errors, "their addresses are not known yet");
+  join_attempt& join = *attempt_;
+  if (join.deadline <= shared_.now) {
+    for (const endpoint& address : join.trying)
+      append(join.address_errors, address.to_string() + ": no answer in time");
+    for (const endpoint& address : join.busy)
+      append(join.address_errors, address.to_string() + ": busy, or slow to answer");
+    if (join.lookup_errors.empty() && join.address_errors.empty()) {
+      append(join.address_errors, "their addresses are not known yet");
     }
     return conclude_join();
   }
-  if (!attempt.busy.empty() && attempt.retry_at <= shared_.now) {
-    attempt.untried.insert(attempt.untried.end(), attempt.busy.begin(), attempt.busy.end());
-    attempt.busy.clear();
+  if (!join.busy.empty() && join.retry_at <= shared_.now) {
+    join.untried.insert(join.untried.end(), join.busy.begin(), join.busy.end());
+    join.busy.clear();
     try_more_addresses();
   }
   if (attempt_ && next_introduction() <= shared_.now) introduce();
@@ -338,8 +332,8 @@ void joiner::advance_join() {
 void joiner::finish(std::error_code error, std::uint32_t contacted) {
   join_attempt ended = *std::exchange(attempt_, std::nullopt);
   if (ended.id) {
-    shared_.out->push(completed{*ended.id, error, contacted, std::move(ended.address_errors),
-                                std::move(ended.lookup_errors)});
+    shared_.emit(completed{*ended.id, error, contacted, std::move(ended.address_errors),
+                           std::move(ended.lookup_errors)});
   }
   if (error) lookups_pending_.insert(ended.resolving.begin(), ended.resolving.end());
   if (!error && contacted > 0) local_.on_answer(true);
@@ -368,7 +362,7 @@ bool joiner::awaits_bootstrap() const noexcept {
 /// Whether another member has, or has had, keys. That proves that a cluster is running.
 bool joiner::has_serving_peer() const noexcept {
   return std::ranges::any_of(shared_.table.others(), [this](row_id id) {
-    const record& peer = *shared_.table.at(id).subject;
+    const record& peer = shared_.record_of(id);
     return !peer.weight.owns_nothing() && peer.phase != member_phase::joining;
   });
 }
@@ -381,7 +375,7 @@ bool joiner::may_be_balancer(const endpoint& address,
 }
 
 /// Whether a join is still looking for a running cluster behind a load balancer.
-bool joiner::is_searching_behind_balancer() const noexcept {
+bool joiner::is_retrying_balancer() const noexcept {
   return attempt_ && attempt_->balancer_tries > 0 &&
          attempt_->balancer_tries <= balancer_tries_max && !has_serving_peer();
 }
@@ -390,7 +384,7 @@ bool joiner::is_searching_behind_balancer() const noexcept {
 /// Starts a whole join to find out whether that is so.
 void joiner::start_background_join() {
   if (awaits_bootstrap() && !attempt_ && shared_.running())
-    begin_join(std::nullopt, seeds_, shared_.settings.timing.stream_timeout);
+    begin_join(std::nullopt, seeds_, shared_.timing.stream_timeout);
 }
 
 void joiner::check_bootstrap() {
@@ -399,20 +393,20 @@ void joiner::check_bootstrap() {
   if (bootstrapped_ || !shared_.running()) return;
   const unsigned expected = shared_.settings.bootstrap_expect;
   if (expected == 0) {
-    if (has_joined && !is_searching_behind_balancer()) bootstrap();
+    if (has_joined && !is_retrying_balancer()) bootstrap();
     return;
   }
   // Observers do not count towards `bootstrap_expect`, just as clients don't in Consul.
   std::size_t counted = shared_.self->weight.owns_nothing() ? 0 : 1;
   if (has_joined) {
     for (const row_id id : shared_.table.others())
-      if (!shared_.table.at(id).subject->weight.owns_nothing()) ++counted;
+      if (!shared_.record_of(id).weight.owns_nothing()) ++counted;
   }
   if (counted >= expected || (has_joined && has_serving_peer())) bootstrap();
 }
 
 void joiner::bootstrap() {
-  if (!std::exchange(bootstrapped_, true)) shared_.out->push(bootstrapped{!has_serving_peer()});
+  if (!std::exchange(bootstrapped_, true)) shared_.emit(bootstrapped{!has_serving_peer()});
 }
 
 // Reconnecting.
@@ -425,10 +419,8 @@ void joiner::reconnect_soon() noexcept {
 /// The time until the next reconnect: exponential backoff with jitter.
 base::duration joiner::reconnect_pause() {
   const base::duration first = 4 * shared_.probe_interval();
-  const unsigned doublings_max =
-      seeks_members_ ? backoff_limit(shared_.table.present()) : backoff_max;
-  const unsigned doublings = std::min(backoff_, doublings_max);
-  const base::duration full = first * (std::int64_t{1} << doublings);
+  const unsigned limit = seeks_members_ ? backoff_limit(shared_.table.present()) : backoff_max;
+  const base::duration full = first * (std::int64_t{1} << std::min(backoff_, limit));
   return full / 2 + shared_.jitter(full);
 }
 
@@ -455,18 +447,18 @@ void joiner::reconnect() {
     anti_entropy_.check_tombstone(failed);
     reconnect_to_failed(failed, false);
   }
-  if (const record_ptr failed_member = std::exchange(possible_restart_, nullptr)) {
-    const row_id id = shared_.find_epoch(failed_member->name(), failed_member->epoch);
-    if (id != no_row && !shared_.table.at(id).present()) reconnect_to_failed(id, true);
+  if (const record_ptr earlier = std::exchange(possible_restart_, nullptr)) {
+    const row_id id = shared_.find_epoch(*earlier);
+    if (id != no_row && !shared_.is_present(id)) reconnect_to_failed(id, true);
   }
   // We try one seed, or several at once while we hear from no peer at all.
   const bool hears_peers =
-      !is_alone && shared_.now - shared_.last_peer_heard < 2 * shared_.probe_interval();
+      !is_alone && shared_.now - shared_.last_heard < 2 * shared_.probe_interval();
   const std::size_t count = std::min(seeds_.size(), hears_peers ? 1 : seeds_per_reconnect_max);
   for (std::size_t i = 0; i < count; ++i) {
     const std::string& seed = seeds_[next_seed_++ % seeds_.size()];
     lookups_pending_.insert(seed);
-    shared_.out->push(resolve_seed{seed});
+    shared_.emit(resolve_seed{seed});
   }
 }
 
@@ -487,27 +479,26 @@ void joiner::reconnect_to_seed(const endpoint& address) {
 /// installation that names its members as ours does. We take it for a restart if it stays alone.
 /// Otherwise we leave it to the seeds to bring us together.
 void joiner::reconnect_to_failed(row_id id, bool was_alone) {
-  const record_ptr failed_member = shared_.table.at(id).subject;
-  const auto done = [this, failed_member, was_alone](const stream_outcome& outcome) {
+  const record_ptr earlier = shared_.table.at(id).subject;
+  const auto done = [this, earlier, was_alone](const stream_outcome& outcome) {
     const sender* found = outcome.reply ? &outcome.reply->from : nullptr;
-    const bool has_name = found && found->name == failed_member->name();
+    const bool has_name = found && found->name == earlier->name();
     const bool is_alone = has_name && found->known_members <= 1;
-    if ((has_name && salt_of(found->epoch) == salt_of(failed_member->epoch)) ||
-        (is_alone && was_alone)) {
-      streams_.exchange(failed_member->address, salt_of(found->epoch));
+    if ((has_name && salt_of(found->epoch) == salt_of(earlier->epoch)) || (is_alone && was_alone)) {
+      streams_.exchange(earlier->address, salt_of(found->epoch));
     } else if (is_alone) {  // Every process is alone for a moment, until its seeds have answered.
-      possible_restart_ = failed_member;
+      possible_restart_ = earlier;
       backoff_ = 0;
       next_reconnect_ = shared_.now + reconnect_pause();
     } else if (found || outcome.error == errc::wrong_cluster || outcome.error == errc::wrong_key ||
                outcome.error == errc::not_a_member) {
-      const row_id current = shared_.find_epoch(failed_member->name(), failed_member->epoch);
+      const row_id current = shared_.find_epoch(*earlier);
       if (current != no_row && shared_.table.at(current).state == member_state::failed)
         shared_.table.mark_address_reused(current);
     }
   };
-  streams_.request(failed_member->address, inspect_request{shared_.next_sequence()},
-                   shared_.settings.timing.stream_timeout, done);
+  streams_.request(earlier->address, inspect_request{shared_.next_sequence()},
+                   shared_.timing.stream_timeout, done);
 }
 
 base::time_point joiner::next_deadline() const noexcept {

@@ -49,7 +49,7 @@ struct join_attempt {
   unsigned retries = 0;
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
   /// The addresses of the seeds that the application gave, without those that lead to ourselves.
-  std::vector<endpoint> given_addresses;
+  std::vector<endpoint> configured;
   /// We were in a cluster when the join began. Agreeing with those old peers does not complete the
   /// join; only a seed's answer does.
   bool was_member = false;
@@ -141,7 +141,7 @@ class joiner {
   bool awaits_bootstrap() const noexcept;
   bool has_serving_peer() const noexcept;
   bool may_be_balancer(const endpoint& address, const stream_outcome& outcome) const noexcept;
-  bool is_searching_behind_balancer() const noexcept;
+  bool is_retrying_balancer() const noexcept;
   void start_background_join();
   void bootstrap();
 

@@ -8,10 +8,10 @@ namespace lifering::swim {
 void leaver::leave(const leave_command& command) {
   if (is_leaving()) {
     deadline_ = std::min(deadline_, shared_.now + command.deadline);
-    return shared_.out->push(completed{command.id, errc::busy, 0, "another leave is under way"});
+    return shared_.emit(completed{command.id, errc::busy, 0, "another leave is under way"});
   }
   if (!shared_.running())
-    return shared_.out->push(completed{command.id, errc::stopped, 0, "this member has left"});
+    return shared_.emit(completed{command.id, errc::stopped, 0, "this member has left"});
   local_.announce_leave();
   command_ = command.id;
   deadline_ = shared_.now + command.deadline;
@@ -27,7 +27,7 @@ std::uint32_t leaver::count_reachable_peers(bool with_suspects) const {
     const bool refused = std::ranges::any_of(pings_, [id](const leave_ping& sent) {
       return sent.to == id && sent.refused && !sent.acknowledged;
     });
-    if (!refused && (with_suspects || shared_.table.at(id).alive())) ++count;
+    if (!refused && (with_suspects || shared_.is_alive(id))) ++count;
   }
   return count;
 }
@@ -58,9 +58,9 @@ void leaver::notify_peers() {
   // UDP may be blocked, so the third round goes over TCP as well.
   const bool tries_tcp = ++rounds_ == 3;
   for (const row_id to : chosen) {
-    const record& peer = *shared_.table.at(to).subject;
+    const record& peer = shared_.record_of(to);
     const std::uint64_t sequence = shared_.next_sequence();
-    shared_.send_ping(peer, sequence).updates.push_back(shared_.update_of(shared_.self_row));
+    shared_.send_ping(peer, sequence).updates.push_back(shared_.own_update());
     pings_.push_back({to, sequence});
     if (!tries_tcp) continue;
     streams_.probe(peer, sequence, [this, sequence](const stream_outcome& outcome) {
@@ -92,7 +92,7 @@ void leaver::advance() {
 
 void leaver::finish(std::error_code error) {
   shared_.state = run_state::left;
-  shared_.out->push(completed{command_, error, acks_received_, ""});
+  shared_.emit(completed{command_, error, acks_received_, ""});
 }
 
 base::time_point leaver::next_deadline() const noexcept {

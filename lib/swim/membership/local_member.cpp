@@ -33,9 +33,8 @@ void local_member::on_update(const update& item, row_id from) {
     shared_.notify(event_kind::declared_failed, shared_.self_row);
     return raise_epoch(self.epoch);
   }
-  if (item.incarnation > incarnation_max) {
-    ++shared_.counters.dropped_beyond_window;
-  } else if (item.incarnation > incarnation_max / 2 && item.incarnation > self.incarnation) {
+  if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
+  if (item.incarnation > incarnation_max / 2 && item.incarnation > self.incarnation) {
     raise_epoch(self.epoch);
   } else if (item.kind != update_kind::alive) {
     on_accusation(item, from);
@@ -68,7 +67,7 @@ void local_member::on_accusation(const update& item, row_id from) {
     if (shared_.now - last_refutation_ >= shared_.spread_time() && from != no_row)
       shared_.send_update(from, shared_.self_row);
   } else if (is_failure && std::min(item.failures, failures_) >= 2 &&
-             shared_.settings.timing.hold_down.count() > 0) {
+             shared_.timing.hold_down.count() > 0) {
     begin_damping(item);
   } else {
     refute(item.incarnation);
@@ -107,7 +106,7 @@ void local_member::return_to_ring() {
 /// previous one.
 void local_member::count_failure() noexcept {
   if (shared_.is_damped) return;
-  if (shared_.now - failed_at_ >= failure_memory(failures_, shared_.settings.timing.hold_down))
+  if (shared_.now - failed_at_ >= failure_memory(failures_, shared_.timing.hold_down))
     failures_ = 0;
   if (!std::exchange(noticed_own_fault_, false)) return;
   ++failures_;
@@ -120,13 +119,13 @@ void local_member::begin_damping(const update& failure) {
   shared_.is_damped = true;
   failed_while_damped_ = false;
   failures_ = std::min(failures_, failure.failures);
-  damped_until_ = shared_.now + damping_time(failures_, shared_.settings.timing.hold_down);
+  damped_until_ = shared_.now + damping_time(failures_, shared_.timing.hold_down);
   announce_damping();
 }
 
 void local_member::announce_damping() {
   shared_.table.mark_failures(shared_.self_row, failures_, shared_.now);
-  shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.update_of(shared_.self_row));
+  shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.own_update());
 }
 
 /// Nobody probes a member under flap damping, so nobody would notice that it keeps failing. It
@@ -135,14 +134,14 @@ void local_member::extend_damping() {
   LIFERING_CHECK(shared_.is_damped);
   if (!std::exchange(failed_while_damped_, true)) ++failures_;
   failed_at_ = shared_.now;
-  damped_until_ = shared_.now + damping_time(failures_, shared_.settings.timing.hold_down);
+  damped_until_ = shared_.now + damping_time(failures_, shared_.timing.hold_down);
 }
 
 void local_member::after_stall(bool may_be_failed) {
   noticed_own_fault_ = true;
   if (shared_.is_damped) extend_damping();
   if (!may_be_failed) return;
-  const base::duration memory = failure_memory(1, shared_.settings.timing.hold_down);
+  const base::duration memory = failure_memory(1, shared_.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
   // A refutation is deferred across one stall only, since the stalls may never end.
@@ -196,7 +195,7 @@ void local_member::update_connectivity() {
   if (shared_.connectivity == before) return;
   if (shared_.is_refused()) leave_ring(shared_.self->incarnation);
   if (before == connectivity::refused && shared_.running()) return_to_ring();
-  shared_.out->push(connectivity_changed{shared_.connectivity});
+  shared_.emit(connectivity_changed{shared_.connectivity});
 }
 
 // Other processes with our name.
@@ -233,10 +232,10 @@ bool local_member::has_conflict() const noexcept {
 /// enough, we take the name over by raising our epoch.
 void local_member::probe_conflict() {
   if (must_yield_name()) return yield_name_to(conflict_.rival);
-  const auto interval = shared_.settings.timing.probe_interval;
+  const auto interval = shared_.timing.probe_interval;
   // While we hear no peer at all, we may be cut off, and the rival's silence proves nothing.
   const bool is_cut_off =
-      shared_.peer_count() > 0 && shared_.now - shared_.last_peer_heard > 2 * interval;
+      shared_.peer_count() > 0 && shared_.now - shared_.last_heard > 2 * interval;
   if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.rival->epoch);
   conflict_.pings_left = std::max(conflict_.pings_left - 1, 0);
   conflict_.next_ping = shared_.now + interval;
@@ -269,7 +268,7 @@ void local_member::on_name_in_use(const record_ptr& other) {
 
 void local_member::yield_name_to(record_ptr other) {
   shared_.state = run_state::superseded;
-  shared_.out->push(
+  shared_.emit(
       member_changed{event_kind::superseded, other, other->incarnation, member_state::alive});
   conflict_.rival = std::move(other);
 }
@@ -323,7 +322,7 @@ void local_member::advance() {
   if (has_conflict() && shared_.now >= conflict_.next_ping) probe_conflict();
   if (!shared_.is_damped) return;
   if (shared_.peer_count() > 0 &&
-      shared_.now - shared_.last_peer_heard >= detector_.longest_suspicion()) {
+      shared_.now - shared_.last_heard >= detector_.longest_suspicion()) {
     extend_damping();
   } else if (std::exchange(failed_while_damped_, false)) {
     announce_damping();  // Otherwise peers would expect us back at the earlier time.

@@ -89,7 +89,7 @@ void membership::replace(row_id id, const record_ptr& incoming) {
 void membership::report_change(row_id id, const record& before) {
   const row& known = shared_.table.at(id);
   if (same_for_application(before, *known.subject)) {
-    shared_.out->push(member_renewed{known.subject, known.incarnation, known.state});
+    shared_.emit(member_renewed{known.subject, known.incarnation, known.state});
   } else {
     shared_.notify(event_kind::updated, id);
   }
@@ -97,8 +97,7 @@ void membership::report_change(row_id id, const record& before) {
 
 bool membership::has_room() noexcept {
   if (shared_.table.present() < shared_.settings.limits.members) return true;
-  ++shared_.counters.dropped_member_limit;
-  return false;
+  return reject(shared_.counters.dropped_member_limit);
 }
 
 void membership::apply_left(row_id id, std::uint64_t incarnation) {
@@ -130,7 +129,7 @@ bool membership::merge(const view_row& incoming, row_id from) {
     return subject.epoch < shared_.self->epoch || incoming.incarnation < shared_.self->incarnation;
   }
   const row_id id = shared_.table.find(subject.name());
-  if (id == no_row || subject.epoch > shared_.table.at(id).subject->epoch) {
+  if (id == no_row || subject.epoch > shared_.record_of(id).epoch) {
     if (incoming.present()) {
       apply_alive(incoming.subject);
     } else {
@@ -165,23 +164,23 @@ void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
     // The tombstone keeps its age. If each member started the age anew, they would pass the
     // tombstone around for ever.
     const base::duration age = std::chrono::seconds(incoming.age_seconds);
-    if (age >= shared_.settings.timing.tombstone_time) return;
+    if (age >= shared_.timing.tombstone_time) return;
     id = shared_.table.insert(shared_.intern(incoming.subject), incoming.incarnation,
                               incoming.state, true, shared_.now - age, shared_.random);
     shared_.table.mark_failures(id, incoming.failures, shared_.now - age);
-  } else if (!shared_.table.at(id).present()) {
+  } else if (!shared_.is_present(id)) {
     replace_by_tombstone(id, incoming);
-  } else if (std::ranges::none_of(pending_tombstones_,
+  } else if (std::ranges::none_of(unverified_,
                                   [id](const auto& entry) { return entry.id == id; })) {
-    pending_tombstones_.push_back({id, incoming, shared_.now});
+    unverified_.push_back({id, incoming, shared_.now});
     detector_.request_refutation(id, incoming.subject, incoming.incarnation);
     shared_.urgent_probes.push_back(id);
   }
 }
 
 void membership::replace_by_tombstone(row_id id, const view_row& newer) {
-  LIFERING_CHECK(!newer.present() && newer.subject->epoch > shared_.table.at(id).subject->epoch);
-  const bool was_present = shared_.table.at(id).present();
+  LIFERING_CHECK(!newer.present() && newer.subject->epoch > shared_.record_of(id).epoch);
+  const bool was_present = shared_.is_present(id);
   detector_.dismiss(id);
   shared_.gossip.remove(id);
   shared_.set_row(id, newer.subject, newer.incarnation, newer.state);
@@ -203,7 +202,7 @@ std::vector<view_row> membership::unreplaced() const {
   std::vector<view_row> found;
   std::array unused{std::span(join_times_[0]), std::span(join_times_[1])};
   for (const row_id id : tombstones) {
-    auto& newcomers = unused[replacement_class(*shared_.table.at(id).subject)];
+    auto& newcomers = unused[replacement_class(shared_.record_of(id))];
     if (!newcomers.empty() && newcomers.back() > heard(id)) {
       newcomers = newcomers.first(newcomers.size() - 1);
     } else {
@@ -218,7 +217,7 @@ void membership::expire_tombstones() {
     const row_id oldest = shared_.table.oldest_tombstone();
     LIFERING_CHECK(oldest != shared_.self_row);
     const bool expired =
-        shared_.now - shared_.table.at(oldest).since >= shared_.settings.timing.tombstone_time;
+        shared_.now - shared_.table.at(oldest).since >= shared_.timing.tombstone_time;
     if (!expired && shared_.table.tombstones() <= shared_.settings.limits.tombstones) return;
     if (!expired) ++shared_.counters.tombstones_evicted;
     shared_.gossip.remove(oldest);
@@ -228,8 +227,8 @@ void membership::expire_tombstones() {
 
 void membership::advance() {
   while (next_deadline() <= shared_.now) {
-    const pending_tombstone due = std::move(pending_tombstones_.front());
-    pending_tombstones_.erase(pending_tombstones_.begin());
+    const pending_tombstone due = std::move(unverified_.front());
+    unverified_.erase(unverified_.begin());
     const row& known = shared_.table.at(due.id);
     const record& newer = *due.newer.subject;
     const bool applies = known.subject && known.subject->name() == newer.name() &&
@@ -241,13 +240,12 @@ void membership::advance() {
 }
 
 base::time_point membership::next_deadline() const noexcept {
-  return pending_tombstones_.empty()
-             ? base::never
-             : pending_tombstones_.front().notified_at + shared_.probe_interval();
+  return unverified_.empty() ? base::never
+                             : unverified_.front().notified_at + shared_.probe_interval();
 }
 
 void membership::postpone() noexcept {
-  for (pending_tombstone& tombstone : pending_tombstones_)
+  for (pending_tombstone& tombstone : unverified_)
     if (tombstone.postponed.allow_another()) tombstone.notified_at = shared_.now;
 }
 

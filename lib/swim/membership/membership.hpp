@@ -44,7 +44,7 @@ class membership {
   /// that were gone before we could hear from them. O(members).
   std::vector<view_row> unreplaced() const;
 
-  /// Our process did not run for a while, so the members in `pending_tombstones_` get their full
+  /// Our process did not run for a while, so the members in `unverified_` get their full
   /// time to answer again.
   void postpone() noexcept;
 
@@ -77,7 +77,7 @@ class membership {
   local_member& local_;
   failure_detector& detector_;
   record_handler on_record_;
-  std::vector<pending_tombstone> pending_tombstones_;  ///< The oldest comes first.
+  std::vector<pending_tombstone> unverified_;  ///< The oldest comes first.
   /// When the latest members with a new name joined, in ascending order. The index is
   /// replacement_class() of their records.
   std::array<std::vector<base::time_point>, 2> join_times_;

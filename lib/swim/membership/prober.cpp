@@ -25,8 +25,7 @@ constexpr int ticks_per_interval = 5;
 /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
 /// wake up at the same moments, and waking up is most of what an idle member costs.
 base::time_point prober::probe_time_after(base::duration pause) const noexcept {
-  return base::round_up(shared_.now + pause,
-                        shared_.settings.timing.probe_interval / ticks_per_interval);
+  return base::round_up(shared_.now + pause, shared_.timing.probe_interval / ticks_per_interval);
 }
 
 row_id prober::next_target() {
@@ -40,9 +39,7 @@ row_id prober::next_target() {
 row_id prober::successor() {
   if (successor_ != no_row && successor_digest_ == shared_.table.digest()) return successor_;
   const std::uint64_t own = hash_bytes(shared_.self->name());
-  const auto distance = [&](row_id id) {
-    return hash_bytes(shared_.table.at(id).subject->name()) - own;
-  };
+  const auto distance = [&](row_id id) { return hash_bytes(shared_.record_of(id).name()) - own; };
   successor_ = std::ranges::min(shared_.table.others(), {}, distance);
   successor_digest_ = shared_.table.digest();
   return successor_;
@@ -52,8 +49,8 @@ void prober::start_urgent_probes() {
   for (const row_id id : shared_.urgent_probes) {
     const bool is_pending = std::ranges::any_of(
         probes_, [&](const probe& pending) { return pending.target == id && is_current(pending); });
-    if (is_pending || !shared_.running() || !shared_.table.at(id).present()) continue;
-    start(id, shared_.now + shared_.health.scale(shared_.probe_interval()));
+    if (is_pending || !shared_.running() || !shared_.is_present(id)) continue;
+    start(id, shared_.now + shared_.probe_duration());
   }
   shared_.urgent_probes.clear();
 }
@@ -65,10 +62,7 @@ void prober::start(row_id id, base::time_point deadline) {
   if (probes_.size() >= probes_max) return;
   ++shared_.counters.probes;
   const std::uint64_t timestamp = shared_.next_timestamp();
-  probes_.push_back({.target = id,
-                     .target_at_start = shared_.table.at(id).precedence(),
-                     .sequence = timestamp + 1,
-                     .started = shared_.now});
+  probes_.push_back({id, shared_.table.at(id).precedence(), timestamp + 1, shared_.now});
   set_timers(probes_.back(), deadline);
   send_ping(probes_.back(), timestamp);
 }
@@ -97,7 +91,7 @@ void prober::allow_for_round_trip(probe& pending) const noexcept {
 
 void prober::send_ping(probe& pending, std::uint64_t timestamp) {
   ++pending.tries;
-  shared_.piggyback(shared_.send_ping(*shared_.table.at(pending.target).subject, timestamp),
+  shared_.piggyback(shared_.send_ping(shared_.record_of(pending.target), timestamp),
                     pending.target);
 }
 
@@ -109,7 +103,7 @@ void prober::retry(probe& pending) {
   if (pending.next_round <= shared_.now) {
     pending.next_round = base::never;
     if (!pending.tcp_answered && !pending.udp_refused) {
-      const unsigned indirect_probers = shared_.settings.timing.indirect_probes;
+      const unsigned indirect_probers = shared_.timing.indirect_probes;
       try_other_paths(pending, is_congested ? std::min(indirect_probers, 1u) : indirect_probers);
       if (pending.rounds < indirect_rounds && !is_congested) {
         // The remaining rounds share the remaining time, but each waits for its answers.
@@ -122,16 +116,14 @@ void prober::retry(probe& pending) {
   if (pending.next_try > shared_.now) return;
   send_ping(pending, shared_.next_timestamp());
   // The pings are spread over the whole probe, so that a burst of loss does not hit all of them.
-  const base::duration pause =
-      std::max(timeout, shared_.health.scale(shared_.probe_interval()) / direct_tries_max);
+  const base::duration pause = std::max(timeout, shared_.probe_duration() / direct_tries_max);
   pending.next_try = pending.tries < direct_tries_max ? shared_.now + pause : base::never;
 }
 
 /// Asks that many members for an indirect probe, and pings the target over TCP.
 void prober::try_other_paths(probe& pending, std::size_t indirect_probers) {
   if (pending.rounds++ == 0) {
-    pending.next_indirect_prober =
-        static_cast<std::size_t>(shared_.random.below(shared_.peer_count()));
+    pending.next_via = shared_.random_index(shared_.peer_count());
   }
   request_indirect_probes(pending, indirect_probers);
   const std::uint64_t sequence = pending.sequence;
@@ -140,46 +132,44 @@ void prober::try_other_paths(probe& pending, std::size_t indirect_probers) {
   const auto done = [this, sequence](const stream_outcome& outcome) {
     on_stream_ended(sequence, outcome);
   };
-  if (!streams_.probe(*shared_.table.at(pending.target).subject, sequence, done))
+  if (!streams_.probe(shared_.record_of(pending.target), sequence, done))
     pending.host_may_exist = true;
 }
 
 /// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
 /// before is asked first.
 void prober::request_indirect_probes(probe& pending, std::size_t wanted) {
-  const record& target = *shared_.table.at(pending.target).subject;
+  const record& target = shared_.record_of(pending.target);
   const auto time_left =
       std::chrono::ceil<std::chrono::milliseconds>(pending.deadline - shared_.now);
   unsigned asked = 0;
-  const auto ask = [&](row_id indirect_prober) {
-    if (asked == wanted || indirect_prober == pending.target ||
-        !shared_.table.at(indirect_prober).alive())
-      return;
+  const auto ask = [&](row_id via) {
+    if (asked == wanted || via == pending.target || !shared_.is_alive(via)) return;
     ++asked;
-    packet& sent = shared_.datagram(indirect_prober);
+    packet& sent = shared_.datagram(via);
     sent.set_ping_request(pending.sequence, target,
                           static_cast<std::uint32_t>(std::max<std::int64_t>(1, time_left.count())));
-    shared_.piggyback(sent, indirect_prober);
+    shared_.piggyback(sent, via);
   };
   row_id preferred = no_row;
-  for (const preferred_prober& entry : preferred_probers_)
-    if (entry.target == pending.target) preferred = entry.indirect_prober;
+  for (const preferred_prober& entry : preferred_)
+    if (entry.target == pending.target) preferred = entry.via;
   if (preferred != no_row) ask(preferred);
   const auto others = shared_.table.others();
-  const std::size_t end = pending.next_indirect_prober + std::min(others.size(), 8 * wanted);
-  while (asked < wanted && pending.next_indirect_prober < end) {
-    const row_id indirect_prober = others[pending.next_indirect_prober++ % others.size()];
-    if (indirect_prober != preferred) ask(indirect_prober);
+  const std::size_t end = pending.next_via + std::min(others.size(), 8 * wanted);
+  while (asked < wanted && pending.next_via < end) {
+    const row_id via = others[pending.next_via++ % others.size()];
+    if (via != preferred) ask(via);
   }
   if (pending.indirect_probers == 0) pending.indirect_probers = asked;
   shared_.counters.indirect_probes += asked;
 }
 
-void prober::on_ack(const ack& answer, row_id sent_by) {
-  if (probe* pending = find(answer.sequence, sent_by)) {
-    if (sent_by == pending->target) measure_round_trip(answer.sequence, sent_by);
+void prober::on_ack(const ack& answer, row_id peer) {
+  if (probe* pending = find(answer.sequence, peer)) {
+    if (peer == pending->target) measure_round_trip(answer.sequence, peer);
     const probe ended = remove(*pending);
-    if (is_current(ended)) record_path(ended, sent_by);
+    if (is_current(ended)) record_path(ended, peer);
     if (!ended.tcp_answered) on_answered(ended, answer.not_a_member);
     return;
   }
@@ -189,36 +179,35 @@ void prober::on_ack(const ack& answer, row_id sent_by) {
     return end_relay(i);
   }
   // The ack is too late for its probe, but the next probe of this peer will wait longer.
-  measure_round_trip(answer.sequence, sent_by);
+  measure_round_trip(answer.sequence, peer);
   ++shared_.counters.dropped_unknown_sequence;
 }
 
 /// Takes the round trip from the ack of a direct ping, unless our own stall has delayed the ack.
-void prober::measure_round_trip(std::uint64_t sequence, row_id sent_by) {
+void prober::measure_round_trip(std::uint64_t sequence, row_id peer) {
   const auto measured = shared_.age_of(sequence);
-  if (!measured || sent_by == no_row || shared_.now < shared_.stale_until) return;
+  if (!measured || peer == no_row || shared_.now < shared_.stale_until) return;
   if (*measured > shared_.probe_timeout())
-    shared_.congestion.on_late_ack(sent_by, std::min(*measured, 3 * shared_.probe_interval()),
+    shared_.congestion.on_late_ack(peer, std::min(*measured, 3 * shared_.probe_interval()),
                                    shared_.now, 20 * shared_.probe_interval());
   shared_.round_trips.sample(std::min(*measured, shared_.probe_timeout()));
-  shared_.table.mark_round_trip(sent_by, *measured);
+  shared_.table.mark_round_trip(peer, *measured);
   ++shared_.counters.round_trips;
   shared_.counters.round_trip_microseconds += to_microseconds(*measured);
 }
 
 /// Records what an ack by UDP says about our path to the target.
-void prober::record_path(const probe& pending, row_id sent_by) {
-  std::erase_if(preferred_probers_,
+void prober::record_path(const probe& pending, row_id peer) {
+  std::erase_if(preferred_,
                 [&](const preferred_prober& entry) { return entry.target == pending.target; });
-  if (sent_by != pending.target) {
-    if (preferred_probers_.size() == preferred_probers_max)
-      preferred_probers_.erase(preferred_probers_.begin());
-    if (sent_by != no_row) preferred_probers_.push_back({pending.target, sent_by});
+  if (peer != pending.target) {
+    if (preferred_.size() == preferred_max) preferred_.erase(preferred_.begin());
+    if (peer != no_row) preferred_.push_back({pending.target, peer});
     return;
   }
   // The target answers by UDP, so if a TCP connection to it has just failed, TCP is blocked.
   for (blocked_path& path : shared_.blocked_paths) {
-    if (path.peer == shared_.table.at(sent_by).subject && path.seen >= pending.started &&
+    if (path.peer == shared_.table.at(peer).subject && path.seen >= pending.started &&
         !path.is_certain) {
       path.is_certain = true;
       ++shared_.counters.tcp_blocked;
@@ -234,10 +223,7 @@ void prober::on_answered(const probe& pending, bool not_a_member) {
 
 void prober::on_nack(std::uint64_t sequence) {
   probe* pending = find(sequence);
-  if (pending == nullptr) {
-    ++shared_.counters.dropped_unknown_sequence;
-    return;
-  }
+  if (pending == nullptr) return drop(shared_.counters.dropped_unknown_sequence);
   if (pending->nacks < pending->indirect_probers) ++pending->nacks;
   if (pending->refused_on_all_paths()) end_without_ack(*pending);
 }
@@ -260,7 +246,7 @@ void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& outco
 }
 
 void prober::on_port_closed(const endpoint& address) {
-  shared_.last_peer_heard = shared_.now;  // A host has answered, so we are not isolated.
+  shared_.last_heard = shared_.now;  // A host has answered, so we are not isolated.
   bool was_probe = false;
   for (probe& pending : probes_) {
     const record_ptr& target = shared_.table.at(pending.target).subject;
@@ -270,8 +256,8 @@ void prober::on_port_closed(const endpoint& address) {
     // If the process is dead, the indirect probers will find its port closed at once too, and the
     // probe ends before a second round. So before we raise a new suspicion, we ask the indirect
     // probers of all rounds now.
-    const unsigned rounds = shared_.table.at(pending.target).alive() ? indirect_rounds : 1;
-    try_other_paths(pending, std::size_t{rounds} * shared_.settings.timing.indirect_probes);
+    const unsigned rounds = shared_.is_alive(pending.target) ? indirect_rounds : 1;
+    try_other_paths(pending, std::size_t{rounds} * shared_.timing.indirect_probes);
     shorten_if_refused(pending);
   }
   for (std::size_t i = relays_used_; i-- > 0;) {
@@ -285,8 +271,7 @@ void prober::on_port_closed(const endpoint& address) {
   // we if we know that only our direct path to the member is closed.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
   const auto is_known = [id](const preferred_prober& entry) { return entry.target == id; };
-  if (id != no_row && shared_.table.at(id).alive() &&
-      std::ranges::none_of(preferred_probers_, is_known)) {
+  if (shared_.is_alive(id) && std::ranges::none_of(preferred_, is_known)) {
     shared_.urgent_probes.push_back(id);
   }
 }
@@ -336,12 +321,12 @@ bool prober::is_current(const probe& pending) const noexcept {
   return known.present() && known.subject->epoch == pending.target_at_start.epoch;
 }
 
-/// The probe that an answer belongs to. `sent_by` is the answer's sender, if that may be the
+/// The probe that an answer belongs to. `peer` is the answer's sender, if that may be the
 /// target.
-prober::probe* prober::find(std::uint64_t sequence, row_id sent_by) noexcept {
+prober::probe* prober::find(std::uint64_t sequence, row_id peer) noexcept {
   for (probe& pending : probes_) {
     const bool is_repeated_ping =
-        sent_by == pending.target && sequence > pending.sequence && shared_.age_of(sequence);
+        peer == pending.target && sequence > pending.sequence && shared_.age_of(sequence);
     if ((sequence | 1) == pending.sequence || is_repeated_ping) return &pending;
   }
   return nullptr;
@@ -349,7 +334,7 @@ prober::probe* prober::find(std::uint64_t sequence, row_id sent_by) noexcept {
 
 // Probes by other members.
 
-void prober::on_ping(const endpoint& from, const judged_sender& sent_by, const ping& request) {
+void prober::on_ping(const endpoint& from, const judged_sender& peer, const ping& request) {
   if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
     if (local_.is_for_earlier_epoch(request)) {
@@ -359,19 +344,18 @@ void prober::on_ping(const endpoint& from, const judged_sender& sent_by, const p
   }
   // Another process with our name pings us to see whether the name is taken. We are leaving, so we
   // stay silent: an ack would make it stop.
-  if (!shared_.running() && sent_by.state == sender_state::same_name) return;
+  if (!shared_.running() && peer.state == sender_state::same_name) return;
   packet& answer = shared_.datagram(from);
-  answer.body = ack{request.sequence, sent_by.state != sender_state::member};
-  answer.from.ring_incarnation = shared_.ring_incarnation_of(sent_by.row);
-  if (!sent_by.rights.is_served) return;
+  answer.body = ack{request.sequence, peer.state != sender_state::member};
+  answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
+  if (!peer.rights.is_served) return;
   // We tell a suspect of the suspicion only at the address in its record. A member that can send
   // but cannot be reached at that address must not be able to refute, or it would stay for ever.
-  const bool is_suspect = shared_.table.at(sent_by.row).state == member_state::suspect;
-  if (!is_suspect || from == shared_.address_of(sent_by.row))
-    shared_.piggyback(answer, sent_by.row);
+  const bool is_suspect = shared_.table.at(peer.row).state == member_state::suspect;
+  if (!is_suspect || from == shared_.address_of(peer.row)) shared_.piggyback(answer, peer.row);
 }
 
-void prober::on_ping_request(const endpoint& from, const judged_sender& sent_by,
+void prober::on_ping_request(const endpoint& from, const judged_sender& peer,
                              const ping_request& request) {
   if (relays_used_ >= relays_max) return;
   if (relays_used_ == relays_.size()) relays_.emplace_back();
@@ -380,7 +364,7 @@ void prober::on_ping_request(const endpoint& from, const judged_sender& sent_by,
   relay& added = relays_[relays_used_++];
   added.requester = from;
   added.request = request;
-  added.not_a_member = sent_by.state != sender_state::member;
+  added.not_a_member = peer.state != sender_state::member;
   added.sequence = shared_.next_sequence();
   added.retry_at = shared_.now + timeout * 4 / 10;
   added.nack_at = shared_.now + timeout * 8 / 10;
@@ -431,7 +415,7 @@ void prober::advance() {
   }
   advance_relays();
   if (next_probe_ > shared_.now) return;
-  const base::duration interval = shared_.paced(shared_.health.scale(shared_.probe_interval()));
+  const base::duration interval = shared_.paced(shared_.probe_duration());
   // A probe lasts until the next one starts. If this probe starts late, the next one moves too, so
   // that the probe gets its full time.
   const bool in_time = shared_.now - next_probe_ < interval / 8;
@@ -474,7 +458,7 @@ void prober::restart() {
   for (probe& pending : probes_) {
     pending.host_may_exist = true;
     if (is_current(pending) && pending.postponed.allow_another())
-      set_timers(pending, shared_.now + shared_.health.scale(shared_.probe_interval()));
+      set_timers(pending, shared_.now + shared_.probe_duration());
   }
 }
 

@@ -35,11 +35,11 @@ class prober {
   /// Starts the probes that other modules have put into shared_state::urgent_probes.
   void start_urgent_probes();
 
-  void on_ping(const endpoint& from, const judged_sender& sent_by, const ping& request);
-  void on_ping_request(const endpoint& from, const judged_sender& sent_by,
+  void on_ping(const endpoint& from, const judged_sender& peer, const ping& request);
+  void on_ping_request(const endpoint& from, const judged_sender& peer,
                        const ping_request& request);
-  /// `sent_by` is the row of the ack's sender: the target itself, or an indirect prober.
-  void on_ack(const ack& answer, row_id sent_by);
+  /// `peer` is the row of the ack's sender: the target itself, or an indirect prober.
+  void on_ack(const ack& answer, row_id peer);
   void on_nack(std::uint64_t sequence);
 
   /// A datagram to this address was answered by the ICMP error "port unreachable". Usually the
@@ -78,7 +78,7 @@ class prober {
     unsigned tries = 0;
     /// The next indirect prober to ask, as an index into member_table::others(). It starts at
     /// random.
-    std::size_t next_indirect_prober = 0;
+    std::size_t next_via = 0;
     /// Indirect probers asked in the first round; we expect an ack or a nack from each.
     unsigned indirect_probers = 0;
     unsigned nacks = 0;
@@ -103,7 +103,7 @@ class prober {
   /// which we will then ask first the next time.
   struct preferred_prober {
     row_id target;
-    row_id indirect_prober;
+    row_id via;  ///< The indirect prober.
   };
 
   /// An indirect probe that we make for another member.
@@ -124,18 +124,18 @@ class prober {
   void set_timers(probe& pending, base::time_point deadline);
   void allow_for_round_trip(probe& pending) const noexcept;
   void send_ping(probe& pending, std::uint64_t timestamp);
-  void measure_round_trip(std::uint64_t sequence, row_id sent_by);
+  void measure_round_trip(std::uint64_t sequence, row_id peer);
   void retry(probe& pending);
   void try_other_paths(probe& pending, std::size_t indirect_probers);
   void request_indirect_probes(probe& pending, std::size_t wanted);
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
   void on_answered(const probe& pending, bool not_a_member);
-  void record_path(const probe& pending, row_id sent_by);
+  void record_path(const probe& pending, row_id peer);
   void shorten_if_refused(probe& pending) const noexcept;
   void end_without_ack(probe& pending);
   probe remove(probe& pending) noexcept;
   bool is_current(const probe& pending) const noexcept;
-  probe* find(std::uint64_t sequence, row_id sent_by = no_row) noexcept;
+  probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;
 
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
@@ -153,7 +153,7 @@ class prober {
   /// reused without allocating.
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
-  std::vector<preferred_prober> preferred_probers_;  ///< The latest comes last.
+  std::vector<preferred_prober> preferred_;  ///< The latest comes last.
   base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
   bool is_successors_turn_ = shared_.random.chance(1, 2);
   row_id successor_ = no_row;
@@ -161,7 +161,7 @@ class prober {
 
   static constexpr std::size_t probes_max = 64;
   static constexpr std::size_t relays_max = 512;
-  static constexpr std::size_t preferred_probers_max = 64;
+  static constexpr std::size_t preferred_max = 64;
 };
 
 }  // namespace lifering::swim

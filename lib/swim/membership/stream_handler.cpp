@@ -10,18 +10,18 @@ namespace lifering::swim {
 
 // Opening streams.
 
-stream_handler::stream_state* stream_handler::open(const endpoint& to, stream_purpose purpose,
+stream_handler::stream_state* stream_handler::open(const endpoint& to, purpose kind,
                                                    completion done, base::duration deadline) {
   if (streams_.size() >= shared_.settings.limits.streams) return nullptr;
-  streams_.push_back({stream_id{++last_stream_}, purpose, to, std::move(done), shared_.now});
-  deadline = std::min<base::duration>(deadline, shared_.settings.timing.stream_timeout);
-  shared_.out->push(open_stream{streams_.back().stream, to, deadline});
+  streams_.push_back({stream_id{++last_stream_}, kind, to, std::move(done), shared_.now});
+  deadline = std::min<base::duration>(deadline, shared_.timing.stream_timeout);
+  shared_.emit(open_stream{streams_.back().stream, to, deadline});
   return &streams_.back();
 }
 
 bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, completion done,
                               bool own_row_only) {
-  stream_state* created = open(to, stream_purpose::exchange, std::move(done));
+  stream_state* created = open(to, purpose::exchange, std::move(done));
   if (created == nullptr) return false;
   created->epoch = shared_.self->epoch;
   ++shared_.counters.syncs_started;
@@ -40,34 +40,34 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
 }
 
 bool stream_handler::probe(const record& target, std::uint64_t sequence, completion done) {
-  return send_ping(target, sequence, stream_purpose::probe, std::move(done));
+  return send_ping(target, sequence, purpose::probe, std::move(done));
 }
 
 bool stream_handler::verify(const record& target, std::uint64_t sequence) {
-  return count(stream_purpose::verify) < verifications_max &&
-         send_ping(target, sequence, stream_purpose::verify, nullptr);
+  return count(purpose::verify) < verifications_max &&
+         send_ping(target, sequence, purpose::verify, nullptr);
 }
 
-bool stream_handler::send_ping(const record& target, std::uint64_t sequence, stream_purpose purpose,
+bool stream_handler::send_ping(const record& target, std::uint64_t sequence, purpose kind,
                                completion done) {
   // The stream need not outlast its probe by much.
-  const auto deadline = 3 * shared_.health.scale(shared_.probe_interval());
-  stream_state* created = open(target.address, purpose, std::move(done), deadline);
+  const auto deadline = 3 * shared_.probe_duration();
+  stream_state* created = open(target.address, kind, std::move(done), deadline);
   if (created == nullptr) return false;
   created->sequence = sequence;
   packet& sent = shared_.frame(created->stream);
   sent.set_ping(sequence, target.name(), target.epoch);
   // If the target is suspect or failed, the ping tells it so (Lifeguard's Buddy System). When UDP
   // is blocked, this is its only chance to refute.
-  const row_id id = shared_.find_epoch(target.name(), target.epoch);
-  if (id != no_row && !shared_.table.at(id).alive()) sent.updates.push_back(shared_.update_of(id));
+  const row_id id = shared_.find_epoch(target);
+  if (id != no_row && !shared_.is_alive(id)) sent.updates.push_back(shared_.update_of(id));
   // A leave must reach the peers even if UDP does not.
-  if (!shared_.running()) sent.updates.push_back(shared_.update_of(shared_.self_row));
+  if (!shared_.running()) sent.updates.push_back(shared_.own_update());
   return true;
 }
 
 bool stream_handler::deliver(const record& to, const std::string& payload, completion done) {
-  stream_state* created = open(to.address, stream_purpose::deliver, std::move(done));
+  stream_state* created = open(to.address, purpose::deliver, std::move(done));
   if (created == nullptr) return false;
   created->sequence = hash_bytes(to.name());
   shared_.frame(created->stream).body = user_message{created->sequence, payload};
@@ -76,29 +76,29 @@ bool stream_handler::deliver(const record& to, const std::string& payload, compl
 
 bool stream_handler::request(const endpoint& to, body content, base::duration deadline,
                              completion done) {
-  stream_state* created = open(to, stream_purpose::request, std::move(done), deadline);
+  stream_state* created = open(to, purpose::request, std::move(done), deadline);
   if (created != nullptr) shared_.frame(created->stream).body = std::move(content);
   return created != nullptr;
 }
 
 void stream_handler::reply(stream_id stream, body content) {
   LIFERING_CHECK(is_accepted(stream));
-  stream_state* current = find(stream);
-  if (current == nullptr) return;
+  stream_state* state = find(stream);
+  if (state == nullptr) return;
   shared_.frame(stream).body = std::move(content);
-  close(*current);
+  close(*state);
 }
 
 void stream_handler::on_opened(stream_id stream) noexcept {
-  if (stream_state* current = find(stream)) current->connected = true;
+  if (stream_state* state = find(stream)) state->connected = true;
 }
 
 void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
   LIFERING_CHECK(is_accepted(stream));
   // A quarter of the streams is reserved for our own joins, probes and messages.
   const std::size_t limit = shared_.settings.limits.streams;
-  const bool has_room = streams_.size() < limit && count(stream_purpose::serve) < limit - limit / 4;
-  streams_.push_back({stream, stream_purpose::serve, from});
+  const bool has_room = streams_.size() < limit && count(purpose::serve) < limit - limit / 4;
+  streams_.push_back({stream, purpose::serve, from});
   if (has_room && shared_.active()) return;
   ++shared_.counters.dropped_stream_limit;
   refuse(streams_.back(), {refusal_reason::busy, "too many streams are open"});
@@ -106,84 +106,83 @@ void stream_handler::on_accepted(stream_id stream, const endpoint& from) {
 
 // Frames.
 
-void stream_handler::on_frame(stream_id stream, const packet& content,
-                              const judged_sender& sent_by) {
-  stream_state* current = find(stream);
-  LIFERING_CHECK(current != nullptr);
-  if (current->purpose == stream_purpose::serve) return on_request(*current, content, sent_by);
-  on_reply(*current, content, sent_by);
+void stream_handler::on_frame(stream_id stream, const packet& content, const judged_sender& peer) {
+  stream_state* state = find(stream);
+  LIFERING_CHECK(state != nullptr);
+  if (state->kind == purpose::serve) return on_request(*state, content, peer);
+  on_reply(*state, content, peer);
 }
 
 /// A frame on a stream that the peer opened.
-void stream_handler::on_request(stream_state& current, const packet& content,
-                                const judged_sender& sent_by) {
+void stream_handler::on_request(stream_state& state, const packet& content,
+                                const judged_sender& peer) {
   const sender& from = content.from;
   if (from.placement != shared_.settings.placement) {
-    refuse_join(current, from,
+    refuse_join(state, from,
                 {refusal_reason::wrong_placement,
                  "all members must place keys alike, and this cluster's placement is " +
                      shared_.settings.placement_name});
-  } else if (sent_by.state == sender_state::invalid) {
-    refuse(current, {refusal_reason::ourselves, "its address leads to ourselves"});
-  } else if (sent_by.state == sender_state::misdirected) {
+  } else if (peer.state == sender_state::invalid) {
+    refuse(state, {refusal_reason::ourselves, "its address leads to ourselves"});
+  } else if (peer.state == sender_state::misdirected) {
     ++shared_.counters.dropped_not_for_us;
-    close(current);
+    close(state);
   } else if (const auto* request = std::get_if<sync_request>(&content.body)) {
-    if (current.stage != exchange_stage::opening) return;
-    current.stage = exchange_stage::receiving;
-    current.fresh = request->fresh;
-    current.peer_name = from.name;
+    if (state.stage != step::opening) return;
+    state.stage = step::receiving;
+    state.fresh = request->fresh;
+    state.peer_name = from.name;
     ++shared_.counters.syncs_served;
     if (auto reason = admission_.check_request(from, *request))
-      refuse_join(current, from, std::move(*reason));
+      refuse_join(state, from, std::move(*reason));
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
-             rows && current.stage != exchange_stage::opening) {
-    on_rows(current, from, *rows);
+             rows && state.stage != step::opening) {
+    on_rows(state, from, *rows);
   } else if (std::holds_alternative<ping>(content.body)) {
-    serve_ping(current, content, sent_by);
+    serve_ping(state, content, peer);
   } else if (const auto* message = std::get_if<user_message>(&content.body)) {
-    serve_message(current, sent_by, *message);
+    serve_message(state, peer, *message);
   } else {
     ++shared_.counters.dropped_unexpected_frame;
   }
 }
 
 /// A frame on a stream that we opened.
-void stream_handler::on_reply(stream_state& current, const packet& content,
-                              const judged_sender& sent_by) {
+void stream_handler::on_reply(stream_state& state, const packet& content,
+                              const judged_sender& peer) {
   const sender& from = content.from;
-  const bool is_exchange = current.purpose == stream_purpose::exchange;
+  const bool is_exchange = state.kind == purpose::exchange;
   if (const auto* refused = std::get_if<refusal>(&content.body)) {
     stream_outcome outcome{to_error(refused->reason), refused->detail};
     outcome.met_ourselves = shared_.is_self(from.name) && from.epoch == shared_.self->epoch;
     if (outcome.error == errc::wrong_placement)
       outcome.detail += "; ours is " + shared_.settings.placement_name;
-    close(current, outcome);
-  } else if (current.purpose == stream_purpose::request) {
-    close(current, {.reply = &content});
-  } else if (sent_by.state == sender_state::invalid) {
-    close(current, {from.placement != shared_.settings.placement ? errc::wrong_placement
-                                                                 : errc::unreachable});
+    close(state, outcome);
+  } else if (state.kind == purpose::request) {
+    close(state, {.reply = &content});
+  } else if (peer.state == sender_state::invalid) {
+    close(state, {from.placement != shared_.settings.placement ? errc::wrong_placement
+                                                               : errc::unreachable});
   } else if (const auto* reply = std::get_if<sync_reply>(&content.body);
-             reply && is_exchange && current.stage == exchange_stage::opening) {
-    current.stage = exchange_stage::receiving;
+             reply && is_exchange && state.stage == step::opening) {
+    state.stage = step::receiving;
     if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
-             rows && current.stage == exchange_stage::receiving) {
-    on_rows(current, from, *rows);
+             rows && state.stage == step::receiving) {
+    on_rows(state, from, *rows);
   } else if (const auto* answer = std::get_if<ack>(&content.body);
-             answer && current.sequence != 0 && answer->sequence == current.sequence) {
-    if (current.purpose == stream_purpose::verify) admission_.on_ack(current.sequence, from);
-    close(current, {.not_a_member = answer->not_a_member});
+             answer && state.sequence != 0 && answer->sequence == state.sequence) {
+    if (state.kind == purpose::verify) admission_.on_ack(state.sequence, from);
+    close(state, {.not_a_member = answer->not_a_member});
   } else if (!std::holds_alternative<std::monostate>(content.body)) {
     ++shared_.counters.dropped_unexpected_frame;
   }
 }
 
-void stream_handler::serve_ping(stream_state& current, const packet& content,
-                                const judged_sender& sent_by) {
+void stream_handler::serve_ping(stream_state& state, const packet& content,
+                                const judged_sender& peer) {
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
@@ -191,44 +190,39 @@ void stream_handler::serve_ping(stream_state& current, const packet& content,
     // have been impossible by datagram, where a reply to an unknown sender must not be larger than
     // its ping.
     if (local_.is_for_earlier_epoch(request))
-      shared_.frame(current.stream).updates.push_back(shared_.update_of(shared_.self_row));
-    return close(current);
+      shared_.frame(state.stream).updates.push_back(shared_.own_update());
+    return close(state);
   }
-  packet& answer = shared_.frame(current.stream);
-  answer.body = ack{request.sequence, sent_by.state != sender_state::member};
-  answer.from.ring_incarnation = shared_.ring_incarnation_of(sent_by.row);
+  packet& answer = shared_.frame(state.stream);
+  answer.body = ack{request.sequence, peer.state != sender_state::member};
+  answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
   // The sender pings over TCP, so our datagrams may not reach it. We therefore tell it here if our
   // table lists it as failed or replaced. If its ping carried an accusation, we add our own row as
   // the refutation.
-  const row_id id =
-      sent_by.state == sender_state::replaced ? shared_.table.find(sent_by.name) : sent_by.row;
-  if (id != no_row && sent_by.state != sender_state::member) {
+  const row_id id = peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.row;
+  if (id != no_row && peer.state != sender_state::member) {
     answer.updates.push_back(shared_.update_of(id));
   }
-  if (!content.updates.empty()) answer.updates.push_back(shared_.update_of(shared_.self_row));
-  close(current);
+  if (!content.updates.empty()) answer.updates.push_back(shared_.own_update());
+  close(state);
 }
 
-void stream_handler::serve_message(stream_state& current, const judged_sender& sent_by,
+void stream_handler::serve_message(stream_state& state, const judged_sender& peer,
                                    const user_message& message) {
-  if (!sent_by.rights.is_served) {
-    ++shared_.counters.dropped_bad_sender;
-    return close(current);
-  }
-  // A message with another name's hash was meant for an earlier owner of our address.
-  if (message.sequence != hash_bytes(shared_.self->name())) {
-    ++shared_.counters.dropped_not_for_us;
-    return close(current);
+  // A message with another name's hash was meant for an earlier member at our address.
+  if (!peer.rights.is_served || message.sequence != hash_bytes(shared_.self->name())) {
+    drop(peer.rights.is_served ? shared_.counters.dropped_not_for_us
+                               : shared_.counters.dropped_bad_sender);
+    return close(state);
   }
   const auto& refuses = shared_.settings.refuses;
   if (const auto reason = refuses ? refuses(message.payload.size()) : std::nullopt) {
-    return refuse(current, {*reason, *reason == refusal_reason::busy
-                                         ? "the application is behind with its messages"
-                                         : "the application takes no messages"});
+    return refuse(state, {*reason, *reason == refusal_reason::busy
+                                       ? "the application is behind with its messages"
+                                       : "the application takes no messages"});
   }
-  shared_.out->push(
-      user_received{std::string(sent_by.name), message.payload, message_kind::reliable});
-  shared_.frame(current.stream).body = ack{message.sequence};
+  shared_.emit(user_received{std::string(peer.name), message.payload, message_kind::reliable});
+  shared_.frame(state.stream).body = ack{message.sequence};
 }
 
 // Exchanges.
@@ -254,111 +248,104 @@ void stream_handler::send_view(stream_id stream, bool own_row_only) {
   batch->last = true;
 }
 
-void stream_handler::on_rows(stream_state& current, const sender& from, const view_rows& rows) {
-  admission_.merge_view(current.stream, current.peer, from, current.fresh, rows);
-  if (rows.last && current.stage == exchange_stage::receiving)
-    current.stage = exchange_stage::received;
-  resume(current);
+void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
+  admission_.merge_view(state.stream, state.peer, from, state.fresh, rows);
+  if (rows.last && state.stage == step::receiving) state.stage = step::received;
+  resume(state);
 }
 
 void stream_handler::resume_exchanges() {
   for (std::size_t i = streams_.size(); i-- > 0;)  // Backwards, since resume() erases.
-    if (streams_[i].stage != exchange_stage::opening) resume(streams_[i]);
+    if (streams_[i].stage != step::opening) resume(streams_[i]);
 }
 
 /// Takes the next step of an exchange, if the peer's view has arrived and admission has decided on
 /// the peer.
-void stream_handler::resume(stream_state& current) {
-  const candidate* peer = admission_.candidate_on(current.stream);
+void stream_handler::resume(stream_state& state) {
+  const candidate* peer = admission_.candidate_on(state.stream);
   const bool is_refused = peer != nullptr && peer->stage == candidate::step::refused;
-  if (is_refused && current.purpose == stream_purpose::serve) return refuse(current, peer->refusal);
-  if (current.stage != exchange_stage::received || (peer != nullptr && peer->pending())) return;
-  if (current.purpose == stream_purpose::serve) {
-    if (!shared_.running())
-      return refuse(current, {refusal_reason::busy, "this member is leaving"});
-    current.stage = exchange_stage::answered;
-    const row_id id = shared_.table.find(current.peer_name);
-    shared_.frame(current.stream).body =
-        sync_reply{id == no_row ? 0 : shared_.table.at(id).subject->epoch};
-    return send_view(current.stream);
+  if (is_refused && state.kind == purpose::serve) return refuse(state, peer->refusal);
+  if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
+  if (state.kind == purpose::serve) {
+    if (!shared_.running()) return refuse(state, {refusal_reason::busy, "this member is leaving"});
+    state.stage = step::answered;
+    const row_id id = shared_.table.find(state.peer_name);
+    shared_.frame(state.stream).body = sync_reply{id == no_row ? 0 : shared_.record_of(id).epoch};
+    return send_view(state.stream);
   }
   // We cannot admit the seed itself. The join still succeeds if its view has given us other
   // members.
   if (is_refused && shared_.peer_count() == 0) {
-    return close(current,
-                 {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
+    return close(state, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
   }
-  if (shared_.self->epoch != current.epoch) {
-    shared_.frame(current.stream).body = view_rows{{shared_.row_of(shared_.self_row)}, true};
+  if (shared_.self->epoch != state.epoch) {
+    shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row)}, true};
   }
   shared_.epoch_confirmed = true;
   shared_.view_outdated = false;
-  close(current);
+  close(state);
 }
 
 // Ending streams.
 
-void stream_handler::refuse_join(stream_state& current, const sender& from, refusal answer) {
+void stream_handler::refuse_join(stream_state& state, const sender& from, refusal answer) {
   if (answer.reason != refusal_reason::busy)
-    shared_.out->push(
-        join_refused{from.name, current.peer, answer.detail, to_error(answer.reason)});
-  refuse(current, std::move(answer));
+    shared_.emit(join_refused{from.name, state.peer, answer.detail, to_error(answer.reason)});
+  refuse(state, std::move(answer));
 }
 
-void stream_handler::refuse(stream_state& current, refusal answer) {
-  packet& sent = shared_.frame(current.stream);
+void stream_handler::refuse(stream_state& state, refusal answer) {
+  packet& sent = shared_.frame(state.stream);
   // The record of the incumbent (the member that has the peer's name) makes the peer stop for good.
   // So we attach it only if the incumbent is known to be running: either it has just answered a
   // probe, or it is this member.
   const row_id incumbent =
-      answer.reason == refusal_reason::name_in_use ? shared_.table.find(current.peer_name) : no_row;
+      answer.reason == refusal_reason::name_in_use ? shared_.table.find(state.peer_name) : no_row;
   if (incumbent == shared_.self_row ||
-      (incumbent != no_row && admission_.candidate_on(current.stream))) {
+      (incumbent != no_row && admission_.candidate_on(state.stream))) {
     sent.updates.push_back(shared_.update_of(incumbent));
   }
   if (answer.detail.size() > name_max) answer.detail.resize(name_max);
   sent.body = std::move(answer);
-  close(current);
+  close(state);
 }
 
 void stream_handler::on_ended(const stream_ended& input) {
-  stream_state* current = find(input.stream);
-  if (current == nullptr) return;
+  stream_state* state = find(input.stream);
+  if (state == nullptr) return;
   const std::error_code error = input.error;
-  if (current->purpose == stream_purpose::serve) {
+  if (state->kind == purpose::serve) {
     // The peer cannot read our refusal, but the header of any frame tells it our cluster id and
     // protocol version, which is all that it needs for its error message.
-    if (error == errc::wrong_cluster) return refuse(*current, {refusal_reason::wrong_cluster, ""});
-    if (error == errc::wrong_version) return refuse(*current, {refusal_reason::wrong_version, ""});
-  } else if (!current->connected &&
-             (error == errc::unreachable ||
-              (error == errc::timed_out && current->purpose != stream_purpose::probe &&
-               current->purpose != stream_purpose::request))) {
+    if (error == errc::wrong_cluster) return refuse(*state, {refusal_reason::wrong_cluster, ""});
+    if (error == errc::wrong_version) return refuse(*state, {refusal_reason::wrong_version, ""});
+  } else if (!state->connected && (error == errc::unreachable ||
+                                   (error == errc::timed_out && state->kind != purpose::probe &&
+                                    state->kind != purpose::request))) {
     // We could not connect. The member may be dead, or TCP may be blocked. We note the latter as a
     // guess, which the prober confirms if the member answers a ping by UDP.
-    const row_id id = shared_.table.find_address(current->peer);
-    if (id != no_row && shared_.table.at(id).alive() &&
-        shared_.table.at(id).since <= current->opened) {
+    const row_id id = shared_.table.find_address(state->peer);
+    if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened) {
       shared_.note_blocked(id, transport_protocol::tcp, false);
-      if (current->purpose != stream_purpose::probe) shared_.urgent_probes.push_back(id);
+      if (state->kind != purpose::probe) shared_.urgent_probes.push_back(id);
     }
   }
   // A peer that closes without an answer had no room for the stream.
-  erase(*current, {.error = error ? error : std::error_code(errc::busy),
-                   .detail = input.detail,
-                   .had_no_route = input.had_no_route});
+  erase(*state, {.error = error ? error : std::error_code(errc::busy),
+                 .detail = input.detail,
+                 .had_no_route = input.had_no_route});
 }
 
-void stream_handler::close(stream_state& current, const stream_outcome& outcome) {
-  shared_.out->push(close_stream{current.stream});
-  erase(current, outcome);
+void stream_handler::close(stream_state& state, const stream_outcome& outcome) {
+  shared_.emit(close_stream{state.stream});
+  erase(state, outcome);
 }
 
-void stream_handler::erase(stream_state& current, stream_outcome outcome) {
-  outcome.connected = current.connected;
-  admission_.on_stream_closed(current.stream);
-  const completion done = std::move(current.done);
-  if (&current != &streams_.back()) current = std::move(streams_.back());
+void stream_handler::erase(stream_state& state, stream_outcome outcome) {
+  outcome.connected = state.connected;
+  admission_.on_stream_closed(state.stream);
+  const completion done = std::move(state.done);
+  if (&state != &streams_.back()) state = std::move(streams_.back());
   streams_.pop_back();
   if (done) done(outcome);
 }
@@ -373,20 +360,19 @@ stream_handler::stream_state* stream_handler::find(stream_id stream) noexcept {
   return found == streams_.end() ? nullptr : &*found;
 }
 
-std::size_t stream_handler::count(stream_purpose purpose) const noexcept {
-  return static_cast<std::size_t>(std::ranges::count(streams_, purpose, &stream_state::purpose));
+std::size_t stream_handler::count(purpose kind) const noexcept {
+  return static_cast<std::size_t>(std::ranges::count(streams_, kind, &stream_state::kind));
 }
 
 std::size_t stream_handler::exchanges_awaited() const noexcept {
   return static_cast<std::size_t>(std::ranges::count_if(streams_, [](const stream_state& stream) {
-    return stream.purpose == stream_purpose::exchange && stream.connected;
+    return stream.kind == purpose::exchange && stream.connected;
   }));
 }
 
 bool stream_handler::is_connected(std::uint64_t sequence) const noexcept {
   return std::ranges::any_of(streams_, [sequence](const stream_state& stream) {
-    return stream.purpose == stream_purpose::probe && stream.sequence == sequence &&
-           stream.connected;
+    return stream.kind == purpose::probe && stream.sequence == sequence && stream.connected;
   });
 }
 

@@ -63,18 +63,16 @@ class stream_handler {
   /// Whether a stream of the probe with this sequence number is connected.
   bool is_connected(std::uint64_t sequence) const noexcept;
   /// The number of pending exchanges that we opened.
-  std::size_t exchanges() const noexcept { return count(stream_purpose::exchange); }
+  std::size_t exchanges() const noexcept { return count(purpose::exchange); }
   /// How many of those are connected, and so only wait for the peer's answer.
   std::size_t exchanges_awaited() const noexcept;
-  bool is_probe(stream_id stream) noexcept {
-    return find(stream)->purpose == stream_purpose::probe;
-  }
+  bool is_probe(stream_id stream) noexcept { return find(stream)->kind == purpose::probe; }
   const endpoint& peer_of(stream_id stream) noexcept { return find(stream)->peer; }
   bool is_open(stream_id stream) noexcept { return find(stream) != nullptr; }
 
   void on_opened(stream_id stream) noexcept;
   void on_accepted(stream_id stream, const endpoint& from);
-  void on_frame(stream_id stream, const packet& content, const judged_sender& sent_by);
+  void on_frame(stream_id stream, const packet& content, const judged_sender& peer);
   void on_ended(const stream_ended& input);
 
   /// Continues the exchanges that were waiting until admission decided on their peer.
@@ -84,10 +82,10 @@ class stream_handler {
   void stop();
 
  private:
-  enum class stream_purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
+  enum class purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
 
   /// The progress of an exchange, at either end.
-  enum class exchange_stage : std::uint8_t {
+  enum class step : std::uint8_t {
     opening,    ///< Neither sync_request nor sync_reply has arrived.
     receiving,  ///< The peer's rows are arriving.
     received,   ///< The peer's last row has arrived.
@@ -96,11 +94,11 @@ class stream_handler {
 
   struct stream_state {
     stream_id stream{};
-    stream_purpose purpose{};
+    purpose kind{};
     endpoint peer{};  ///< The other end of the connection.
     completion done{};
     base::time_point opened{};
-    exchange_stage stage{};
+    step stage{};
     bool connected = false;
     bool fresh = false;       ///< For `serve`: the flag of that name in the peer's sync_request.
     std::string peer_name{};  ///< For `serve`: the name of the peer that sent that request.
@@ -110,24 +108,22 @@ class stream_handler {
   };
 
   stream_state* find(stream_id stream) noexcept;
-  std::size_t count(stream_purpose purpose) const noexcept;
+  std::size_t count(purpose kind) const noexcept;
   /// No stream lasts longer than the option `stream_timeout`, whatever its `deadline` is.
-  stream_state* open(const endpoint& to, stream_purpose purpose, completion done,
+  stream_state* open(const endpoint& to, purpose kind, completion done,
                      base::duration deadline = base::duration::max());
-  bool send_ping(const record& target, std::uint64_t sequence, stream_purpose purpose,
-                 completion done);
+  bool send_ping(const record& target, std::uint64_t sequence, purpose kind, completion done);
   void send_view(stream_id stream, bool own_row_only = false);
-  void on_request(stream_state& current, const packet& content, const judged_sender& sent_by);
-  void on_reply(stream_state& current, const packet& content, const judged_sender& sent_by);
-  void on_rows(stream_state& current, const sender& from, const view_rows& rows);
-  void resume(stream_state& current);
-  void serve_ping(stream_state& current, const packet& content, const judged_sender& sent_by);
-  void serve_message(stream_state& current, const judged_sender& sent_by,
-                     const user_message& message);
-  void refuse(stream_state& current, refusal answer);
-  void refuse_join(stream_state& current, const sender& from, refusal answer);
-  void close(stream_state& current, const stream_outcome& outcome = {});
-  void erase(stream_state& current, stream_outcome outcome);
+  void on_request(stream_state& state, const packet& content, const judged_sender& peer);
+  void on_reply(stream_state& state, const packet& content, const judged_sender& peer);
+  void on_rows(stream_state& state, const sender& from, const view_rows& rows);
+  void resume(stream_state& state);
+  void serve_ping(stream_state& state, const packet& content, const judged_sender& peer);
+  void serve_message(stream_state& state, const judged_sender& peer, const user_message& message);
+  void refuse(stream_state& state, refusal answer);
+  void refuse_join(stream_state& state, const sender& from, refusal answer);
+  void close(stream_state& state, const stream_outcome& outcome = {});
+  void erase(stream_state& state, stream_outcome outcome);
 
   shared_state& shared_;
   admission& admission_;

@@ -123,8 +123,8 @@ std::size_t gossip_queue::take_class(std::size_t urgency, std::size_t budget, ro
 }
 
 void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
-  for (const auto& by_times_sent : lists_) {
-    for (const list& entries : by_times_sent) {
+  for (const auto& lists : lists_) {
+    for (const list& entries : lists) {
       for (const entry& item : entries) {
         if (item.bytes > budget) return;
         budget -= item.bytes;
@@ -135,24 +135,23 @@ void gossip_queue::peek(std::size_t budget, std::vector<update>& out) const {
 }
 
 /// Drops the entries of one class that were sent `limit` times or more.
-void gossip_queue::drop_exhausted(std::vector<list>& by_times_sent, unsigned limit) noexcept {
-  for (std::size_t times_sent = limit; times_sent < by_times_sent.size(); ++times_sent) {
-    while (!by_times_sent[times_sent].empty())
-      drop(by_times_sent[times_sent], by_times_sent[times_sent].begin());
+void gossip_queue::drop_exhausted(std::vector<list>& lists, unsigned limit) noexcept {
+  for (std::size_t times_sent = limit; times_sent < lists.size(); ++times_sent) {
+    while (!lists[times_sent].empty())
+      drop(lists[times_sent], lists[times_sent].begin());
   }
 }
 
 void gossip_queue::drop_exhausted(unsigned limit) noexcept {
-  for (auto& by_times_sent : lists_)
-    drop_exhausted(by_times_sent, limit);
+  for (auto& lists : lists_)
+    drop_exhausted(lists, limit);
 }
 
 gossip_queue::list& gossip_queue::list_of(const entry& item) {
   static_assert(std::is_nothrow_move_constructible_v<list>, "resizing must keep iterators valid");
-  auto& by_times_sent = lists_[item.urgency];
-  if (by_times_sent.size() <= item.times_sent)
-    by_times_sent.resize(item.times_sent + std::size_t{1});
-  return by_times_sent[item.times_sent];
+  auto& lists = lists_[item.urgency];
+  if (lists.size() <= item.times_sent) lists.resize(item.times_sent + std::size_t{1});
+  return lists[item.times_sent];
 }
 
 void gossip_queue::drop(list& from, list::iterator item) noexcept {

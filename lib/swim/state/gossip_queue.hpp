@@ -38,9 +38,7 @@ class gossip_queue {
   bool add_accuser(row_id subject, const accuser& accused_by);
 
   void remove(row_id subject) noexcept;
-  void clear(gossip_class kind) noexcept {
-    drop_exhausted(lists_[static_cast<std::size_t>(kind)], 0);
-  }
+  void clear(gossip_class kind) noexcept { drop_exhausted(lists_[index_of(kind)], 0); }
   void clear() noexcept { drop_exhausted(0); }
 
   /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries
@@ -53,9 +51,7 @@ class gossip_queue {
 
   /// How many entries wait, and how many of them were never sent.
   std::size_t size() const noexcept { return size_; }
-  std::size_t size(gossip_class kind) const noexcept {
-    return counts_[static_cast<std::size_t>(kind)];
-  }
+  std::size_t size(gossip_class kind) const noexcept { return counts_[index_of(kind)]; }
   std::size_t never_sent() const noexcept { return never_sent_; }
 
   /// A counter that grows with each queued update or accuser, so that a caller can tell whether
@@ -82,9 +78,10 @@ class gossip_queue {
   /// Entries move between lists by splicing, which keeps iterators valid and allocates nothing.
   using list = std::list<entry>;
 
+  static std::size_t index_of(gossip_class kind) noexcept { return static_cast<std::size_t>(kind); }
   list& list_of(const entry& item);
   void drop(list& from, list::iterator item) noexcept;
-  void drop_exhausted(std::vector<list>& by_times_sent, unsigned limit) noexcept;
+  void drop_exhausted(std::vector<list>& lists, unsigned limit) noexcept;
   void drop_exhausted(unsigned limit) noexcept;
   std::size_t take_class(std::size_t urgency, std::size_t budget, row_id except,
                          std::vector<update>& out);

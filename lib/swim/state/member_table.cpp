@@ -120,9 +120,8 @@ row_id member_table::next_in_round(base::rng& random) {
 }
 
 row_id member_table::random_other(base::rng& random) const {
-  return probe_order_.empty()
-             ? no_row
-             : probe_order_[static_cast<std::size_t>(random.below(probe_order_.size()))];
+  if (probe_order_.empty()) return no_row;
+  return probe_order_[static_cast<std::size_t>(random.below(probe_order_.size()))];
 }
 
 row_id member_table::oldest_tombstone() {

@@ -112,7 +112,7 @@ packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
 
 // A suspicion raises the incarnation without bringing the record, so only an alive one counts.
 std::uint64_t shared_state::ring_incarnation_of(row_id id) const {
-  if (id == no_row || !table.at(id).alive()) return 0;
+  if (!is_alive(id)) return 0;
   const record& known = *table.at(id).subject;
   if (!settings.record_in_rings) return known.incarnation;
   const record_ptr used = settings.record_in_rings(known.name());

@@ -7,6 +7,7 @@
 #include <lifering/cluster/event.hpp>
 #include <optional>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/rng.hpp"
@@ -33,8 +34,10 @@ enum class run_state : std::uint8_t {
 struct shared_state {
   shared_state(config given_settings, record_fields own, base::rng generator,
                base::time_point start);
+  shared_state(const shared_state&) = delete;
 
   config settings;
+  const protocol_options& timing = settings.timing;
   base::rng random;
   swim::stats counters{};
   base::time_point now;
@@ -64,15 +67,15 @@ struct shared_state {
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;
 
-  base::time_point started = now;             ///< When this state machine was constructed.
-  base::time_point last_peer_heard = now;     ///< When the last packet of a present member arrived.
-  base::time_point digest_differed_at = now;  ///< When a peer's digest last differed from ours.
+  base::time_point started = now;          ///< When this state machine was constructed.
+  base::time_point last_heard = now;       ///< When the last packet of a present member arrived.
+  base::time_point differed_at = now;      ///< When a peer's digest last differed from ours.
   std::size_t peer_view_size = 0;          ///< How many members the last peer that we heard knows.
   base::time_point view_changed_at = now;  ///< When the view digest last changed.
   /// Until this time, the packets that we read may have waited throughout a stall and be out of
   /// date.
   base::time_point stale_until = now;
-  swim::overload overload{now, settings.timing.probe_interval};
+  swim::overload overload{now, timing.probe_interval};
 
   bool running() const noexcept { return state == run_state::running; }
   bool active() const noexcept { return running() || state == run_state::leaving; }
@@ -90,15 +93,26 @@ struct shared_state {
   std::size_t peer_count() const noexcept { return table.others().size(); }
   /// One of the other present members, or no_row.
   row_id random_peer() { return table.random_other(random); }
-  const endpoint& address_of(row_id id) const noexcept { return table.at(id).subject->address; }
+  /// A random number below `size`.
+  std::size_t random_index(std::size_t size) {
+    return static_cast<std::size_t>(random.below(size));
+  }
+
+  // Whether row `id` has a member in that state. Both are false for no_row.
+  bool is_present(row_id id) const noexcept { return id != no_row && table.at(id).present(); }
+  bool is_alive(row_id id) const noexcept { return id != no_row && table.at(id).alive(); }
+
+  const record& record_of(row_id id) const noexcept { return *table.at(id).subject; }
+  const endpoint& address_of(row_id id) const noexcept { return record_of(id).address; }
 
   /// The value of sender::addressee in a packet for this member.
-  std::uint32_t addressee_of(row_id id) const noexcept {
-    return salt_of(table.at(id).subject->epoch);
-  }
+  std::uint32_t addressee_of(row_id id) const noexcept { return salt_of(record_of(id).epoch); }
 
   /// The row of the member with this name and exactly this epoch, or no_row.
   row_id find_epoch(std::string_view name, std::uint64_t epoch) const noexcept;
+  row_id find_epoch(const record& known) const noexcept {
+    return find_epoch(known.name(), known.epoch);
+  }
 
   /// Changes a row and notes the time if the view digest has changed. A null record keeps the
   /// stored one.
@@ -108,9 +122,11 @@ struct shared_state {
   /// config::intern), and otherwise `created` itself.
   record_ptr intern(record_ptr created) const;
 
-  base::duration probe_interval() const noexcept { return settings.timing.probe_interval; }
-  base::duration probe_timeout() const noexcept { return settings.timing.probe_timeout; }
-  base::duration gossip_interval() const noexcept { return settings.timing.gossip_interval; }
+  base::duration probe_interval() const noexcept { return timing.probe_interval; }
+  base::duration probe_timeout() const noexcept { return timing.probe_timeout; }
+  base::duration gossip_interval() const noexcept { return timing.gossip_interval; }
+  /// How long a probe lasts: the probe interval, or longer if our local health is poor.
+  base::duration probe_duration() const noexcept { return health.scale(probe_interval()); }
   /// The time in which gossip brings an update to most members.
   base::duration spread_time() const noexcept { return 2 * gossip_interval(); }
   /// How long we wait for the ack of a direct ping. It follows the round trips to all peers, and
@@ -149,7 +165,7 @@ struct shared_state {
   // datagram to an address is for whoever listens there; one to a member is for that process only.
   packet& datagram(const endpoint& to) { return fill_sender(out->datagram(to)); }
   packet& datagram(const record& to);
-  packet& datagram(row_id to) { return datagram(*table.at(to).subject); }
+  packet& datagram(row_id to) { return datagram(record_of(to)); }
   packet& frame(stream_id stream) { return fill_sender(out->frame(stream)); }
   packet& send_ping(const record& target, std::uint64_t sequence);
 
@@ -168,6 +184,10 @@ struct shared_state {
   /// views.
   update update_of(row_id id) const;
   view_row row_of(row_id id) const;
+  update own_update() const { return update_of(self_row); }
+
+  /// Adds an effect to the buffer of the current call.
+  void emit(auto output) const { out->push(std::move(output)); }
 
   /// Adds an event about a row for the application.
   void notify(event_kind kind, row_id id);

@@ -152,10 +152,10 @@ std::error_code to_error(refusal_reason reason) noexcept {
       return errc::invalid_address;
     case refusal_reason::busy:
       return errc::busy;
-    case refusal_reason::ourselves:
-      return errc::unreachable;
     case refusal_reason::not_listening:
       return errc::not_listening;
+    case refusal_reason::ourselves:
+      break;
   }
   return errc::unreachable;
 }

@@ -77,6 +77,16 @@ struct stats {
   base::counter broadcasts_missed{"broadcasts_missed", "Broadcasts that could not be recovered."};
 };
 
+// With these a handler ends on bad input: `return drop(reason)`, or `return reject(reason)` if it
+// returns whether the input was accepted.
+inline void drop(base::counter& reason) noexcept {
+  ++reason;
+}
+inline bool reject(base::counter& reason) noexcept {
+  ++reason;
+  return false;
+}
+
 /// Current values, computed on request.
 struct gauges {
   // Updates in the gossip queue, in order of urgency.
