@@ -118,13 +118,20 @@ class follower {
   std::vector<http_server> resolve(const std::string& address);
   answer ask(const http_server& server, milliseconds wait);
   void accept(const answer& given);
-  answer fail(const std::string& address, const result<>& error);
-
-  /// Waits for that long, or until the client is stopped. Returns false in the second case.
-  bool pause(milliseconds time) const {
-    pollfd stop{stop_.get(), POLLIN, 0};
-    return ::poll(&stop, 1, static_cast<int>(std::max(time, 0ms).count())) <= 0;
+  /// Records the error for last_error(), and returns an answer without a table.
+  answer fail(const std::string& address, const result<>& error) {
+    const base::unique_lock lock(mutex);
+    last_error = {error.error, "no table from " + address + ": " + error.message};
+    return {};
   }
+
+  /// Sleeps until that time. Returns false, and at once, if the client is being destroyed.
+  bool sleep_until(steady_clock::time_point time) const {
+    const auto remaining = std::chrono::ceil<milliseconds>(time - steady_clock::now());
+    pollfd stop{stop_.get(), POLLIN, 0};
+    return ::poll(&stop, 1, static_cast<int>(std::max(remaining, 0ms).count())) <= 0;
+  }
+  bool is_running() const { return sleep_until(steady_clock::now()); }
 
   const base::descriptor stop_{::eventfd(0, EFD_CLOEXEC)};  ///< Readable once we are to stop.
   steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
@@ -192,9 +199,9 @@ void follower::run() {
       for (const auto& server : servers)
         follow(server, options.members.size() * servers.size(), found);
     }
-    if (!found.has_followed && found.best_minority.current && pause(0ms))
+    if (!found.has_followed && found.best_minority.current && is_running())
       accept(found.best_minority);
-  } while (pause(std::chrono::ceil<milliseconds>(next_round - steady_clock::now())));
+  } while (sleep_until(next_round));
 }
 
 /// Follows one of about `servers` for as long as it answers for the majority. Its address may lead
@@ -230,7 +237,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   constexpr milliseconds stop_check_interval = 50ms;
   const auto deadline = steady_clock::now() + options.timeout;
   std::optional<net::lookup_result> found;
-  while (!found && pause(0ms) && steady_clock::now() < deadline)
+  while (!found && is_running() && steady_clock::now() < deadline)
     found = lookup.wait(stop_check_interval);
   if (!found) found = net::lookup_result{.error = errc::timed_out};
   if (found->error) fail(address, {errc::unreachable, found->error.message()});
@@ -239,8 +246,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
 
 /// Waits until the member has another table than our latest, or confirms that one after `wait`.
 follower::answer follower::ask(const http_server& server, milliseconds wait) {
-  if (!pause(std::chrono::ceil<milliseconds>(asked_at_ + request_interval - steady_clock::now())))
-    return {};
+  if (!sleep_until(asked_at_ + request_interval)) return {};
   asked_at_ = steady_clock::now();
   char tag[17];
   std::snprintf(tag, sizeof tag, "%016" PRIx64, latest_->tag);
@@ -279,12 +285,6 @@ void follower::accept(const answer& given) {
     confirmed.notify_all();
   }
   if (is_new) announce_();
-}
-
-follower::answer follower::fail(const std::string& address, const result<>& error) {
-  const base::unique_lock lock(mutex);
-  last_error = {error.error, "no table from " + address + ": " + error.message};
-  return {};
 }
 
 }  // namespace client_detail

@@ -10,7 +10,7 @@ configure_file(page.cpp.in page.cpp @ONLY)
 
 lifering_layer(control
   SOURCES
-    balancing.cpp changes.cpp diagnosis.cpp exchange.cpp handler.cpp health_monitor.cpp history.cpp json.cpp keys.cpp
+    changes.cpp diagnosis.cpp exchange.cpp handler.cpp health_monitor.cpp history.cpp json.cpp keys.cpp
     peer_service.cpp pins.cpp status.cpp survey.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
     server/access.cpp server/listener.cpp server/server.cpp
     settings/member_flags.cpp

@@ -1,29 +1,24 @@
 // The routes that change this member.
-#include <lifering/detail/extension.hpp>
 #include <sstream>
 #include <thread>
 
-#include "base/text.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
-namespace {
 
-/// The members that have not confirmed our change within the timeout. Throws any other error.
-member_names lagging_members(cluster& of, std::chrono::milliseconds timeout) {
-  const auto agreed = extension(of).confirmed(timeout);
-  return agreed.error == errc::timed_out ? agreed.value : agreed.or_throw();
-}
-
-response change_phase(cluster& of, const request& asked, member_phase phase) {
+response post_drain_or_ready(context& on, const request& asked) {
+  cluster& of = on.cluster;
+  const auto phase = asked.path == "/drain" ? member_phase::draining : member_phase::serving;
   accept_only(asked, {"wait", "timeout_ms"});
   const bool wait = flag_of(asked, "wait");
   const auto timeout = timeout_of(asked);
   const auto deadline = std::chrono::steady_clock::now() + timeout;
   if (!monitor(of).running()) throw std::system_error(errc::stopped);
   phase == member_phase::draining ? of.drain() : of.serve();
-  const auto lagging = wait ? lagging_members(of, timeout) : member_names{};
-  json answer{{"name", monitor(of).settings().name}, {"phase", to_string(of.self().phase)}};
+  const auto confirmed = wait ? extension(of).confirmed(timeout) : result<member_names>{};
+  // After a timeout, the value names the members that have not confirmed the change.
+  const auto lagging = confirmed.error == errc::timed_out ? confirmed.value : confirmed.or_throw();
+  json answer{{"name", of.name()}, {"phase", to_string(of.self().phase)}};
   if (wait) answer["lagging"] = lagging;
   if (phase == member_phase::serving && of.self().phase != phase) {
     answer["error"] =
@@ -46,16 +41,6 @@ response change_phase(cluster& of, const request& asked, member_phase phase) {
   return reply(answer, 503);
 }
 
-}  // namespace
-
-response post_drain(context& on, const request& asked) {
-  return change_phase(on.cluster, asked, member_phase::draining);
-}
-
-response post_ready(context& on, const request& asked) {
-  return change_phase(on.cluster, asked, member_phase::serving);
-}
-
 response post_leave(context& on, const request& asked) {
   accept_only(asked, {"timeout_ms"});
   const auto left = on.cluster.leave(asked.query.contains("timeout_ms") ? timeout_of(asked)
@@ -64,16 +49,16 @@ response post_leave(context& on, const request& asked) {
   // success, since repeating the request would change nothing.
   if (on.cluster.self().state != member_state::left || left.error == errc::keys_lost)
     left.or_throw();
-  return reply({{"name", monitor(on.cluster).settings().name},
+  return reply({{"name", on.cluster.name()},
                 {"acknowledged", left.value.acknowledged},
                 {"lagging", left.value.lagging}});
 }
 
 response post_join(context& on, const request& asked) {
   accept_only(asked, {"seed", "timeout_ms"});
-  std::istringstream list(parameter(asked, "seed") + ',');
+  std::istringstream comma_separated(parameter(asked, "seed") + ',');
   std::vector<std::string> seeds;
-  for (std::string seed; std::getline(list, seed, ',');)
+  for (std::string seed; std::getline(comma_separated, seed, ',');)
     seeds.push_back(seed);
   const auto answered = on.cluster.join(std::move(seeds), timeout_of(asked)).or_throw();
   return reply({{"answered", answered}, {"members", on.cluster.members().size()}});
@@ -93,15 +78,15 @@ response post_forget(context& on, const request& asked) {
 
 response post_log(context& on, const request& asked) {
   accept_only(asked, {"level"});
-  const auto& text = parameter(asked, "level");
+  const auto& name = parameter(asked, "level");
   using enum log_level;
   for (const auto level : {debug, info, warning, error, off}) {
-    if (text != to_string(level)) continue;
+    if (name != to_string(level)) continue;
     monitor(on.cluster).set_log_level(level);
-    return reply({{"level", text}});
+    return reply({{"level", name}});
   }
   throw http_error(400,
-                   "the level is debug, info, warning, error or off, not " + base::quoted(text));
+                   "the level is debug, info, warning, error or off, not " + base::quoted(name));
 }
 
 }  // namespace lifering::control

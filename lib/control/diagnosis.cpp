@@ -78,59 +78,52 @@ std::optional<finding> compare_settings(const case_file& evidence) {
   return std::nullopt;
 }
 
-/// Finds the most likely reason why the process answered neither over UDP nor over TCP.
+/// Finds the most likely reason why the process answered neither over UDP nor over TCP. The caller
+/// puts the name and address of the process in front of the explanation.
 finding explain_silence(const case_file& evidence) {
   const auto& found = evidence.found;
-  const auto who = subject_of(evidence);
   if (found.tcp == errc::invalid_address)
-    return {"not_allowed", "here",
-            who +
-                " lies outside of the networks that this member allows: add its network on all "
-                "members."};
+    return {
+        "not_allowed", "here",
+        " lies outside of the networks that this member allows: add its network on all members."};
   for (const auto& [name, result] : evidence.witnesses_to_it) {
     if (!result.udp && !result.tcp) continue;
     return {
         "path_blocked", "between",
-        who + " answers " + base::quoted(name) +
+        " answers " + base::quoted(name) +
             ", but not this member: check routes and firewalls between this host and that one."};
   }
   if (found.tcp_connected && found.tcp == errc::timed_out)
     return {"process_hangs", "there",
-            who +
-                " does not answer, although its host accepts connections: it is stopped, "
-                "overloaded or another program; resume or restart it."};
+            " does not answer, although its host accepts connections: it is stopped, overloaded or "
+            "another program; resume or restart it."};
   if (found.tcp_connected)
     return {"connection_closed", "there",
-            who +
-                " closes our connections unanswered: check that it is a member's port, and that it "
-                "allows our network."};
+            " closes our connections unanswered: check that it is a member's port, and that it "
+            "allows our network."};
   if (evidence.expected && evidence.expected->state == member_state::left)
-    return {"left", "there",
-            who +
-                " has left on purpose, and nothing answers there: start it again if it is still "
-                "wanted."};
+    return {
+        "left", "there",
+        " has left on purpose, and nothing answers there: start it again if it is still wanted."};
   if (found.udp == errc::unreachable)
     return {"process_gone", "there",
-            who +
-                " is not running: its host is up and reports the port closed; start it there (if "
-                "it does run, check its bind address and firewall rules that reject)."};
+            " is not running: its host is up and reports the port closed; start it there (if it "
+            "does run, check its bind address and firewall rules that reject)."};
   const auto witnesses = failing(evidence.witnesses_to_it, &reach::udp);
-  const auto symptom = who + " gives no answer over UDP or TCP" +
-                       (witnesses.empty() ? "" : ", nor to " + base::name_list(witnesses));
-  if (!evidence.is_joined)
-    return {"host_gone", "unknown",
-            symptom +
-                ", and this member reaches no other: check the network of this host first, then "
-                "that host."};
-  if (evidence.other_failures >= 2)
-    return {"host_gone", "there",
-            symptom + ": its host is down or cut off; since " +
-                std::to_string(evidence.other_failures) +
-                " other members have failed too, look for a partition first."};
-  return {"host_gone", "there",
-          symptom +
-              ": its host is down or cut off; bring the host back, or force the member to leave "
-              "with lifering forget."};
+  std::string text = " gives no answer over UDP or TCP";
+  if (!witnesses.empty()) text += ", nor to " + base::name_list(witnesses);
+  if (!evidence.is_joined) {
+    text +=
+        ", and this member reaches no other: check the network of this host first, then that host.";
+  } else if (evidence.other_failures >= 2) {
+    text += ": its host is down or cut off; since " + std::to_string(evidence.other_failures) +
+            " other members have failed too, look for a partition first.";
+  } else {
+    text +=
+        ": its host is down or cut off; bring the host back, or force the member to leave with "
+        "lifering forget.";
+  }
+  return {"host_gone", evidence.is_joined ? "there" : "unknown", text};
 }
 
 /// Describes in which directions UDP or TCP fails, such as "from here to X". Empty if it works.
@@ -185,35 +178,25 @@ std::optional<finding> check_membership(const case_file& evidence) {
   const auto& found = evidence.found;
   const auto who = subject_of(evidence);
   const bool is_self = found.name == evidence.self.name;
+  const auto* side = is_self ? "here" : "there";
   if (evidence.hold_down) {
-    return finding{"held_down", is_self ? "here" : "there",
+    return finding{"held_down", side,
                    who + " runs, but is " + describe_hold_down(*evidence.hold_down) +
                        ": it then returns by itself, or at once if you restart it; look for pauses "
                        "or packet loss on that host."};
   }
   if (is_self ? evidence.is_joined : evidence.name_holder.has_value()) return std::nullopt;
-  const auto* side = is_self ? "here" : "there";
   // A shell would take the brackets of an IPv6 address for a pattern.
   const auto address = evidence.address.to_string();
   const auto seed = evidence.address.is_v4() ? address : '\'' + address + '\'';
-  const auto remedy = is_self ? "lifering why SEED" : "lifering join " + seed;
-  if (!found.join_problem.empty())
-    return finding{"not_joined", side,
-                   who + " runs, but can't join (" + base::in_one_line(found.join_problem) +
-                       "): check its seeds, or run " + remedy + '.'};
-  return finding{
-      "not_joined", side,
-      who +
-          " runs, but has not joined this cluster, or is held down (lifering status there says "
-          "so): " +
-          (is_self ? "run lifering join with a member's address." : "run " + remedy + '.')};
-}
-
-bool has_share(const ring_table& ring, const std::string& name) {
-  const auto shares = ring.shares();
-  for (std::size_t i = 0; i < shares.size(); ++i)
-    if (ring.nodes()[i]->name == name) return shares[i] > 0;
-  return false;
+  const auto* own_remedy =
+      found.join_problem.empty() ? "lifering join with a member's address" : "lifering why SEED";
+  const auto remedy = is_self ? own_remedy : "lifering join " + seed;
+  const auto reason =
+      found.join_problem.empty()
+          ? "has not joined this cluster, or is held down (lifering status there says so): run "
+          : "can't join (" + base::in_one_line(found.join_problem) + "): check its seeds, or run ";
+  return finding{"not_joined", side, who + " runs, but " + reason + remedy + '.'};
 }
 
 std::string reason_for_no_keys(const member& serving, const std::string& ring) {
@@ -235,12 +218,15 @@ std::vector<finding> diagnose(const case_file& evidence) {
     }
     return {*wrong};
   }
-  if (!evidence.has_answered()) return {explain_silence(evidence)};
+  const auto who = subject_of(evidence);
+  if (!evidence.has_answered()) {
+    const finding silence = explain_silence(evidence);
+    return {{silence.cause, silence.side, who + silence.explanation}};
+  }
   std::vector<finding> all;
   for (const auto& each : {check_protocol(evidence, &reach::udp),
                            check_protocol(evidence, &reach::tcp), check_membership(evidence)})
     if (each) all.push_back(*each);
-  const auto who = subject_of(evidence);
   const char* side = evidence.found.name == evidence.self.name ? "here" : "there";
   for (const fault& each : evidence.health.faults) {
     if (std::ranges::count(each.members, evidence.found.name) == 0) continue;
@@ -272,7 +258,7 @@ finding healthy(const case_file& evidence, const ring_table& ring) {
   std::string text = subject_of(evidence) + " is a healthy, " +
                      std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
                      (evidence.to_us ? "in both directions." : "from here to there.");
-  if (subject.phase == member_phase::serving && !has_share(ring, subject.name))
+  if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
     text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
   if (!evidence.health.faults.empty())
     text += " But the cluster is unhealthy: " + evidence.health.faults.front().text + '.';

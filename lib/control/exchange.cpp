@@ -79,17 +79,9 @@ MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_Respons
   return result;
 }
 
-MHD_Result send_response(MHD_Connection* to, response answer) {
-  auto& body = answer.body;
-  return send_response(
-      to, answer, MHD_create_response_from_buffer(body.size(), body.data(), MHD_RESPMEM_MUST_COPY));
-}
-
-MHD_Result send_in_place(MHD_Connection* to, const response& answer) {
-  auto* const body = const_cast<char*>(answer.body.data());  // libmicrohttpd only reads it.
-  return send_response(
-      to, answer,
-      MHD_create_response_from_buffer(answer.body.size(), body, MHD_RESPMEM_PERSISTENT));
+MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_ResponseMemoryMode mode) {
+  auto* const body = const_cast<char*>(answer.body.data());  // libmicrohttpd only reads the body.
+  return send_response(to, answer, MHD_create_response_from_buffer(answer.body.size(), body, mode));
 }
 
 }  // namespace lifering::control

@@ -20,10 +20,9 @@ caller read_caller(MHD_Connection* from);
 /// Sends the status and headers of `answer` with that content, and releases the content.
 MHD_Result send_response(MHD_Connection* to, const response& answer, MHD_Response* content);
 
-/// Sends a response whose body is complete.
-MHD_Result send_response(MHD_Connection* to, response answer);
-
-/// Sends a response without copying its body, which must live until the request has ended.
-MHD_Result send_in_place(MHD_Connection* to, const response& answer);
+/// Sends a response whose body is complete. With MHD_RESPMEM_PERSISTENT the body is not copied, and
+/// must live until the request has ended.
+MHD_Result send_response(MHD_Connection* to, const response& answer,
+                         MHD_ResponseMemoryMode mode = MHD_RESPMEM_MUST_COPY);
 
 }  // namespace lifering::control

@@ -1,9 +1,7 @@
 // The table of routes, their parameters, and the translation of errors into statuses.
 #include <algorithm>
-#include <lifering/detail/extension.hpp>
 #include <utility>
 
-#include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "control/routes.hpp"
 
@@ -28,8 +26,8 @@ constexpr route routes[] = {
     {"GET", "/metrics", get_metrics},
     {"GET", "/services", get_services},
     {"GET", "/ready", get_ready},
-    {"POST", "/drain", post_drain},
-    {"POST", "/ready", post_ready},
+    {"POST", "/drain", post_drain_or_ready},
+    {"POST", "/ready", post_drain_or_ready},
     {"POST", "/leave", post_leave},
     {"POST", "/join", post_join},
     {"POST", "/forget", post_forget},
@@ -52,18 +50,16 @@ constexpr route routes[] = {
 
 const route& find_route(const request& asked) {
   const std::string method = asked.method == "HEAD" ? "GET" : asked.method;
-  for (const auto& each : routes) {
-    if (each.path == asked.path && each.method == method) return each;
-  }
   std::string all;
   for (const auto& each : routes) {
-    if (each.path == asked.path) {
-      throw http_error(
-          405, asked.path + " takes " + std::string(each.method) + ", not " + base::quoted(method));
-    }
+    if (each.path == asked.path && each.method == method) return each;
     all.append(all.empty() ? "" : ", ").append(each.method).append(" ").append(each.path);
   }
-  throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + all);
+  const auto* same_path = std::ranges::find(routes, asked.path, &route::path);
+  if (same_path == std::end(routes))
+    throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + all);
+  throw http_error(405, asked.path + " takes " + std::string(same_path->method) + ", not " +
+                            base::quoted(method));
 }
 
 std::string describe_change(const request& asked) {
@@ -156,10 +152,14 @@ response handler::operator()(const request& asked) const {
 }
 
 const std::string& parameter(const request& asked, std::string_view name) {
-  const auto found = asked.query.find(std::string(name));
+  const auto found = asked.query.find(name);
   if (found != asked.query.end()) return found->second;
   throw http_error(
       400, "a parameter is missing; write " + asked.path + '?' + std::string(name) + "=...");
+}
+
+std::string optional_parameter(const request& asked, std::string_view name) {
+  return asked.query.contains(name) ? parameter(asked, name) : "";
 }
 
 std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,

@@ -12,9 +12,21 @@
 #include <vector>
 
 #include "base/threads/mutex.hpp"
-#include "control/subscription.hpp"
 
 namespace lifering::control {
+
+/// An event listener that is removed when this object is destroyed.
+class subscription {
+ public:
+  subscription(cluster& member, std::function<void(const event&)> function)
+      : listener_(member.on_event(std::move(function))) {}
+  ~subscription() { listener_.remove(); }
+  subscription(const subscription&) = delete;
+  subscription& operator=(const subscription&) = delete;
+
+ private:
+  const lifering::listener listener_;
+};
 
 /// Records the events of a cluster for as long as this object exists. Thread-safe.
 ///

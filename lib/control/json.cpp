@@ -16,11 +16,6 @@ json parse_answer(const std::string& text) {
   });
 }
 
-double unix_seconds(std::chrono::system_clock::time_point time) {
-  using namespace std::chrono;
-  return duration<double>(floor<milliseconds>(time.time_since_epoch())).count();
-}
-
 response reply(const json& body, int status) {
   return {.status = status, .body = serialize(body) + '\n'};
 }

@@ -1,7 +1,6 @@
 // The library's values as JSON.
 #pragma once
 
-#include <chrono>
 #include <lifering/cluster/json.hpp>
 #include <lifering/control.hpp>
 #include <nlohmann/json.hpp>
@@ -14,9 +13,6 @@ using json = nlohmann::ordered_json;
 /// Parses a peer's answer. Throws a std::exception if it is malformed or nested too deeply: copying
 /// a JSON value is recursive, so a deep one would overflow the stack.
 json parse_answer(const std::string& text);
-
-/// Seconds since 1970, to the millisecond.
-double unix_seconds(std::chrono::system_clock::time_point time);
 
 /// The value on one line. Names and keys may contain bytes that are not UTF-8, for which dump()
 /// would throw by default; here they are replaced.

@@ -32,7 +32,6 @@
 #include <set>
 #include <utility>
 
-#include "base/text.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {

@@ -1,11 +1,7 @@
 // The routes for pins, dedicated members and held keys, and the parameter that selects a named
 // ring.
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/cluster/routing.hpp>
-#include <lifering/detail/extension.hpp>
 #include <set>
 
-#include "base/text.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
@@ -52,15 +48,14 @@ std::string default_ring_of(const cluster& member) {
 }
 
 std::string ring_name_of(const context& on, const request& asked) {
-  const auto given = asked.query.find("ring");
-  if (given == asked.query.end() || given->second.empty()) return default_ring_of(on.cluster);
+  const std::string ring = optional_parameter(asked, "ring");
+  if (ring.empty()) return default_ring_of(on.cluster);
   const auto offered = offered_services(on.cluster);
-  if (offered.contains(given->second)) return given->second;
-  throw http_error(
-      404, "no member offers the service " + base::quoted(given->second) + "; " +
-               (offered.empty() ? "there are no service rings"
-                                : "the service rings are " + base::name_list(member_names(
-                                                                 offered.begin(), offered.end()))));
+  if (offered.contains(ring)) return ring;
+  const auto names = base::name_list(member_names(offered.begin(), offered.end()));
+  const auto hint =
+      offered.empty() ? "there are no service rings" : "the service rings are " + names;
+  throw http_error(404, "no member offers the service " + base::quoted(ring) + "; " + hint);
 }
 
 std::string address_for_clients(const member& of, const std::string& ring) {
@@ -140,6 +135,23 @@ response post_dedicate(context& on, const request& asked) {
   routing(on.cluster).dedicate(name, dedicated, timeout_of(asked)).or_throw();
   return reply_when_confirmed(on.cluster, asked, {name},
                               {{"member", name}, {"dedicated", dedicated}});
+}
+
+/// POST /balancer/pause and /balancer/resume. Each lifering::balancer answers the query itself, so
+/// its member needs no control address.
+response post_balancer_order(context& on, const request& asked) {
+  const std::string order = asked.path.substr(asked.path.rfind('/') + 1);
+  accept_only(asked, {});
+  const auto replies =
+      messenger(on.cluster).query({topic::balancer, order}, query_timeout(on.cluster)).or_throw();
+  if (replies.answers.empty() && replies.silent.empty())
+    throw http_error(409, "no member has a lifering::balancer");
+  json answer{{"members", replies.answers.size()}, {"silent", replies.silent}};
+  if (replies.silent.empty()) return reply(answer);
+  answer["error"] = std::to_string(replies.answers.size()) + " members have obeyed, but " +
+                    base::name_list(replies.silent) +
+                    " did not answer; a balancer also learns the order from its peers";
+  return reply(answer, 503);
 }
 
 }  // namespace lifering::control

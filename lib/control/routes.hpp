@@ -6,7 +6,9 @@
 #include <chrono>
 #include <initializer_list>
 #include <lifering/cluster.hpp>
+#include <lifering/cluster/routing.hpp>
 #include <lifering/control.hpp>
+#include <lifering/detail/extension.hpp>
 #include <mutex>
 #include <optional>
 #include <set>
@@ -14,6 +16,7 @@
 #include <string>
 
 #include "base/system/fork.hpp"
+#include "base/text.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
 #include "control/health_monitor.hpp"
@@ -35,12 +38,10 @@ struct context {
   table_feed tables{cluster};
   health_monitor health{cluster};
 
+  base::mutex full_ring_mutex;
   /// The ring that would result if all members were serving. It is kept, since changing a ring is
   /// much quicker than building one.
-  struct {
-    base::mutex mutex;
-    std::optional<hash_ring> ring LIFERING_GUARDED_BY(mutex);
-  } full_ring;
+  std::optional<hash_ring> full_ring LIFERING_GUARDED_BY(full_ring_mutex);
 
   // For the callback form of `handler`.
   std::once_flag has_workers;
@@ -59,6 +60,8 @@ struct http_error : std::runtime_error {
 // parameter is missing or a value is malformed.
 
 const std::string& parameter(const request& asked, std::string_view name);
+/// The value of a parameter that may be left out, in which case it is empty.
+std::string optional_parameter(const request& asked, std::string_view name);
 std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
                         std::uint64_t max);
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
@@ -110,8 +113,7 @@ response get_services(context& on, const request& asked);
 response get_ready(context& on, const request& asked);
 
 // changes.cpp
-response post_drain(context& on, const request& asked);
-response post_ready(context& on, const request& asked);
+response post_drain_or_ready(context& on, const request& asked);
 response post_leave(context& on, const request& asked);
 response post_join(context& on, const request& asked);
 response post_forget(context& on, const request& asked);
@@ -123,8 +125,6 @@ response get_held(context& on, const request& asked);
 response post_pin(context& on, const request& asked);
 response post_unpin(context& on, const request& asked);
 response post_dedicate(context& on, const request& asked);
-
-// balancing.cpp
 response post_balancer_order(context& on, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.

@@ -5,15 +5,11 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/cluster/routing.hpp>
-#include <lifering/detail/extension.hpp>
 #include <lifering/ring/hash.hpp>
 #include <unordered_map>
 
 #include "base/bytes.hpp"
 #include "base/percent_encoding.hpp"
-#include "base/text.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
@@ -35,15 +31,8 @@ void put(std::string& to, const std::string& text) {
   to += text;
 }
 
-/// The number of each node in the table, from 1. Null, which is no owner, has the number 0.
+/// The number of each ring node in the table, from 1. Null, which is no owner, has the number 0.
 using node_numbers = std::unordered_map<const ring_node*, std::uint16_t>;
-
-node_numbers number_nodes(const ring_table& ring) {
-  node_numbers numbers{{nullptr, 0}};
-  for (const ring_node* node : ring.nodes())
-    numbers.emplace(node, static_cast<std::uint16_t>(numbers.size()));
-  return numbers;
-}
 
 /// The fields from `bits` to the shared segments, which a whole table and changes have in common.
 std::string describe_members(const ring_table& ring, const node_numbers& numbers,
@@ -63,8 +52,8 @@ std::string describe_members(const ring_table& ring, const node_numbers& numbers
     }
   }
   const auto is_shared = [](const claimed_segment& each) { return each.claimants.size() > 1; };
-  base::append_big_endian(
-      bytes, static_cast<std::uint64_t>(std::ranges::count_if(ring.claims(), is_shared)), 4);
+  const auto shared_count = std::ranges::count_if(ring.claims(), is_shared);
+  base::append_big_endian(bytes, static_cast<std::uint64_t>(shared_count), 4);
   for (const claimed_segment& each : ring.claims()) {
     if (!is_shared(each)) continue;
     base::append_big_endian(bytes, each.segment, 4);
@@ -119,22 +108,19 @@ const response* table_edition::answer(const table_request& asked) const {
 }
 
 table_request table_feed::read(const request& asked) const {
-  const auto text_of = [&asked](const char* name) {
-    return asked.query.contains(name) ? parameter(asked, name) : "";
-  };
-  if (const auto format = text_of("format"); !format.empty() && format != "1")
+  if (const auto format = optional_parameter(asked, "format"); !format.empty() && format != "1")
     throw http_error(400, "this member has format 1 of the table, not " + base::quoted(format));
   const auto& own = monitor(cluster_).settings().cluster;
-  if (const auto wanted = text_of("cluster"); !wanted.empty() && wanted != own) {
+  if (const auto wanted = optional_parameter(asked, "cluster"); !wanted.empty() && wanted != own) {
     throw http_error(409, "this member belongs to the cluster " + base::quoted(own) + ", not to " +
                               base::quoted(wanted));
   }
   const std::chrono::milliseconds timeout(number_of(asked, "timeout_ms", 5000, 30'000));
-  table_request result{.ring = text_of("ring"),
+  table_request result{.ring = optional_parameter(asked, "ring"),
                        .takes_changes = flag_of(asked, "changes"),
                        .deadline = std::chrono::steady_clock::now() + timeout};
   if (result.ring.empty()) result.ring = default_ring_of(cluster_);
-  const auto after = text_of("after");
+  const auto after = optional_parameter(asked, "after");
   const auto* const end = after.data() + after.size();
   if (after.empty() ||
       (after.size() == 16 && std::from_chars(after.data(), end, result.after, 16).ptr == end))
@@ -158,13 +144,13 @@ std::shared_ptr<const table_edition> table_feed::current(const std::string& name
   const auto ring = exists ? routing(cluster_, name).snapshot() : empty_ring_;
   const auto members = cluster_.members();
   const bool alone = monitor(cluster_).connectivity() == connectivity::alone;
-  if (ring.placement().kind != placement_kind::slots || ring.placement().hash != nullptr ||
+  const bool has_custom_hash = ring.placement().hash != nullptr;
+  if (ring.placement().kind != placement_kind::slots || has_custom_hash ||
       ring.size() > table_members_max) {
     return refusal(409,
-                   "a table needs the placement slots, no custom hash and at most 65535 "
-                   "members, but this is a " +
-                       to_string(ring) +
-                       (ring.placement().hash != nullptr ? ", with a custom hash" : ""));
+                   "a table needs the placement slots, no custom hash and at most 65535 members, "
+                   "but this is a " +
+                       to_string(ring) + (has_custom_hash ? ", with a custom hash" : ""));
   }
   if (alone && ring.empty())
     return refusal(503, "this member is alone and knows no owners; ask another one");
@@ -209,7 +195,9 @@ bool table_feed::make_room_for(const std::string& ring) {
 }
 
 void table_source::encode(const table_source& previous, std::string_view cluster_id) {
-  const node_numbers numbers = number_nodes(ring);
+  node_numbers numbers{{nullptr, 0}};
+  for (const ring_node* node : ring.nodes())
+    numbers.emplace(node, static_cast<std::uint16_t>(numbers.size()));
   const auto common = describe_members(ring, numbers, members);
   table_edition made{.tag = tag_of(common, ring.fingerprint(), minority)};
   if (previous.edition && previous.edition->tag == made.tag) {

@@ -3,12 +3,10 @@
 #include <algorithm>
 #include <cctype>
 #include <iterator>
-#include <lifering/cluster/routing.hpp>
 #include <set>
 #include <sstream>
 
 #include "base/integer_log.hpp"
-#include "base/text.hpp"
 #include "control/routes.hpp"
 
 namespace lifering::control {
@@ -151,10 +149,10 @@ void describe(verdict& made, const survey& heard) {
     if (each.phase != member_phase::serving) idle[each.phase].push_back(each.name);
   for (const auto& [phase, names] : idle)
     text += " Not serving: " + base::name_list(names) + " (" + std::string(to_string(phase)) + ").";
-  for (const auto* sentences : {&heard.balancer, &std::as_const(made.advice)}) {
-    for (const std::string& each : *sentences)
-      text += ' ' + each;
-  }
+  for (const std::string& sentence : heard.balancer)
+    text += ' ' + sentence;
+  for (const std::string& sentence : made.advice)
+    text += ' ' + sentence;
 }
 
 }  // namespace

@@ -1,7 +1,5 @@
 // The routes that only read.
 #include <algorithm>
-#include <lifering/cluster/routing.hpp>
-#include <lifering/detail/extension.hpp>
 #include <map>
 #include <tuple>
 
@@ -13,6 +11,12 @@ namespace {
 /// How long members that are gone stay in /members and /ring.
 constexpr std::chrono::minutes failed_shown{60};
 constexpr std::chrono::minutes left_shown{1};
+
+/// Seconds since 1970, to the millisecond.
+double unix_seconds(std::chrono::system_clock::time_point time) {
+  using namespace std::chrono;
+  return duration<double>(floor<milliseconds>(time.time_since_epoch())).count();
+}
 
 /// Present members, ourselves, and recent or all tombstones, sorted by name.
 std::vector<member> listed_members(const context& on, bool all) {
@@ -37,18 +41,13 @@ class member_rows {
         peers_(monitor(on.cluster).agreement().peers),
         missing_(extension(on.cluster).missing()) {}
 
-  bool is_self(const member& of) const { return of.name == monitor(on_.cluster).settings().name; }
-  const peer_status& contact(const member& of) const {
-    static const peer_status none{};
-    const auto peer = std::ranges::lower_bound(peers_, of.name, {}, &peer_status::name);
-    return peer != peers_.end() && peer->name == of.name ? *peer : none;
-  }
-
   json row(const member& of) const {
     json made = of;
     made["missing"] = std::ranges::binary_search(missing_, of.name, {}, &member::name);
-    const auto since = is_self(of) ? on_.events.started() : on_.events.since(of.name);
-    const peer_status& peer = contact(of);
+    const bool is_self = of.name == on_.cluster.name();
+    const auto since = is_self ? on_.events.started() : on_.events.since(of.name);
+    const auto next = std::ranges::lower_bound(peers_, of.name, {}, &peer_status::name);
+    const auto peer = next != peers_.end() && next->name == of.name ? *next : peer_status{};
     made["since"] = since ? json(unix_seconds(*since)) : json();
     made["heard"] =
         peer.heard_ago ? json(std::chrono::duration<double>(*peer.heard_ago).count()) : json();
@@ -58,11 +57,11 @@ class member_rows {
   }
 
   json listing(json rows) const {
-    const monitor state(on_.cluster);
-    return {{"cluster", state.settings().cluster},
-            {"self", state.settings().name},
-            {"connectivity", to_string(state.connectivity())},
-            {"running", state.running()},
+    const monitor local(on_.cluster);
+    return {{"cluster", local.settings().cluster},
+            {"self", local.settings().name},
+            {"connectivity", to_string(local.connectivity())},
+            {"running", local.running()},
             {"now", unix_seconds(std::chrono::system_clock::now())},
             {"members", std::move(rows)}};
   }
@@ -73,18 +72,15 @@ class member_rows {
   const std::vector<member> missing_;
 };
 
-/// The share of each of `nodes`, which are sorted by name, in that ring.
-std::vector<double> shares_in(const ring_table& ring, const std::vector<ring_node>& nodes) {
-  std::vector<double> result(nodes.size());
-  const auto shares = ring.shares();
-  for (std::size_t i = 0; i < shares.size(); ++i) {
-    const std::string& name = ring.nodes()[i]->name;
-    const auto found = std::ranges::lower_bound(nodes, name, {}, &ring_node::name);
-    if (found != nodes.end() && found->name == name)
-      result[static_cast<std::size_t>(found - nodes.begin())] =
-          static_cast<double>(shares[i]) / 0x1p32;
-  }
-  return result;
+/// The fraction of all keys that each node of a ring owns, by the node's name.
+using share_map = std::map<std::string, double>;
+
+share_map shares_in(const ring_table& ring) {
+  share_map fractions;
+  const auto hashes = ring.shares();
+  for (std::size_t i = 0; i < hashes.size(); ++i)
+    fractions[ring.nodes()[i]->name] = static_cast<double>(hashes[i]) / 0x1p32;
+  return fractions;
 }
 
 bool is_on_ring(const member& subject, const std::string& ring) {
@@ -95,8 +91,8 @@ bool is_on_ring(const member& subject, const std::string& ring) {
 struct ring_shares {
   ring_snapshot ring;
   std::vector<member> members;
-  std::vector<double> now{};
-  std::vector<double> if_all_served{};  ///< Like `now` if that ring cannot be built.
+  share_map now = shares_in(ring);
+  share_map if_all_served = now;  ///< Like `now` if that ring cannot be built.
 };
 
 ring_shares shares_of(context& on, const std::string& name) {
@@ -106,19 +102,19 @@ ring_shares shares_of(context& on, const std::string& name) {
     nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
     if (!is_on_ring(each, name)) nodes.back() = {each.name, 0};
   }
-  made.now = made.if_all_served = shares_in(made.ring, nodes);
+
   const auto serves = [&made](const ring_node& node) {
     const auto* found = made.ring.find(node.name);
     return node.weight.owns_nothing() || (found != nullptr && found->weight == node.weight);
   };
   if (std::ranges::all_of(nodes, serves)) return made;
-  const base::unique_lock lock(on.full_ring.mutex);
-  auto& full = on.full_ring.ring;
+  const base::unique_lock lock(on.full_ring_mutex);
+  auto& full = on.full_ring;
   if (!full || full->snapshot().placement() != made.ring.placement())
     full.emplace(made.ring.placement());
   try {
     full->assign(nodes);
-    made.if_all_served = shares_in(full->snapshot(), nodes);
+    made.if_all_served = shares_in(full->snapshot());
   } catch (const std::system_error&) {  // For example, it has too many nodes.
   }
   return made;
@@ -140,11 +136,11 @@ response get_members(context& on, const request& asked) {
 
 response get_ring(context& on, const request& asked) {
   const std::string name = ring_name_of(on, asked);
-  const ring_shares found = shares_of(on, name);
+  ring_shares found = shares_of(on, name);
   json::object_t shares;
-  for (std::size_t i = 0; i < found.members.size(); ++i) {
-    if (!is_on_ring(found.members[i], name)) continue;
-    shares.emplace_back(found.members[i].name, json::array({found.now[i], found.if_all_served[i]}));
+  for (const member& each : found.members) {
+    if (!is_on_ring(each, name)) continue;
+    shares.emplace_back(each.name, json{found.now[each.name], found.if_all_served[each.name]});
   }
   return reply({{"fingerprint", fingerprint_text(found.ring.fingerprint())},
                 {"placement", found.ring.placement().text()},
@@ -162,23 +158,22 @@ response get_overview(context& on, const request& asked) {
     const auto cause = health.unhealthy.find(each.name);
     return cause == health.unhealthy.end() ? "" : cause->second;
   };
-  const ring_shares found = shares_of(on, ring);
+  ring_shares found = shares_of(on, ring);
   const member_rows format(on);
-  const std::string sought = asked.query.contains("find") ? parameter(asked, "find") : "";
+  const std::string sought = optional_parameter(asked, "find");
   std::size_t matches = 0;
-  std::vector<std::pair<int, std::size_t>> by_urgency;
-  for (std::size_t i = 0; i < found.members.size(); ++i) {
-    const member& each = found.members[i];
+  std::multimap<int, const member*> by_urgency;
+  for (const member& each : found.members) {
     if (asked.query.contains("ring") && !is_on_ring(each, parameter(asked, "ring"))) continue;
     const bool is_match = !sought.empty() && (each.name.find(sought) != std::string::npos ||
                                               each.address.to_string().starts_with(sought));
     const bool is_sought = is_match && ++matches <= rows_max / 2;
     const bool is_troubled = each.state == member_state::suspect || !fault_of(each).empty();
     const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
-    const int urgency = format.is_self(each) || is_sought ? 0 : is_troubled ? 1 : serves ? 3 : 2;
-    by_urgency.emplace_back(urgency, i);
+    const bool is_self = each.name == on.cluster.name();
+    const int urgency = is_self || is_sought ? 0 : is_troubled ? 1 : serves ? 3 : 2;
+    by_urgency.emplace(urgency, &each);
   }
-  std::ranges::sort(by_urgency);
 
   // The members beyond the first rows are counted in groups whose members look alike.
   struct group {
@@ -188,18 +183,17 @@ response get_overview(context& on, const request& asked) {
   };
   std::map<std::tuple<member_state, member_phase, std::string, std::string>, group> groups;
   auto rows = json::array();
-  for (const auto& [urgency, i] : by_urgency) {
-    const member& each = found.members[i];
+  for (const auto& [urgency, listed] : by_urgency) {
+    const double share = found.now[listed->name];
+    const double full_share = found.if_all_served[listed->name];
     if (rows.size() < rows_max) {
-      rows.push_back(format.row(each));
-      rows.back().update({{"share", found.now[i]},
-                          {"full_share", found.if_all_served[i]},
-                          {"fault", fault_of(each)}});
+      rows.push_back(format.row(*listed));
+      rows.back().update(
+          {{"share", share}, {"full_share", full_share}, {"fault", fault_of(*listed)}});
       continue;
     }
-    group& alike = groups[{each.state, each.phase, each.zone, fault_of(each)}];
-    alike = {alike.count + 1, alike.share + found.now[i],
-             alike.full_share + found.if_all_served[i]};
+    group& alike = groups[{listed->state, listed->phase, listed->zone, fault_of(*listed)}];
+    alike = {alike.count + 1, alike.share + share, alike.full_share + full_share};
   }
   json answer = format.listing(std::move(rows));
   answer.update(verdict_fields(health));
@@ -259,26 +253,19 @@ response get_metrics(context& on, const request& asked) {
             health.faults.empty());
   add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
             !health.unhealthy.contains(on.cluster.name()));
+  add_gauge("ring_info", "The ring checksum, as logs and JSON write it.", true);
   // The gauge lifering_ring_fingerprint is a number, which is rounded to 53 bits. This label has
   // the exact value, in the form that the log and the JSON use.
-  all.push_back({"ring_info",
-                 "The ring's fingerprint, as logs and JSON write it.",
-                 {{"fingerprint", fingerprint_text(on.cluster.ring().fingerprint())}},
-                 false,
-                 1});
+  all.back().labels = {{"fingerprint", fingerprint_text(on.cluster.ring().fingerprint())}};
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }
 
 response get_services(context& on, const request&) {
   auto rows = json::array();
   for (const metric& each : extension(on.cluster).service_metrics()) {
-    auto labels = json::object();
-    for (const auto& [name, value] : each.labels)
-      labels[name] = value;
-    rows.push_back({{"name", each.name},
-                    {"help", each.help},
-                    {"labels", std::move(labels)},
-                    {"value", each.value}});
+    const json::object_t labels(each.labels.begin(), each.labels.end());
+    rows.push_back(
+        {{"name", each.name}, {"help", each.help}, {"labels", labels}, {"value", each.value}});
   }
   return reply({{"metrics", std::move(rows)}});
 }

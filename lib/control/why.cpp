@@ -7,10 +7,8 @@
 // rejected.
 #include <algorithm>
 #include <future>
-#include <lifering/cluster/routing.hpp>
 
 #include "base/system/socket_address.hpp"
-#include "base/text.hpp"
 #include "base/threads/thread.hpp"
 #include "control/diagnosis.hpp"
 #include "control/routes.hpp"
@@ -51,13 +49,12 @@ std::vector<reported_rejection> collect_rejections(cluster& asker, const std::st
       for (const auto& row : parse_answer(answer)) {
         const auto address = endpoint::parse(row.at(1).get<std::string>());
         if (!address) continue;
-        all.push_back(
-            {{static_cast<errc>(row.at(0).get<int>()), *address, {}, row.at(2).get<std::string>()},
-             by,
-             std::chrono::seconds(row.at(3).get<int>())});
+        const auto reason = static_cast<errc>(row.at(0).get<int>());
+        const std::chrono::seconds age(row.at(3).get<int>());
+        all.push_back({{reason, *address, {}, row.at(2).get<std::string>()}, by, age});
       }
     } catch (const std::exception&) {
-      continue;  // One malformed answer must not hide the others.
+      // One malformed answer must not hide the others.
     }
   }
   std::ranges::sort(
@@ -126,22 +123,172 @@ class investigation {
         target_(target),
         rejections_(collect_rejections(on.cluster, target)) {}
 
-  std::vector<finding> run();
+  std::vector<finding> run() {
+    if (const auto known = find_known(cluster_, &member::name, target_)) {
+      explain_member(*known);
+    } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
+      return findings_;
+    } else if (const auto address = resolve_target(target_, cluster_)) {
+      explain_address(*address);
+    } else {
+      add_unknown_senders();
+      if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
+    }
+    return findings_;
+  }
 
  private:
-  inspection await(std::future<result<inspection>> pending);
-  reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked);
-  std::vector<std::string> choose_witnesses(const std::string& subject);
-  case_file examine(const endpoint& address, std::optional<member> expected);
-  void add_report(const reported_rejection& report, const std::string& remark);
-  template <class Predicate>
-  bool add_first_report(Predicate is_relevant);
-  void add_unknown_senders();
+  inspection await(std::future<result<inspection>> pending) {
+    if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
+      throw http_error(503, "a callback of this member is blocked; ask another member");
+    auto found = pending.get().or_throw();
+    if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
+    return found;
+  }
+
+  reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked) {
+    reach_by_member all;
+    if (asked.empty()) return all;
+    const question query{topic::reach, name, std::move(asked)};
+    const auto replies =
+        messenger(cluster_).query(query, query_timeout(cluster_) * 3 / 2).or_throw();
+    for (const auto& [by, answer] : replies.answers)
+      all[by] = {answer.starts_with("udp"), answer.ends_with("tcp")};
+    return all;
+  }
+
+  std::vector<std::string> choose_witnesses(const std::string& subject) {
+    std::vector<std::string> names;
+    for (const auto& each : cluster_.members()) {
+      if (each.name == subject || each.name == cluster_.name()) continue;
+      if (each.state == member_state::alive && names.size() < witnesses_max)
+        names.push_back(each.name);
+    }
+    return names;
+  }
+
+  case_file examine(const endpoint& address, std::optional<member> expected) {
+    case_file evidence{cluster_.self(), monitor(cluster_).connectivity() == connectivity::joined,
+                       address, expected};
+    examined_.push_back(address);
+    for (const auto& each : monitor(cluster_).tombstones())
+      if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
+    auto pending = begin_inspection(cluster_, address);
+    if (expected) {
+      auto asked = choose_witnesses(expected->name);
+      if (expected->present()) asked.push_back(expected->name);
+      evidence.witnesses_to_it = ask_reach(expected->name, std::move(asked));
+      if (const auto own = evidence.witnesses_to_it.extract(expected->name))
+        evidence.to_us = own.mapped();
+    }
+    const auto& found = evidence.found = await(std::move(pending));
+    if (!evidence.has_answered()) return evidence;
+    // A restarted process of that name is not held down, and has another epoch.
+    const auto hold_downs = extension(cluster_).hold_downs();
+    const auto known = find_known(cluster_, &member::name, found.name);
+    if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
+      evidence.hold_down = hold_downs.at(found.name);
+    const auto members = cluster_.members();
+    if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
+    if (found.advertised != address) {
+      evidence.answers_as_advertised =
+          is_inspectable(found.advertised) &&
+          await(begin_inspection(cluster_, found.advertised)).name == found.name;
+    }
+    evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
+    if (evidence.name_holder) {
+      evidence.health =
+          health_.examine(health_monitor::scope::sample, found.name, failed_path(evidence)).found;
+    }
+    return evidence;
+  }
+
+  /// Adds a finding for a rejected sender, after inspecting it. If the inspection shows the same
+  /// fault, the finding goes to the front. Otherwise the fault may have been repaired since, and
+  /// the finding goes to the end.
+  void add_report(const reported_rejection& report, const std::string& remark) {
+    auto result = diagnose(report.what, report.by, report.age);
+    auto address = report.what.address;
+    if (address.port == 0) address.port = cluster_.self().address.port;
+    std::vector<finding> seen;
+    if (report.what.reason != errc::invalid_address && is_inspectable(address))
+      seen = diagnose(examine(address, std::nullopt));
+    const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
+    if (is_confirmed) result = seen.front();
+    result.explanation += remark;
+    findings_.insert(is_confirmed ? findings_.begin() + next_confirmed_++ : findings_.end(),
+                     result);
+  }
+
+  bool add_first_report(const auto& is_relevant) {
+    const auto report = std::ranges::find_if(rejections_, is_relevant);
+    if (report != rejections_.end()) add_report(*report, "");
+    return report != rejections_.end();
+  }
+
+  /// Adds findings for rejected senders whose name is unknown. We cannot decode the packets of a
+  /// sender with another key, cluster id or protocol version, so any such sender may be the target.
+  void add_unknown_senders() {
+    std::vector<endpoint> excluded = examined_;
+    for (const auto& each : cluster_.members())
+      excluded.push_back(each.address);
+    std::size_t added = 0;
+    for (const auto& each : rejections_) {
+      const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
+      if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
+      add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
+      excluded.push_back(each.what.address);
+      if (++added == unknown_senders_max) break;
+    }
+  }
+
   void add_healthy(const case_file& evidence) {
     findings_.push_back(healthy(evidence, routing(cluster_, evidence.health.ring).snapshot()));
   }
-  void explain_member(const member& known);
-  void explain_address(const endpoint& address);
+
+  void explain_member(const member& known) {
+    const auto evidence = examine(known.address, known);
+    const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
+    findings_ =
+        is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
+    // The member may have been restarted on another host, and be rejected there.
+    if (is_displaced || evidence.is_silent()) {
+      add_first_report([&](const auto& each) {
+        return each.what.name == known.name && each.what.reason != errc::name_in_use &&
+               !each.is_at(known.address);
+      });
+      // Senders without a name are listed last, since they may have nothing to do with this member.
+      next_confirmed_ = std::ssize(findings_);
+      add_unknown_senders();
+    } else if (findings_.empty()) {
+      add_first_report([&](const auto& each) {
+        // The member is healthy, but a second process may have tried to use its name. That is not
+        // reported if the second process has since joined under another name.
+        const auto is_there = [&each](const member& present) {
+          return each.is_at(present.address) &&
+                 (each.what.address.port != 0 || !present.address.is_loopback());
+        };
+        return each.what.name == known.name && each.what.reason == errc::name_in_use &&
+               std::ranges::none_of(cluster_.members(), is_there);
+      });
+      add_healthy(evidence);
+    }
+  }
+
+  void explain_address(const endpoint& address) {
+    const auto evidence = examine(address, find_known(cluster_, &member::address, address));
+    findings_ = diagnose(evidence);
+    if (findings_.empty()) add_healthy(evidence);
+    const auto report =
+        std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
+    if (!evidence.is_silent() || report == rejections_.end()) return;
+    // A process stops when its name is in use. If its port is now closed, that rejection is the
+    // cause, and is listed first.
+    const bool is_cause =
+        report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
+    findings_.insert(is_cause ? findings_.begin() : findings_.end(),
+                     diagnose(report->what, report->by, report->age));
+  }
 
   cluster& cluster_;
   health_monitor& health_;
@@ -154,182 +301,13 @@ class investigation {
   std::ptrdiff_t next_confirmed_ = 0;
 };
 
-inspection investigation::await(std::future<result<inspection>> pending) {
-  if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
-    throw http_error(503, "a callback of this member is blocked; ask another member");
-  auto found = pending.get().or_throw();
-  if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
-  return found;
-}
-
-reach_by_member investigation::ask_reach(const std::string& name, std::vector<std::string> asked) {
-  reach_by_member all;
-  if (asked.empty()) return all;
-  const auto replies =
-      messenger(cluster_)
-          .query({topic::reach, name, std::move(asked)}, query_timeout(cluster_) * 3 / 2)
-          .or_throw();
-  for (const auto& [by, answer] : replies.answers)
-    all[by] = {answer.starts_with("udp"), answer.ends_with("tcp")};
-  return all;
-}
-
-std::vector<std::string> investigation::choose_witnesses(const std::string& subject) {
-  std::vector<std::string> names;
-  for (const auto& each : cluster_.members()) {
-    if (each.state == member_state::alive && each.name != subject &&
-        each.name != monitor(cluster_).settings().name)
-      names.push_back(each.name);
-    if (names.size() == witnesses_max) break;
-  }
-  return names;
-}
-
-case_file investigation::examine(const endpoint& address, std::optional<member> expected) {
-  case_file evidence{cluster_.self(), monitor(cluster_).connectivity() == connectivity::joined,
-                     address, expected};
-  examined_.push_back(address);
-  for (const auto& each : monitor(cluster_).tombstones())
-    if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
-  auto pending = begin_inspection(cluster_, address);
-  if (expected) {
-    auto asked = choose_witnesses(expected->name);
-    if (expected->present()) asked.push_back(expected->name);
-    evidence.witnesses_to_it = ask_reach(expected->name, std::move(asked));
-    if (const auto own = evidence.witnesses_to_it.extract(expected->name))
-      evidence.to_us = own.mapped();
-  }
-  const auto& found = evidence.found = await(std::move(pending));
-  if (!evidence.has_answered()) return evidence;
-  // A restarted process of that name is not held down, and has another epoch.
-  const auto hold_downs = extension(cluster_).hold_downs();
-  const auto known = find_known(cluster_, &member::name, found.name);
-  if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
-    evidence.hold_down = hold_downs.at(found.name);
-  const auto members = cluster_.members();
-  if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
-  if (found.advertised != address) {
-    evidence.answers_as_advertised =
-        is_inspectable(found.advertised) &&
-        await(begin_inspection(cluster_, found.advertised)).name == found.name;
-  }
-  evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
-  if (evidence.name_holder) {
-    evidence.health =
-        health_.examine(health_monitor::scope::sample, found.name, failed_path(evidence)).found;
-  }
-  return evidence;
-}
-
-/// Adds a finding for a rejected sender, after inspecting it. If the inspection shows the same
-/// fault, the finding goes to the front. Otherwise the fault may have been repaired since, and the
-/// finding goes to the end.
-void investigation::add_report(const reported_rejection& report, const std::string& remark) {
-  auto result = diagnose(report.what, report.by, report.age);
-  auto address = report.what.address;
-  if (address.port == 0) address.port = cluster_.self().address.port;
-  std::vector<finding> seen;
-  if (report.what.reason != errc::invalid_address && is_inspectable(address))
-    seen = diagnose(examine(address, std::nullopt));
-  const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
-  if (is_confirmed) result = seen.front();
-  result.explanation += remark;
-  if (is_confirmed) {
-    findings_.insert(findings_.begin() + next_confirmed_++, std::move(result));
-  } else {
-    findings_.push_back(std::move(result));
-  }
-}
-
-template <class Predicate>
-bool investigation::add_first_report(Predicate is_relevant) {
-  const auto report = std::ranges::find_if(rejections_, is_relevant);
-  if (report != rejections_.end()) add_report(*report, "");
-  return report != rejections_.end();
-}
-
-/// Adds findings for rejected senders whose name is unknown. We cannot decode the packets of a
-/// sender with another key, cluster id or protocol version, so any such sender may be the target.
-void investigation::add_unknown_senders() {
-  std::vector<endpoint> excluded = examined_;
-  for (const auto& each : cluster_.members())
-    excluded.push_back(each.address);
-  std::size_t added = 0;
-  for (const auto& each : rejections_) {
-    const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
-    if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
-    add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
-    excluded.push_back(each.what.address);
-    if (++added == unknown_senders_max) break;
-  }
-}
-
-void investigation::explain_member(const member& known) {
-  const auto evidence = examine(known.address, known);
-  const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
-  findings_ =
-      is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
-  // The member may have been restarted on another host, and be rejected there.
-  if (is_displaced || evidence.is_silent()) {
-    add_first_report([&](const auto& each) {
-      return each.what.name == known.name && each.what.reason != errc::name_in_use &&
-             !each.is_at(known.address);
-    });
-    // Senders without a name are listed last, since they may have nothing to do with this member.
-    next_confirmed_ = std::ssize(findings_);
-    add_unknown_senders();
-  } else if (findings_.empty()) {
-    add_first_report([&](const auto& each) {
-      // The member is healthy, but a second process may have tried to use its name. That is not
-      // reported if the second process has since joined under another name.
-      const auto is_there = [&each](const member& present) {
-        return each.is_at(present.address) &&
-               (each.what.address.port != 0 || !present.address.is_loopback());
-      };
-      return each.what.name == known.name && each.what.reason == errc::name_in_use &&
-             std::ranges::none_of(cluster_.members(), is_there);
-    });
-    add_healthy(evidence);
-  }
-}
-
-void investigation::explain_address(const endpoint& address) {
-  const auto evidence = examine(address, find_known(cluster_, &member::address, address));
-  findings_ = diagnose(evidence);
-  if (findings_.empty()) add_healthy(evidence);
-  const auto report =
-      std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
-  if (!evidence.is_silent() || report == rejections_.end()) return;
-  // A process stops when its name is in use. If its port is now closed, that rejection is the
-  // cause, and is listed first.
-  const bool is_cause =
-      report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
-  findings_.insert(is_cause ? findings_.begin() : findings_.end(),
-                   diagnose(report->what, report->by, report->age));
-}
-
-std::vector<finding> investigation::run() {
-  if (const auto known = find_known(cluster_, &member::name, target_)) {
-    explain_member(*known);
-  } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
-    return findings_;
-  } else if (const auto address = resolve_target(target_, cluster_)) {
-    explain_address(*address);
-  } else {
-    add_unknown_senders();
-    if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
-  }
-  return findings_;
-}
-
 }  // namespace
 
 /// Inspects the member that the query names, and answers whether UDP and TCP reach it. If the query
 /// names this member, inspects the sender of the query instead. The query carries a name and not an
 /// address, because a forged query could otherwise make us send packets to any host.
 void peer_service::answer_reach(const incoming_query& query) {
-  const bool names_us = query.payload == monitor(cluster_).settings().name;
-  try_to_reach(names_us ? query.from : query.payload, query.respond);
+  try_to_reach(query.payload == cluster_.name() ? query.from : query.payload, query.respond);
 }
 
 void peer_service::try_to_reach(const std::string& name, std::function<void(std::string)> done) {

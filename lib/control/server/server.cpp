@@ -12,10 +12,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cerrno>
-#include <csignal>
 #include <functional>
-#include <lifering/cluster/monitor.hpp>
-#include <lifering/detail/extension.hpp>
 #include <list>
 #include <map>
 #include <thread>
@@ -25,14 +22,10 @@
 #include "base/check.hpp"
 #include "base/system/descriptor.hpp"
 #include "base/system/sockets.hpp"
-#include "base/text.hpp"
 #include "base/threads/thread.hpp"
 #include "control/exchange.hpp"
-#include "control/json.hpp"
 #include "control/routes.hpp"
 #include "control/server/listener.hpp"
-#include "control/subscription.hpp"
-#include "control/table_feed.hpp"
 
 namespace lifering::control {
 namespace {
@@ -101,6 +94,12 @@ struct connection {
     LIFERING_CHECK(!std::exchange(suspended, true));
     MHD_suspend_connection(handle);
   }
+  /// Suspends the request in that stage. The result is for libmicrohttpd's access handler.
+  MHD_Result wait_in(stage next) {
+    at = next;
+    suspend();
+    return MHD_YES;
+  }
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
@@ -112,7 +111,6 @@ struct connection {
   int socket() const {
     return MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
   }
-  bool is_follower() const { return at == stage::following || at == stage::downloading; }
 
   MHD_Connection* const handle;
   stage at = stage::idle;
@@ -143,7 +141,6 @@ class server {
   void finish_requests();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
-  void on_connection(MHD_Connection* handle, void*& slot, bool opened);
   void close_idlest();
   MHD_Result on_headers(connection& client, const char* method, const char* path);
   MHD_Result apply_decision(connection& client);
@@ -243,7 +240,12 @@ MHD_Daemon* server::start_daemon() {
   };
   const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
                                                   MHD_ConnectionNotificationCode code) {
-    static_cast<server*>(self)->on_connection(handle, *slot, code == MHD_CONNECTION_NOTIFY_STARTED);
+    auto& connections = static_cast<server*>(self)->connections_;
+    if (code == MHD_CONNECTION_NOTIFY_STARTED) {
+      *slot = &connections.emplace_back(handle);
+    } else {
+      connections.remove_if([handle](const connection& each) { return each.handle == handle; });
+    }
   };
   // clang-format off
   return MHD_start_daemon(
@@ -372,18 +374,11 @@ void server::finish_requests() {
 
 // --- Connections and requests ---
 
-void server::on_connection(MHD_Connection* handle, void*& slot, bool opened) {
-  if (opened) {
-    slot = &connections_.emplace_back(handle);
-  } else {
-    connections_.remove_if([handle](const connection& each) { return each.handle == handle; });
-  }
-}
-
 void server::close_idlest() {
   const auto rank = [](const connection& each) {
     const bool exempt = each.at == stage::working || each.at == stage::streaming ||
-                        each.at == stage::closing || each.is_follower();
+                        each.at == stage::closing || each.at == stage::following ||
+                        each.at == stage::downloading;
     // Otherwise a flood of connections would push out a right token before its delay is over.
     const bool has_right_token = each.at == stage::delayed && !each.access.refusal;
     return std::tuple(exempt, has_right_token, each.used);
@@ -401,15 +396,13 @@ MHD_Result server::on_headers(connection& client, const char* method, const char
   client.access = access_.decide(client.asked, from, now);
   if (now >= client.access.not_before) return apply_decision(client);
   if (stopping_) return MHD_NO;
-  client.at = stage::delayed;
-  client.suspend();
-  return MHD_YES;
+  return client.wait_in(stage::delayed);
 }
 
 MHD_Result server::apply_decision(connection& client) {
   auto& refusal = client.access.refusal;
   client.at = refusal ? stage::sending : stage::receiving;
-  return refusal ? send_response(client.handle, std::move(*refusal)) : MHD_YES;
+  return refusal ? send_response(client.handle, *refusal) : MHD_YES;
 }
 
 MHD_Result server::advance(connection& client, std::string_view body) {
@@ -438,9 +431,7 @@ MHD_Result server::on_request(connection& client) {
   if (count(stage::working) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
   client.work = start_job([this, asked = client.asked] { return handler_(asked); });
-  client.at = stage::working;
-  client.suspend();
-  return MHD_YES;
+  return client.wait_in(stage::working);
 }
 
 std::shared_ptr<job> server::start_job(std::function<response()> make_answer) {
@@ -469,16 +460,14 @@ MHD_Result server::await_metrics(connection& client) {
     });
   }
   client.work = scrape_;
-  client.at = stage::scraping;
-  client.suspend();
-  return MHD_YES;
+  return client.wait_in(stage::scraping);
 }
 
 MHD_Result server::send_metrics(connection& client) {
   LIFERING_CHECK(client.work->is_done);
   client.at = stage::sending;
   client.used = std::chrono::steady_clock::now();
-  return send_in_place(client.handle, client.work->answer);
+  return send_response(client.handle, client.work->answer, MHD_RESPMEM_PERSISTENT);
 }
 
 MHD_Result server::on_answer(connection& client) {
@@ -506,9 +495,7 @@ MHD_Result server::follow(connection& client) try {
                               " clients follow this member's table; ask another member");
   }
   waiting_followers_.push_back(&client);
-  client.at = stage::following;
-  client.suspend();
-  return MHD_YES;
+  return client.wait_in(stage::following);
 } catch (const http_error& error) {
   return send_response(client.handle, error_reply(error.status, error.what()));
 }
@@ -532,7 +519,7 @@ MHD_Result server::send_table(connection& client) {
   if (!client.edition)  // finish_requests() has resumed it.
     return send_response(client.handle, error_reply(503, "this member is stopping"));
   const auto* answer = client.edition->answer(client.wanted);
-  return answer ? send_in_place(client.handle, *answer)
+  return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)
                 : send_response(client.handle, {.status = 204});
 }
 

@@ -92,10 +92,6 @@ void read_named_service(const flag_value& given, member_settings& to) {
   to.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
 }
 
-void read_pin(const flag_value& given, member_settings& to) {
-  to.options.pins.push_back({given.text});
-}
-
 void read_named_pin(const flag_value& given, member_settings& to) {
   const auto equals = given.text.find('=');
   if (equals == std::string::npos) given.reject("NAME=KEY");
@@ -106,8 +102,8 @@ void read_warm_up(const flag_value& given, member_settings& to) {
   to.options.warm_up = std::chrono::seconds(given.number(0, 86400));
 }
 
-void read_outage(const flag_value& given, member_settings& to) {
-  to.options.protocol.tolerated_outage = std::chrono::milliseconds(given.number());
+flag_action store_milliseconds(std::chrono::milliseconds& to) {
+  return [&to](const flag_value& given) { to = std::chrono::milliseconds(given.number()); };
 }
 
 void read_log_level(const flag_value& given, member_settings& to) {
@@ -214,7 +210,8 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
       {"allow", "NETWORK", "hear only this network, as 10.0.0.0/8", store(options.allow), list},
       {"name-server", "IP", "ask this name server for names instead of the system's",
        store(options.name_server)},
-      {"pin", "KEY", "pin this key to this member", with(read_pin), list},
+      {"pin", "KEY", "pin this key to this member",
+       [&options](const flag_value& given) { options.pins.push_back({given.text}); }, list},
       {"named-pin", "NAME=KEY", "likewise on the ring of the service NAME", with(read_named_pin),
        list},
       {"dedicated", "", "take only the keys that are pinned to this member",
@@ -254,12 +251,10 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
        [&options](const flag_value& given) { options.bootstrap_expect = given.number(); }},
       {"missing-time", "MS",
        "how long a lost member counts as a fault, unless it is replaced (default 60000)",
-       [&options](const flag_value& given) {
-         options.protocol.missing_time = std::chrono::milliseconds(given.number());
-       }},
+       store_milliseconds(options.protocol.missing_time)},
       {"tolerated-outage", "MS",
        "a host that is silent for this long isn't declared failed (default: by profile)",
-       with(read_outage)},
+       store_milliseconds(options.protocol.tolerated_outage)},
       {"log", "LEVEL", "debug, info (default), warning, error or off", with(read_log_level)},
       {"log-format", "F", "text (default) or json", with(read_log_format)},
   };

@@ -1,6 +1,4 @@
 // The commands that change a member.
-#include <chrono>
-#include <string>
 #include <thread>
 
 #include "cli.hpp"
@@ -13,22 +11,13 @@ json post_with_timeout(const invocation& call, const std::string& path, client::
   return call.member.post(path, with);
 }
 
-int change_phase(const invocation& call, const std::string& path) {
-  const bool wait = call.switches.contains("--wait");
-  const auto answer = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
-  return print(call, answer,
-               answer.value("name", "") + " is " + answer.value("phase", "") +
-                   (wait ? ", and every member has the new ring." : "."));
-}
-
 /// What the member's change of phase is still waiting for. Empty if it is complete. Other faults of
 /// the cluster don't count, since members are often drained during one.
 std::string unfinished_part(const invocation& call, const std::string& name,
                             const std::string& phase) {
   const json status = call.member.get("/status");
-  std::string now = "gone";
-  for (const auto& each : status.at("members"))
-    if (each.at("name") == name) now = each.value("phase", "");
+  const json member = member_in(status, name);
+  const std::string now = member.is_null() ? "gone" : member.value("phase", "");
   if (now != phase) return name + " is " + now;
   for (const char* list : {"silent", "unsettled"}) {
     for (const auto& each : status.at(list))
@@ -54,34 +43,41 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   }
 }
 
-int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
-  const auto& owner = answer.at("owner");
+/// Changes the phase of the member that the command names, or else of the member that we ask.
+int change_phase(const invocation& call, const std::string& path, const std::string& phase) {
+  if (!call.words.empty()) return change_phase_of_named(call, phase);
+  const bool wait = call.switches.contains("--wait");
+  const auto answer = post_with_timeout(call, path, {{"wait", wait ? "1" : "0"}});
+  const char* ending = wait ? ", and every member has the new ring." : ".";
   return print(call, answer,
-               call.words[0] + change + "; it now belongs to " +
-                   (owner.is_null() ? "nobody" : owner.get<std::string>()) + '.');
+               answer.value("name", "") + " is " + answer.value("phase", "") + ending);
+}
+
+int print_new_owner(const invocation& call, const json& answer, const std::string& change) {
+  const std::string owner = answer.at("owner").is_null() ? "nobody" : answer.value("owner", "");
+  return print(call, answer, call.words[0] + change + "; it now belongs to " + owner + '.');
 }
 
 }  // namespace
 
 int run_drain(const invocation& call) {
-  return call.words.empty() ? change_phase(call, "/drain")
-                            : change_phase_of_named(call, "draining");
+  return change_phase(call, "/drain", "draining");
 }
 
 int run_ready(const invocation& call) {
-  return call.words.empty() ? change_phase(call, "/ready") : change_phase_of_named(call, "serving");
+  return change_phase(call, "/ready", "serving");
 }
 
 int run_pin(const invocation& call) {
+  const auto& name = call.words[1];
   const auto answer = post_with_timeout(
-      call, "/pin", {{"key", call.words[0]}, {"member", call.words[1]}, {"ring", call.ring}});
-  print_new_owner(call, answer, " is pinned to " + call.words[1]);
+      call, "/pin", {{"key", call.words[0]}, {"member", name}, {"ring", call.ring}});
+  print_new_owner(call, answer, " is pinned to " + name);
   if (call.as_json) return 0;
-  if (answer.at("owner") != call.words[1])
+  if (answer.at("owner") != name)
     print(call, answer, "A pin counts only while its member is serving and has a weight.");
-  return print(
-      call, answer,
-      "The pin survives a restart of " + call.words[1] + " only if that has a --pins-file.");
+  return print(call, answer,
+               "The pin survives a restart of " + name + " only if that has a --pins-file.");
 }
 
 int run_unpin(const invocation& call) {

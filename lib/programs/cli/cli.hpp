@@ -7,7 +7,6 @@
 #include <set>
 #include <stdexcept>
 #include <string>
-#include <string_view>
 #include <vector>
 
 #include "common/exit_codes.hpp"
@@ -77,9 +76,11 @@ struct invocation {
 
 // text.cpp
 
+using text_table = std::vector<std::vector<std::string>>;
+
 /// Prints aligned columns, with the first row as headings. A column that is empty in all other rows
 /// is left out.
-void print_table(const std::vector<std::vector<std::string>>& rows);
+void print_table(const text_table& rows);
 
 /// Prints the answer with --json, and otherwise the message. Returns 0.
 int print(const invocation& call, const json& answer, const std::string& explanation);
@@ -89,6 +90,9 @@ std::string joined(const json& names, const char* separator = ", ");
 
 /// The command `lifering why TARGET`, in a form that is safe to paste into a shell.
 std::string why_command(const std::string& target);
+
+/// The member of that name in an answer of /status, or null if it is not present.
+json member_in(const json& status, const std::string& name);
 
 /// The problems in an answer of /status, as one text.
 std::string problems_of(const json& status);

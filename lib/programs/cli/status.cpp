@@ -1,4 +1,6 @@
 // lifering status, why and keys: questions that the member passes on to the whole cluster.
+#include <algorithm>
+
 #include "cli.hpp"
 
 namespace cli {
@@ -6,8 +8,7 @@ namespace {
 
 int list_keys(const invocation& call) {
   const auto answer = call.member.get("/keys");
-  std::vector<std::vector<std::string>> rows{
-      {"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
+  text_table rows{{"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
   bool all_answer = true;
   for (const auto& each : answer.at("members")) {
     auto others = each.at("keys");
@@ -26,19 +27,24 @@ int list_keys(const invocation& call) {
 }
 
 int rotate_keys(const invocation& call) {
-  const auto answer = call.member.post(
-      "/keys/rotate",
-      {{"without_left", call.switches.contains("--without-left") ? "true" : "false"}});
+  const char* without_left = call.switches.contains("--without-left") ? "true" : "false";
+  const auto answer = call.member.post("/keys/rotate", {{"without_left", without_left}});
   auto explanation = "All " + answer.at("members").dump() + " members now have only the key " +
                      answer.value("key", "") + ", in their key files too.";
-  if (!answer.at("left").empty())
-    explanation +=
-        " Members that are gone need a copy of the file to return: " + joined(answer.at("left")) +
-        '.';
+  if (const auto left = joined(answer.at("left")); !left.empty())
+    explanation += " Members that are gone need a copy of the file to return: " + left + '.';
   return print(call, answer, explanation);
 }
 
 }  // namespace
+
+json member_in(const json& status, const std::string& name) {
+  const auto& sorted = status.at("members").get_ref<const json::array_t&>();
+  const auto found = std::partition_point(sorted.begin(), sorted.end(), [&name](const json& each) {
+    return each.value("name", "") < name;
+  });
+  return found != sorted.end() && found->at("name") == name ? *found : nullptr;
+}
 
 std::string problems_of(const json& status) {
   return joined(status.at("problems"), "; ");
@@ -61,7 +67,7 @@ int run_status(const invocation& call) {
   if (!status.at("suspect").is_null()) explanation += " Try: " + why_command(status.at("suspect"));
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {
-    std::vector<std::vector<std::string>> rows{{"NAME", "SERVICES"}};
+    text_table rows{{"NAME", "SERVICES"}};
     for (const auto& each : status.at("services"))
       rows.push_back({each.value("name", ""), each.value("report", "")});
     print_table(rows);

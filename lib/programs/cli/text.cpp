@@ -15,7 +15,7 @@ std::size_t code_points(std::string_view text) {
 
 }  // namespace
 
-void print_table(const std::vector<std::vector<std::string>>& rows) {
+void print_table(const text_table& rows) {
   std::vector<std::string> lines(rows.size());
   for (std::size_t column = 0; column < rows.at(0).size(); ++column) {
     const auto is_empty = [&](const auto& row) { return row.at(column).empty(); };

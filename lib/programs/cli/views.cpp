@@ -49,8 +49,8 @@ int run_members(const invocation& call) {
       call.member.get("/members", {{"all", call.switches.contains("--all") ? "1" : "0"}});
   if (call.as_json) return print(call, view, "");
   const std::map<std::string, std::vector<double>> shares = call.member.get("/ring").at("shares");
-  std::vector<std::vector<std::string>> rows{{"NAME", "STATE", "PHASE", "KEYS", "ADDRESS", "ZONE",
-                                              "SERVICE", "SINCE", "RTT", "RING", "VERSION"}};
+  text_table rows{{"NAME", "STATE", "PHASE", "KEYS", "ADDRESS", "ZONE", "SERVICE", "SINCE", "RTT",
+                   "RING", "VERSION"}};
   for (const auto& each : view.at("members")) {
     const auto known = [&](const char* key) { return !each.at(key).is_null(); };
     const auto text = [&](const char* key) { return known(key) ? each.value(key, "") : ""; };
@@ -81,7 +81,7 @@ int run_held(const invocation& call) {
   const auto answer =
       call.member.get("/held", {{"limit", call.switches.contains("--all") ? "1000000" : "100"}});
   if (call.as_json) return print(call, answer, "");
-  std::vector<std::vector<std::string>> rows{{"KEY", "GROUP", "STAGE", "AGE", "GUARDS"}};
+  text_table rows{{"KEY", "GROUP", "STAGE", "AGE", "GUARDS"}};
   std::size_t total = 0;
   for (const auto& group : answer.at("groups")) {
     total += group.at("total").get<std::size_t>();
@@ -101,7 +101,7 @@ int run_pins(const invocation& call) {
   const auto answer = call.member.get(
       "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
   if (call.as_json) return print(call, answer, "");
-  std::vector<std::vector<std::string>> rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
+  text_table rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
   bool all_apply = true;
   for (const auto& each : answer.at("pins")) {
     all_apply = all_apply && each.at("owner") == each.at("member");
