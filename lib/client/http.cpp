@@ -20,7 +20,7 @@ using std::chrono::steady_clock;
 constexpr std::size_t response_bytes_max = 16 << 20;
 
 /// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.
-void await(int socket, short events, steady_clock::time_point deadline, int cancel) {
+void await_socket(int socket, short events, steady_clock::time_point deadline, int cancel) {
   pollfd waits[] = {{socket, events, 0}, {cancel, POLLIN, 0}};
   while (waits[0].revents == 0) {
     const auto left = std::chrono::ceil<std::chrono::milliseconds>(deadline - steady_clock::now());
@@ -30,12 +30,12 @@ void await(int socket, short events, steady_clock::time_point deadline, int canc
   }
 }
 
-/// Returns all bytes of the response. Throws std::system_error.
+/// Sends the request, and returns all bytes of the response. Throws std::system_error.
 std::string exchange(const http_server& server, const http_request& request) {
   const auto* tcp = std::get_if<endpoint>(&server);
   auto text = "GET " + request.target + " HTTP/1.0\r\nHost: ";
   text += tcp ? tcp->to_string() : "localhost";
-  if (!request.token.empty()) text += "\r\nAuthorization: Bearer " + request.token;
+  if (!request.bearer_token.empty()) text += "\r\nAuthorization: Bearer " + request.bearer_token;
   text += "\r\n\r\n";
 
   const auto address = std::visit([](const auto& at) { return base::socket_address(at); }, server);
@@ -45,42 +45,43 @@ std::string exchange(const http_server& server, const http_request& request) {
   // If the connection fails later, send() reports the reason.
   auto deadline = steady_clock::now() + request.connect_timeout;
   for (std::size_t sent = 0; sent < text.size();) {
-    await(socket.get(), POLLOUT, deadline, request.cancel);
+    await_socket(socket.get(), POLLOUT, deadline, request.cancel_descriptor);
     sent += static_cast<std::size_t>(
         base::checked(::send(socket.get(), &text[sent], text.size() - sent, MSG_NOSIGNAL)));
   }
 
   deadline = steady_clock::now() + request.response_timeout;
   std::string response;
-  for (char part[1 << 16]; response.size() <= response_bytes_max;) {
-    await(socket.get(), POLLIN, deadline, request.cancel);
-    const auto size = base::checked(::recv(socket.get(), part, sizeof part, 0));
+  for (char buffer[1 << 16]; response.size() <= response_bytes_max;) {
+    await_socket(socket.get(), POLLIN, deadline, request.cancel_descriptor);
+    const auto size = base::checked(::recv(socket.get(), buffer, sizeof buffer, 0));
     if (size == 0) return response;
-    response.append(part, static_cast<std::size_t>(size));
+    response.append(buffer, static_cast<std::size_t>(size));
   }
   throw std::system_error(errc::not_a_member, "the answer is larger than 16 MiB");
 }
 
-/// Takes only such characters as are safe to send back in a request.
-std::string cluster_in(std::string_view headers) {
-  constexpr std::string_view before = "application/octet-stream; cluster=";
+/// Extracts the cluster id from the content type. It takes only characters that are safe to send
+/// back in a request.
+std::string cluster_id_in(std::string_view headers) {
+  constexpr std::string_view prefix = "application/octet-stream; cluster=";
   constexpr std::size_t length_max = 3 * 64;
-  const auto found = headers.find(before);
+  const auto found = headers.find(prefix);
   if (found == headers.npos) return {};
-  const auto rest = headers.substr(found + before.size(), length_max);
+  const auto rest = headers.substr(found + prefix.size(), length_max);
   const std::string allowed = std::string(base::unreserved_characters) + '%';
   return std::string(rest.substr(0, rest.find_first_not_of(allowed)));
 }
 
 }  // namespace
 
-std::string first_line(std::string_view text, std::string_view token) {
+std::string redacted_first_line(std::string_view text, std::string_view bearer_token) {
   constexpr std::size_t line_max = 300;
   std::string line;
   while (!text.empty() && text.front() != '\n' && line.size() < line_max) {
-    const bool is_token = !token.empty() && text.starts_with(token);
-    line += is_token ? "[token]" : text.substr(0, 1);
-    text.remove_prefix(is_token ? token.size() : 1);
+    const bool is_secret = !bearer_token.empty() && text.starts_with(bearer_token);
+    line += is_secret ? "[token]" : text.substr(0, 1);
+    text.remove_prefix(is_secret ? bearer_token.size() : 1);
   }
   return line;
 }
@@ -93,15 +94,16 @@ result<http_response> http_get(const http_server& server, const http_request& re
   const auto end = text.find(end_of_headers);
   if (end == text.npos || end < version.size() || !text.starts_with("HTTP/1.") ||
       !base::parse_number(text.substr(version.size(), 3), response.status)) {
-    return {{errc::not_a_member, "the answer is cut short or not HTTP: " +
-                                     base::quoted_start(first_line(text, request.token))}};
+    return {{errc::not_a_member,
+             "the answer is cut short or not HTTP: " +
+                 base::quoted_start(redacted_first_line(text, request.bearer_token))}};
   }
-  response.cluster = cluster_in(text.substr(0, end));
+  response.cluster = cluster_id_in(text.substr(0, end));
   response.body.erase(0, end + end_of_headers.size());
   return {{}, std::move(response)};
 } catch (const std::system_error& error) {
-  const bool is_ours = error.code().category() == error_category();
-  return {{is_ours ? error.code() : make_error_code(errc::unreachable), error.what()}};
+  const bool is_lifering_error = error.code().category() == error_category();
+  return {{is_lifering_error ? error.code() : make_error_code(errc::unreachable), error.what()}};
 }
 
 }  // namespace lifering::client_detail

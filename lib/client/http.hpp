@@ -1,5 +1,6 @@
-// As much of HTTP as a ring_client needs: one GET on a connection of its own. The request says
-// HTTP/1.0, so the response is never chunked, and ends when the server closes the connection.
+// A minimal HTTP client for ring_client, which sends each GET request on a new connection. The
+// request says HTTP/1.0, so the response is never chunked, and ends when the server closes the
+// connection.
 #pragma once
 
 #include <chrono>
@@ -15,11 +16,11 @@ namespace lifering::client_detail {
 using http_server = std::variant<endpoint, std::string>;
 
 struct http_request {
-  std::string target;  ///< The path and the query, percent-encoded.
-  std::string token;   ///< Sent as a bearer token, unless it is empty.
+  std::string target;        ///< The path and the query, percent-encoded.
+  std::string bearer_token;  ///< Not sent if it is empty.
   std::chrono::milliseconds connect_timeout;
   std::chrono::milliseconds response_timeout;  ///< From the request to the last byte.
-  int cancel;  ///< A descriptor. The call ends at once when it is readable.
+  int cancel_descriptor;  ///< A descriptor that cancels the request by becoming readable.
 };
 
 struct http_response {
@@ -30,8 +31,8 @@ struct http_response {
 };
 
 /// The beginning of what a server has sent, for an error message. A server may repeat our request,
-/// so the token is blanked out.
-std::string first_line(std::string_view text, std::string_view token);
+/// so the bearer token is replaced by a placeholder.
+std::string redacted_first_line(std::string_view text, std::string_view bearer_token);
 
 /// Blocks until the response is complete. Errors: unreachable, timed_out, canceled, and
 /// not_a_member if the response is not HTTP or is larger than any table.

@@ -1,4 +1,5 @@
-// The thread that follows a member's table, and the lookups in that table.
+// ring_client: the thread that keeps a copy of a member's ring table current, and the lookups in
+// that table.
 #include <poll.h>
 #include <sys/eventfd.h>
 
@@ -37,8 +38,8 @@ using std::chrono::steady_clock;
 constexpr milliseconds request_interval = 20ms;
 /// The least time between two rounds through all members.
 constexpr milliseconds round_interval = 500ms;
-/// After so many answers from a minority, we believe that no larger side can be reached.
-constexpr std::size_t minority_answers = 16;
+/// After this many answers from members in a minority, we conclude that no majority can be reached.
+constexpr std::size_t minority_answers_max = 16;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
@@ -47,12 +48,13 @@ bool is_control_address(const std::string& address) {
   return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
 }
 
-std::uint32_t segment_of(const table& in, std::string_view key) noexcept {
-  return mix32(crc32(key)) >> (32 - in.bits);
+std::uint32_t segment_of(const table& ring, std::string_view key) noexcept {
+  return mix32(crc32(key)) >> (32 - ring.bits);
 }
 
-/// Of two sides, the one with more members is the larger, or else the one with the first name.
-bool is_smaller(const table& side, const table& other) {
+/// Compares the tables of two sides of a partition. The side with fewer members is smaller. If both
+/// have equally many, the side whose first member name sorts later is smaller.
+bool is_smaller_side(const table& side, const table& other) {
   if (side.members.size() != other.members.size())
     return side.members.size() < other.members.size();
   return !side.members.empty() && side.members[0].name > other.members[0].name;
@@ -60,66 +62,70 @@ bool is_smaller(const table& side, const table& other) {
 
 }  // namespace
 
+/// Keeps the table current on a thread of its own, by long-polling the members one after the other.
 class follower {
  public:
   explicit follower(ring_client_options given) : options(std::move(given)) {}
   ~follower() {
-    ::eventfd_write(stop_.get(), 1);
+    ::eventfd_write(stop_event_.get(), 1);
     if (thread_.joinable()) thread_.join();
   }
 
-  /// `announce` is called after each new table.
-  void start(std::function<void()> announce) {
-    announce_ = std::move(announce);
+  /// `on_new_table` is called after each new table.
+  void start(std::function<void()> on_new_table) {
+    on_new_table_ = std::move(on_new_table);
     thread_ = base::start_thread("lifering-client", [this] { run(); });
   }
 
   using waiting_call = std::shared_ptr<async_detail::completion<result<>>>;
-  /// Completes the call when we have a table, or at its timeout.
-  void when_confirmed(milliseconds timeout, waiting_call call);
-  /// Fails the calls that wait, now and later.
-  void end_waiting();
-  /// What a wait returns that ends now.
-  result<> outcome_of_wait() const LIFERING_REQUIRES(mutex);
+  /// Completes the call as soon as there is a table, or else at its timeout.
+  void add_waiting_call(milliseconds timeout, waiting_call call);
+  /// Fails all calls that are waiting for a table, and all that begin to wait later.
+  void fail_waiting_calls();
+  /// The result for a call of wait_for_table() that ends now.
+  result<> wait_result() const LIFERING_REQUIRES(mutex);
 
   static constexpr auto never = steady_clock::time_point::min();
-  static constexpr milliseconds wait_max = std::chrono::years(1);  ///< More could overflow.
+  /// A longer timeout could overflow the clock.
+  static constexpr milliseconds wait_max = std::chrono::years(1);
 
   ring_detail::publication<table> published{std::make_shared<table>()};
   const ring_client_options options;
-  const base::fork_detector process{};
+  const base::fork_detector forks{};
+  /// When a member last sent or confirmed the published table.
   std::atomic<steady_clock::time_point> confirmed_at{never};
-  base::mutex mutex;  ///< Is also held when `confirmed_at` changes.
+  base::mutex mutex;  ///< Is also held while `confirmed_at` is changed.
   std::condition_variable confirmed;
   result<> last_error LIFERING_GUARDED_BY(mutex);
-  /// A client has no log, so an exception of a callback ends the process, as one of `on_change`.
+  /// A client has no log to report to, so an exception from a callback ends the process, as an
+  /// exception from `on_change` does.
   const base::callback_thread_ptr callbacks = std::make_shared<base::callback_thread>(
       [](const std::exception_ptr& thrown) { std::rethrow_exception(thrown); });
 
  private:
-  struct answer {
-    std::shared_ptr<const table> current{};  ///< The member's table, or null after an error.
-    bool has_status = false;                 ///< Whether the server has answered at all.
+  struct poll_result {
+    std::shared_ptr<const table> sent_table{};  ///< The member's table, or null after an error.
+    bool has_status = false;                    ///< Whether the server has sent an HTTP status.
     steady_clock::time_point time = steady_clock::now();
   };
 
-  /// What one pass through all members has found.
+  /// The state of one round, which is one pass through all addresses of members.
   struct round {
-    bool has_followed = false;  ///< Whether any has answered for the majority.
-    answer best_minority{};     ///< Since the last such answer.
+    bool has_majority_table = false;  ///< Whether any member has sent the table of a majority.
+    poll_result best_minority{};      ///< The largest minority table since the last majority table.
   };
 
   void run();
-  void time_waiting_calls();
+  void complete_waiting_calls();
   bool waits_are_over() const LIFERING_REQUIRES(mutex) {
-    return confirmed_at.load() != never || is_ending_;
+    return confirmed_at.load() != never || is_destroying_;
   }
-  void follow(const http_server& server, std::size_t servers, round& so_far);
+  void follow_server(const http_server& server, std::size_t server_count, round& progress);
   std::vector<http_server> resolve(const std::string& address);
-  answer ask(const http_server& server, milliseconds wait);
-  void accept(const answer& given);
+  poll_result request_table(const http_server& server, milliseconds wait);
+  void accept(const poll_result& given);
   /// Records the error for last_error(), and returns an answer without a table.
-  answer fail(const std::string& address, const result<>& error) {
+  poll_result fail(const std::string& address, const result<>& error) {
     const base::unique_lock lock(mutex);
     last_error = {error.error, "no table from " + address + ": " + error.message};
     return {};
@@ -128,67 +134,73 @@ class follower {
   /// Sleeps until that time. Returns false, and at once, if the client is being destroyed.
   bool sleep_until(steady_clock::time_point time) const {
     const auto remaining = std::chrono::ceil<milliseconds>(time - steady_clock::now());
-    pollfd stop{stop_.get(), POLLIN, 0};
+    pollfd stop{stop_event_.get(), POLLIN, 0};
     return ::poll(&stop, 1, static_cast<int>(std::max(remaining, 0ms).count())) <= 0;
   }
   bool is_running() const { return sleep_until(steady_clock::now()); }
 
-  const base::descriptor stop_{::eventfd(0, EFD_CLOEXEC)};  ///< Readable once we are to stop.
-  steady_clock::time_point asked_at_ = steady_clock::now() - request_interval;
-  /// The table that we have received last. It is the published one, unless it is a minority's.
-  std::shared_ptr<const table> latest_ = published.latest();
-  /// The id that we ask for, percent-encoded. Members of any other cluster refuse the request.
-  std::string cluster_ = base::percent_encoded(options.cluster);
-  std::function<void()> announce_;
-  std::map<std::string, net::name_lookup> lookups_;  ///< By the text of the address.
+  /// Becomes readable when the thread must stop.
+  const base::descriptor stop_event_{::eventfd(0, EFD_CLOEXEC)};
+  steady_clock::time_point last_request_at_ = steady_clock::now() - request_interval;
+  /// The table that we have received last. It is also the published table, unless it came from a
+  /// minority.
+  std::shared_ptr<const table> last_received_ = published.latest();
+  /// The cluster id that we send with each request, percent-encoded. Members of any other cluster
+  /// refuse the request.
+  std::string cluster_id_ = base::percent_encoded(options.cluster);
+  std::function<void()> on_new_table_;
+  /// The DNS lookup for each configured host name.
+  std::map<std::string, net::name_lookup> lookups_;
   std::jthread thread_;
 
-  std::multimap<steady_clock::time_point, waiting_call> waiting_ LIFERING_GUARDED_BY(mutex);
-  bool is_ending_ LIFERING_GUARDED_BY(mutex) = false;
-  std::jthread timing_thread_;  ///< `thread_` can't keep deadlines, since it blocks in requests.
+  std::multimap<steady_clock::time_point, waiting_call> waiting_calls_ LIFERING_GUARDED_BY(mutex);
+  bool is_destroying_ LIFERING_GUARDED_BY(mutex) = false;
+  /// Completes the waiting calls. `thread_` can't do that on time, since it blocks in requests.
+  std::jthread timeout_thread_;
 };
 
-void follower::when_confirmed(milliseconds timeout, waiting_call call) {
+void follower::add_waiting_call(milliseconds timeout, waiting_call call) {
   const base::unique_lock lock(mutex);
-  if (waits_are_over() || timeout <= 0ms) return call->complete(outcome_of_wait());
-  if (!timing_thread_.joinable())
-    timing_thread_ = base::start_thread("lifering-wait", [this] { time_waiting_calls(); });
-  waiting_.emplace(steady_clock::now() + std::min(timeout, wait_max), std::move(call));
+  if (waits_are_over() || timeout <= 0ms) return call->complete(wait_result());
+  if (!timeout_thread_.joinable())
+    timeout_thread_ = base::start_thread("lifering-wait", [this] { complete_waiting_calls(); });
+  waiting_calls_.emplace(steady_clock::now() + std::min(timeout, wait_max), std::move(call));
   confirmed.notify_all();
 }
 
-void follower::time_waiting_calls() {
+void follower::complete_waiting_calls() {
   base::unique_lock lock(mutex);
-  while (!waits_are_over() || !waiting_.empty()) {
+  while (!waits_are_over() || !waiting_calls_.empty()) {
     const auto now = steady_clock::now();
-    const auto next = waiting_.empty() ? now + wait_max : waiting_.begin()->first;
+    const auto next = waiting_calls_.empty() ? now + wait_max : waiting_calls_.begin()->first;
     if (waits_are_over() || next <= now) {
-      waiting_.extract(waiting_.begin()).mapped()->complete(outcome_of_wait());
+      waiting_calls_.extract(waiting_calls_.begin()).mapped()->complete(wait_result());
     } else {
       confirmed.wait_until(lock, next);
     }
   }
 }
 
-void follower::end_waiting() {
+void follower::fail_waiting_calls() {
   base::unique_lock lock(mutex);
-  is_ending_ = true;
+  is_destroying_ = true;
   confirmed.notify_all();
   lock.unlock();
-  if (timing_thread_.joinable()) timing_thread_.join();
+  if (timeout_thread_.joinable()) timeout_thread_.join();
   callbacks->flush();
 }
 
-result<> follower::outcome_of_wait() const {
+result<> follower::wait_result() const {
   if (confirmed_at.load() != never) return {};
-  if (is_ending_) return {errc::stopped, "the client was destroyed"};
+  if (is_destroying_) return {errc::stopped, "the client was destroyed"};
   if (!last_error) return last_error;
   return {errc::timed_out, "no member has sent a table before the timeout"};
 }
 
 /// A member that is alone or in a minority may be all that is left of the cluster. But it may also
-/// have just restarted or be cut off, and then gives all keys to its own side. So its table is
-/// accepted only at the end of a round in which no member has answered for a majority.
+/// have just restarted or be cut off, and then its table gives all keys to its own side of the
+/// partition. So such a table is accepted only at the end of a round in which no member has sent
+/// the table of a majority.
 void follower::run() {
   steady_clock::time_point next_round;
   do {
@@ -197,33 +209,37 @@ void follower::run() {
     for (const auto& address : options.members) {
       const auto servers = resolve(address);
       for (const auto& server : servers)
-        follow(server, options.members.size() * servers.size(), found);
+        follow_server(server, options.members.size() * servers.size(), found);
     }
-    if (!found.has_followed && found.best_minority.current && is_running())
+    if (!found.has_majority_table && found.best_minority.sent_table && is_running())
       accept(found.best_minority);
   } while (sleep_until(next_round));
 }
 
-/// Follows one of about `servers` for as long as it answers for the majority. Its address may lead
-/// to many members, so a minority's answer is a reason to ask there again.
-void follower::follow(const http_server& server, std::size_t servers, round& so_far) {
-  // A proxy accepts connections for a dead member too. So only a server that has answered may hold
-  // a request for a heartbeat, and any other costs just the timeout.
+/// Polls one server for as long as it sends the table of a majority. The address may be a load
+/// balancer in front of many members, so after a minority table the same address is asked again.
+/// All `server_count` servers together get about `minority_answers_max` such attempts.
+void follower::follow_server(const http_server& server, std::size_t server_count, round& progress) {
+  // A proxy accepts connections even for a dead member. So we allow a server to hold a request open
+  // only after it has answered once. A server that never answers then delays us only by the
+  // timeout.
   bool has_answered = false;
-  for (std::size_t doubts = 0; doubts * servers < minority_answers;) {
-    const auto& best = so_far.best_minority.current;
-    const bool is_current = latest_->tag == published.latest()->tag && !best;
-    const answer got = ask(server, is_current && has_answered ? options.heartbeat : 0ms);
+  for (std::size_t attempts = 0; attempts * server_count < minority_answers_max;) {
+    const auto& best = progress.best_minority.sent_table;
+    const bool is_current = last_received_->tag == published.latest()->tag && !best;
+    const poll_result received =
+        request_table(server, is_current && has_answered ? options.heartbeat : 0ms);
     has_answered = true;
-    if (got.current && !got.current->minority) {
-      accept(got);
-      so_far = {.has_followed = true};
-      doubts = 0;
+    if (received.sent_table && !received.sent_table->minority) {
+      accept(received);
+      progress = {.has_majority_table = true};
+      attempts = 0;
       continue;
     }
-    if (!got.current && !(got.has_status && doubts > 0)) return;
-    if (got.current && !(best && is_smaller(*got.current, *best))) so_far.best_minority = got;
-    ++doubts;
+    if (!received.sent_table && !(received.has_status && attempts > 0)) return;
+    if (received.sent_table && !(best && is_smaller_side(*received.sent_table, *best)))
+      progress.best_minority = received;
+    ++attempts;
   }
 }
 
@@ -233,7 +249,7 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   if (seed.address) return {*seed.address};
   auto& lookup = lookups_.try_emplace(address, seed, net::lookup_settings{}).first->second;
   lookup.begin();
-  // A lookup that takes longer goes on, and the next turn takes its result.
+  // A DNS lookup that outlasts the timeout keeps running, and the next round takes its result.
   constexpr milliseconds stop_check_interval = 50ms;
   const auto deadline = steady_clock::now() + options.timeout;
   std::optional<net::lookup_result> found;
@@ -244,47 +260,48 @@ std::vector<http_server> follower::resolve(const std::string& address) {
   return {found->addresses.begin(), found->addresses.end()};
 }
 
-/// Waits until the member has another table than our latest, or confirms that one after `wait`.
-follower::answer follower::ask(const http_server& server, milliseconds wait) {
-  if (!sleep_until(asked_at_ + request_interval)) return {};
-  asked_at_ = steady_clock::now();
+/// Requests the table. The member answers as soon as its table differs from `last_received_`, or
+/// else confirms that table after `wait`.
+follower::poll_result follower::request_table(const http_server& server, milliseconds wait) {
+  if (!sleep_until(last_request_at_ + request_interval)) return {};
+  last_request_at_ = steady_clock::now();
   char tag[17];
-  std::snprintf(tag, sizeof tag, "%016" PRIx64, latest_->tag);
+  std::snprintf(tag, sizeof tag, "%016" PRIx64, last_received_->tag);
   const auto target = "/ring/table?format=1&changes=1&after=" + std::string(tag) +
                       "&timeout_ms=" + std::to_string(wait.count()) +
-                      "&ring=" + base::percent_encoded(options.ring) + "&cluster=" + cluster_;
-  const auto got = http_get(
-      server, {target, options.token, options.timeout, wait + options.timeout, stop_.get()});
+                      "&ring=" + base::percent_encoded(options.ring) + "&cluster=" + cluster_id_;
+  const auto received = http_get(
+      server, {target, options.token, options.timeout, wait + options.timeout, stop_event_.get()});
   const auto* path = std::get_if<std::string>(&server);
   const auto address = path ? *path : std::get<endpoint>(server).to_string();
-  if (!got) return fail(address, got);
-  const auto& [status, body, cluster] = got.value;
-  if (status == 204 && latest_->tag != 0) return {latest_, true};
+  if (!received) return fail(address, received);
+  const auto& [status, body, cluster] = received.value;
+  if (status == 204 && last_received_->tag != 0) return {last_received_, true};
   if (status != 200) {
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
-    const auto reason = base::in_one_line(first_line(body, options.token));
+    const auto reason = base::in_one_line(redacted_first_line(body, options.token));
     fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
     return {.has_status = true};
   }
-  auto parsed = parse_table(body, *latest_);
+  auto parsed = parse_table(body, *last_received_);
   if (!parsed) return fail(address, parsed);
   parsed.value.cluster = cluster;
-  latest_ = std::make_shared<table>(std::move(parsed.value));
-  return {latest_, true};
+  last_received_ = std::make_shared<table>(std::move(parsed.value));
+  return {last_received_, true};
 }
 
-void follower::accept(const answer& given) {
-  if (cluster_.empty()) cluster_ = given.current->cluster;
-  const bool is_new = given.current->tag != published.latest()->tag;
-  if (is_new) published.publish(given.current);
-  latest_ = published.latest();
+void follower::accept(const poll_result& given) {
+  if (cluster_id_.empty()) cluster_id_ = given.sent_table->cluster;
+  const bool is_new = given.sent_table->tag != published.latest()->tag;
+  if (is_new) published.publish(given.sent_table);
+  last_received_ = published.latest();
   {
     const base::unique_lock lock(mutex);
     confirmed_at = given.time;
     last_error = {};
     confirmed.notify_all();
   }
-  if (is_new) announce_();
+  if (is_new) on_new_table_();
 }
 
 }  // namespace client_detail
@@ -302,8 +319,9 @@ const table_member* table_view::route(std::string_view key,
                                       std::uint64_t request_number) const noexcept {
   const auto found = table_->shared.find(segment_of(*table_, key));
   if (found == table_->shared.end() || key.empty()) return owner(key);
-  const auto& sharers = found->second;
-  return &table_->members[sharers[static_cast<std::size_t>(request_number % sharers.size())] - 1U];
+  const auto& claimants = found->second;
+  const auto number = claimants[static_cast<std::size_t>(request_number % claimants.size())];
+  return &table_->members[number - 1U];
 }
 
 std::span<const table_member> table_view::members() const noexcept {
@@ -321,7 +339,7 @@ std::optional<problem> ring_client_options::validate() const {
                 [] { return "members is empty; give the control address of a member"; });
   for (const auto& address : members) {
     check.require(client_detail::is_control_address(address), errc::invalid_address, [&] {
-      // A URL may have a token before its @.
+      // The part before an @ may be a secret, so the message leaves it out.
       const auto at = address.rfind('@');
       return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
              " is no control address; write HOST:PORT, srv:NAME or a socket's path";
@@ -329,7 +347,7 @@ std::optional<problem> ring_client_options::validate() const {
   }
   check.require(
       std::ranges::all_of(token, [](char c) { return c >= '!' && c <= '~'; }), errc::invalid_option,
-      [] { return "the token may have only visible ASCII characters, and no line break"; });
+      [] { return "the bearer token may have only visible ASCII characters, and no line break"; });
   check.range("heartbeat", heartbeat, 100ms, 30s);
   check.range("timeout", timeout, 100ms, 10min);
   return check.result();
@@ -338,17 +356,17 @@ std::optional<problem> ring_client_options::validate() const {
 ring_client::ring_client(ring_client_options options)
     : follower_(std::make_unique<follower>(std::move(options))) {
   throw_if(follower_->options.validate());
-  follower_->start([&of = *follower_, mask = base::signal_mask::of_this_thread()] {
-    if (!of.options.on_change) return;
-    const base::scoped_signal_mask of_application(mask);
-    const auto pin = of.published.acquire();
-    of.options.on_change({pin.state, pin.hazard});
+  follower_->start([&self = *follower_, mask = base::signal_mask::of_this_thread()] {
+    if (!self.options.on_change) return;
+    const base::scoped_signal_mask application_mask(mask);
+    const auto pin = self.published.acquire();
+    self.options.on_change({pin.state, pin.hazard});
   });
 }
 
 ring_client::~ring_client() {
-  follower_->process.is_forked_child() ? base::leak_on_purpose(std::move(follower_))
-                                       : follower_->end_waiting();
+  follower_->forks.is_forked_child() ? base::leak_on_purpose(std::move(follower_))
+                                     : follower_->fail_waiting_calls();
 }
 
 table_view ring_client::ring() const noexcept {
@@ -360,12 +378,12 @@ result<> ring_client::wait_for_table(milliseconds timeout) const {
   base::unique_lock lock(follower_->mutex);
   follower_->confirmed.wait_for(lock, std::min(timeout, follower::wait_max),
                                 [this] { return age() != milliseconds::max(); });
-  return follower_->outcome_of_wait();
+  return follower_->wait_result();
 }
 
 pending_call ring_client::wait_for_table(milliseconds timeout, callback<result<>> done) const {
   return base::answer_later(follower_->callbacks, done, [&](auto call) {
-    follower_->when_confirmed(timeout, std::move(call));
+    follower_->add_waiting_call(timeout, std::move(call));
   });
 }
 

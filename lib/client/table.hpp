@@ -18,17 +18,20 @@ using member_number = std::uint16_t;
 /// The default value is the table of a client that has none yet: no key has an owner.
 struct table {
   unsigned bits = 1;                        ///< There are 2^bits segments.
-  std::vector<member_number> owners{0, 0};  ///< One for each segment.
+  std::vector<member_number> owners{0, 0};  ///< The owner of each segment.
   std::vector<table_member> members;
-  std::map<std::uint32_t, std::vector<member_number>> shared;  ///< By segment; no list is empty.
-  std::uint64_t tag = 0;                                       ///< 0 in no table of a member.
+  /// The members of each segment that several members share. No list is empty.
+  std::map<std::uint32_t, std::vector<member_number>> shared;
+  std::uint64_t tag = 0;  ///< Identifies the table. A member never sends the tag 0.
   std::uint64_t fingerprint = 0;
-  bool minority = false;  ///< It is empty, or its member may be cut off from a larger side.
-  std::string cluster;    ///< Its member's cluster id, percent-encoded; see http_response.
+  /// Set if the ring is empty, or if the member that sent the table may be cut off from the
+  /// majority.
+  bool minority = false;
+  std::string cluster;  ///< The sender's cluster id, percent-encoded.
 };
 
-/// Parses a whole table, or the changes to `held`. Any bytes are safe: every number in the result
-/// is in range, and it takes some tens of megabytes at most. Errors: not_a_member.
-result<table> parse_table(std::string_view bytes, const table& held);
+/// Parses a whole table, or a delta to the table `previous`. Any input is safe: every number in the
+/// result is in range, and the result takes some tens of megabytes at most. Errors: not_a_member.
+result<table> parse_table(std::string_view bytes, const table& previous);
 
 }  // namespace lifering::client_detail

@@ -1,6 +1,6 @@
 # lifering::control, the HTTP interface of a member: a library of its own on top of lifering::lifering.
 
-# The files of page/ become one string: each replaces its @name@ in page.html.
+# The files of page/ are combined into one string. Each file replaces the placeholder @FILE@ in page.html.
 foreach(part page.html page.css text.js ring.js lists.js main.js)
   file(READ page/${part} ${part})
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS page/${part})
@@ -10,13 +10,13 @@ configure_file(page.cpp.in page.cpp @ONLY)
 
 lifering_layer(control
   SOURCES
-    changes.cpp diagnosis.cpp exchange.cpp handler.cpp health_monitor.cpp history.cpp json.cpp keys.cpp
+    changes.cpp diagnosis.cpp event_history.cpp handler.cpp health_monitor.cpp json.cpp keys.cpp
     peer_service.cpp pins.cpp status.cpp survey.cpp table_feed.cpp verdict.cpp views.cpp why.cpp
-    server/access.cpp server/listener.cpp server/server.cpp
+    server/access.cpp server/listening_socket.cpp server/microhttpd_adapter.cpp server/server.cpp
     settings/member_flags.cpp
     ${CMAKE_CURRENT_BINARY_DIR}/page.cpp
   LINKS lifering lifering::microhttpd lifering::sodium nlohmann_json::nlohmann_json)
-# Nothing here is on the path of a lookup, and -O3 takes half as long again to compile.
+# This library is built with -O1, because no lookup runs its code and -O3 takes 50 % longer to compile.
 target_compile_options(lifering_control PRIVATE $<$<CONFIG:Release>:-O1> ${LIFERING_QUICK_TO_COMPILE})
 
 lifering_companion(control LINKS lifering::microhttpd lifering::sodium)

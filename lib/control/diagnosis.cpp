@@ -1,14 +1,17 @@
 #include "control/diagnosis.hpp"
 
 #include <algorithm>
-#include <lifering/error.hpp>
 
 #include "base/text.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// A setting that keeps a process out of the cluster.
+/// Selects UDP or TCP.
+using protocol_field = bool reachability::*;
+
+/// A kind of wrong setting that keeps a process out of the cluster, with the texts that describe
+/// it.
 struct misconfiguration {
   errc code;
   const char* cause;
@@ -17,7 +20,7 @@ struct misconfiguration {
 };
 
 constexpr misconfiguration misconfigurations[] = {
-    {errc::wrong_key, "wrong_key", "has another key or encryption mode",
+    {errc::wrong_key, "wrong_key", "has another encryption key or mode",
      "give it a member's key file and encryption mode, and restart it"},
     {errc::wrong_cluster, "wrong_cluster", "has another cluster id",
      "restart it with our cluster id, or with the seeds of its own cluster"},
@@ -36,167 +39,174 @@ constexpr misconfiguration misconfigurations[] = {
      "check the address, and which program has the port"},
 };
 
-finding misconfigured(std::error_code code, const std::string& who, const std::string& detail) {
+finding misconfigured(std::error_code code, const std::string& target, const std::string& detail) {
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
   for (const auto& each : misconfigurations)
     if (code == each.code)
-      return {each.cause, "there", who + ' ' + each.symptom + remark + ": " + each.remedy + '.'};
-  return {"refused", "there", who + " is refused" + remark + ": read its log."};
+      return {each.cause, "there", target + ' ' + each.symptom + remark + ": " + each.remedy + '.'};
+  return {"refused", "there", target + " is refused" + remark + ": read its log."};
 }
 
-std::string process_at(const std::string& name, const endpoint& address) {
-  auto place = address.to_string();
-  if (address.port == 0) place.resize(place.rfind(':'));
-  return (name.empty() ? "The process" : base::quoted(name)) + " at " + place;
+std::string describe_process(const std::string& name, const endpoint& address) {
+  auto location = address.to_string();
+  if (address.port == 0) location.resize(location.rfind(':'));
+  return (name.empty() ? "The process" : base::quoted(name)) + " at " + location;
 }
 
-std::string subject_of(const case_file& evidence) {
-  const bool is_presumed = !evidence.has_answered() && evidence.expected;
-  return process_at(is_presumed ? evidence.expected->name : evidence.found.name, evidence.address);
+/// The name and address of the target. If it has not answered, the name is taken from our member
+/// list.
+std::string describe_target(const process_evidence& evidence) {
+  const bool is_listed = !evidence.has_answered() && evidence.listed_member;
+  return describe_process(is_listed ? evidence.listed_member->name : evidence.inspected.name,
+                          evidence.address);
 }
 
-std::vector<std::string> failing(const reach_by_member& witnesses, bool reach::*protocol) {
+member_names names_without_answer(const reachability_by_member& peers, protocol_field protocol) {
   std::vector<std::string> names;
-  for (const auto& [name, result] : witnesses)
+  for (const auto& [name, result] : peers)
     if (!(result.*protocol)) names.push_back(name);
   return names;
 }
 
-std::optional<finding> compare_settings(const case_file& evidence) {
-  const auto& found = evidence.found;
-  const auto who = subject_of(evidence);
+std::optional<finding> compare_settings(const process_evidence& evidence) {
+  const auto& inspected = evidence.inspected;
+  const auto target = describe_target(evidence);
   for (const auto code :
        {errc::wrong_key, errc::wrong_cluster, errc::wrong_version, errc::not_a_member})
-    if (found.tcp == code) return misconfigured(code, who, found.detail);
+    if (inspected.tcp == code) return misconfigured(code, target, inspected.detail);
   if (!evidence.has_answered()) return std::nullopt;
-  if (!found.same_placement) return misconfigured(errc::wrong_placement, who, found.detail);
+  if (!inspected.same_placement)
+    return misconfigured(errc::wrong_placement, target, inspected.detail);
   if (!evidence.answers_as_advertised)
-    return misconfigured(errc::invalid_address, who, found.advertised.to_string());
-  const auto& holder = evidence.name_holder;
-  if (holder && holder->epoch != found.epoch && holder->address != found.advertised)
-    return misconfigured(errc::name_in_use, who, "by the member at " + holder->address.to_string());
+    return misconfigured(errc::invalid_address, target, inspected.advertised.to_string());
+  const auto& namesake = evidence.member_with_name;
+  if (namesake && namesake->epoch != inspected.epoch && namesake->address != inspected.advertised)
+    return misconfigured(errc::name_in_use, target,
+                         "by the member at " + namesake->address.to_string());
   return std::nullopt;
 }
 
 /// Finds the most likely reason why the process answered neither over UDP nor over TCP. The caller
 /// puts the name and address of the process in front of the explanation.
-finding explain_silence(const case_file& evidence) {
-  const auto& found = evidence.found;
-  if (found.tcp == errc::invalid_address)
+finding explain_silence(const process_evidence& evidence) {
+  const auto& inspected = evidence.inspected;
+  if (inspected.tcp == errc::invalid_address)
     return {
         "not_allowed", "here",
         " lies outside of the networks that this member allows: add its network on all members."};
-  for (const auto& [name, result] : evidence.witnesses_to_it) {
+  for (const auto& [name, result] : evidence.peers_to_target) {
     if (!result.udp && !result.tcp) continue;
     return {
         "path_blocked", "between",
         " answers " + base::quoted(name) +
             ", but not this member: check routes and firewalls between this host and that one."};
   }
-  if (found.tcp_connected && found.tcp == errc::timed_out)
+  if (inspected.tcp_connected && inspected.tcp == errc::timed_out)
     return {"process_hangs", "there",
             " does not answer, although its host accepts connections: it is stopped, overloaded or "
             "another program; resume or restart it."};
-  if (found.tcp_connected)
+  if (inspected.tcp_connected)
     return {"connection_closed", "there",
             " closes our connections unanswered: check that it is a member's port, and that it "
             "allows our network."};
-  if (evidence.expected && evidence.expected->state == member_state::left)
+  if (evidence.listed_member && evidence.listed_member->state == member_state::left)
     return {
         "left", "there",
         " has left on purpose, and nothing answers there: start it again if it is still wanted."};
-  if (found.udp == errc::unreachable)
+  if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
             " is not running: its host is up and reports the port closed; start it there (if it "
             "does run, check its bind address and firewall rules that reject)."};
-  const auto witnesses = failing(evidence.witnesses_to_it, &reach::udp);
+  const auto peers = names_without_answer(evidence.peers_to_target, &reachability::udp);
   std::string text = " gives no answer over UDP or TCP";
-  if (!witnesses.empty()) text += ", nor to " + base::name_list(witnesses);
-  if (!evidence.is_joined) {
-    text +=
-        ", and this member reaches no other: check the network of this host first, then that host.";
-  } else if (evidence.other_failures >= 2) {
-    text += ": its host is down or cut off; since " + std::to_string(evidence.other_failures) +
-            " other members have failed too, look for a partition first.";
-  } else {
-    text +=
-        ": its host is down or cut off; bring the host back, or force the member to leave with "
-        "lifering forget.";
-  }
-  return {"host_gone", evidence.is_joined ? "there" : "unknown", text};
+  if (!peers.empty()) text += ", nor to " + base::name_list(peers);
+  if (!evidence.is_joined)
+    return {"host_gone", "unknown",
+            text +
+                ", and this member reaches no other: check the network of this host first, then "
+                "that host."};
+  text += ": its host is down or cut off; ";
+  if (evidence.other_failures < 2)
+    return {"host_gone", "there",
+            text + "bring the host back, or force the member to leave with lifering forget."};
+  text += "since " + std::to_string(evidence.other_failures) + " other members have failed too";
+  return {"host_gone", "there", text + ", look for a partition first."};
 }
 
-/// Describes in which directions UDP or TCP fails, such as "from here to X". Empty if it works.
-std::string blocked_directions(const case_file& evidence, bool reach::*protocol) {
-  const auto& found = evidence.found;
-  const auto who = subject_of(evidence);
-  const bool is_udp = protocol == &reach::udp;
-  const bool outward = is_udp ? !found.udp_arrived : !reach_of(found).tcp;
-  bool inward = evidence.to_us && !(*evidence.to_us.*protocol);
+/// Describes in which directions UDP or TCP fails, such as "from here to X". Returns an empty
+/// string if that protocol works in all directions.
+std::string blocked_directions(const process_evidence& evidence, protocol_field protocol) {
+  const auto& inspected = evidence.inspected;
+  const auto target = describe_target(evidence);
+  const bool is_udp = protocol == &reachability::udp;
+  const bool outward = is_udp ? !inspected.udp_arrived : !reachability_of(inspected).tcp;
+  bool inward = evidence.target_to_us && !(*evidence.target_to_us.*protocol);
   // If our datagrams do not arrive there, our replies do not either, so the process would report a
   // failure even if its own datagrams reach us. The inward direction can therefore be judged only
   // when the outward one works.
-  if (is_udp) inward = !outward && (inward || found.udp);
-  if (outward && inward) return "in both directions between here and " + who;
-  if (outward) return "from here to " + who;
-  if (inward) return "from " + who + " to here";
-  // If only one witness fails to reach the process, and it cannot reach us either, the fault is on
-  // the host of that witness.
-  auto witnesses = failing(evidence.witnesses_to_it, protocol);
-  if (witnesses.size() == 1 && witnesses == failing(evidence.witnesses_to_us, protocol))
-    witnesses.clear();
-  return witnesses.empty() ? "" : "from " + base::name_list(witnesses) + " to " + who;
+  if (is_udp) inward = !outward && (inward || inspected.udp);
+  if (outward && inward) return "in both directions between here and " + target;
+  if (outward) return "from here to " + target;
+  if (inward) return "from " + target + " to here";
+  // If only one checking peer fails to reach the target, and that peer cannot reach us either, the
+  // fault is on the host of that peer.
+  auto peers = names_without_answer(evidence.peers_to_target, protocol);
+  if (peers.size() == 1 && peers == names_without_answer(evidence.peers_to_us, protocol))
+    peers.clear();
+  return peers.empty() ? "" : "from " + base::name_list(peers) + " to " + target;
 }
 
-std::optional<finding> check_protocol(const case_file& evidence, bool reach::*protocol) {
+std::optional<finding> check_protocol(const process_evidence& evidence, protocol_field protocol) {
   const auto directions = blocked_directions(evidence, protocol);
   if (directions.empty()) return std::nullopt;
-  const bool is_udp = protocol == &reach::udp;
+  const bool is_udp = protocol == &reachability::udp;
   const std::string name = is_udp ? "UDP" : "TCP";
-  const auto blocked = [&](const char* side, const char* proof, const endpoint& at,
+  const auto blocked = [&](const char* side, const char* reason, const endpoint& address,
                            const char* where) {
     return finding{is_udp ? "udp_blocked" : "tcp_blocked", side,
-                   name + " is blocked " + directions + proof + ": allow " + name + " port " +
-                       std::to_string(at.port) + ", in and out, on " + where + '.'};
+                   name + " is blocked " + directions + reason + ": allow " + name + " port " +
+                       std::to_string(address.port) + ", in and out, on " + where + '.'};
   };
-  const auto all_fail = [protocol](const reach_by_member& witnesses) {
-    return !witnesses.empty() && failing(witnesses, protocol).size() == witnesses.size();
+  const auto all_fail = [protocol](const reachability_by_member& peers) {
+    return !peers.empty() && names_without_answer(peers, protocol).size() == peers.size();
   };
-  if (all_fail(evidence.witnesses_to_it))
+  if (all_fail(evidence.peers_to_target))
     return blocked("there", ", and other members get no answer from it either", evidence.address,
                    "that host");
-  if (all_fail(evidence.witnesses_to_us))
+  if (all_fail(evidence.peers_to_us))
     return blocked("here", ", and other members get no answer from us either",
                    evidence.self.address, "this host");
-  if (!evidence.expected && !evidence.witnesses_to_us.empty())
+  if (!evidence.listed_member && !evidence.peers_to_us.empty())
     return blocked("there", ", while it works among the members", evidence.address, "that host");
   return blocked("between", "", evidence.address, "both hosts and between them");
 }
 
-/// For a process that answers and has the right settings: reports if it is not in the cluster.
-std::optional<finding> check_membership(const case_file& evidence) {
-  const auto& found = evidence.found;
-  const auto who = subject_of(evidence);
-  const bool is_self = found.name == evidence.self.name;
+/// For a process that answers and has the right settings: returns a finding if it is nevertheless
+/// not in the cluster.
+std::optional<finding> check_membership(const process_evidence& evidence) {
+  const auto& inspected = evidence.inspected;
+  const auto target = describe_target(evidence);
+  const bool is_self = inspected.name == evidence.self.name;
   const auto* side = is_self ? "here" : "there";
-  if (evidence.hold_down) {
+  if (evidence.flap_damping_left) {
     return finding{"held_down", side,
-                   who + " runs, but is " + describe_hold_down(*evidence.hold_down) +
+                   target + " runs, but is " + describe_flap_damping(*evidence.flap_damping_left) +
                        ": it then returns by itself, or at once if you restart it; look for pauses "
                        "or packet loss on that host."};
   }
-  if (is_self ? evidence.is_joined : evidence.name_holder.has_value()) return std::nullopt;
-  // A shell would take the brackets of an IPv6 address for a pattern.
+  if (is_self ? evidence.is_joined : evidence.member_with_name.has_value()) return std::nullopt;
+  // An IPv6 address is quoted, because a Unix shell would take its brackets for a file name
+  // pattern.
   const auto address = evidence.address.to_string();
   const auto seed = evidence.address.is_v4() ? address : '\'' + address + '\'';
+  const auto problem = base::in_one_line(inspected.join_problem);
   const auto* own_remedy =
-      found.join_problem.empty() ? "lifering join with a member's address" : "lifering why SEED";
+      problem.empty() ? "lifering join with a member's address" : "lifering why SEED";
   const auto remedy = is_self ? own_remedy : "lifering join " + seed;
-  const auto reason =
-      found.join_problem.empty()
-          ? "has not joined this cluster, or is held down (lifering status there says so): run "
-          : "can't join (" + base::in_one_line(found.join_problem) + "): check its seeds, or run ";
-  return finding{"not_joined", side, who + " runs, but " + reason + remedy + '.'};
+  std::string reason =
+      "has not joined this cluster, or is held down (lifering status there says so):";
+  if (!problem.empty()) reason = "can't join (" + problem + "): check its seeds, or";
+  return finding{"not_joined", side, target + " runs, but " + reason + " run " + remedy + '.'};
 }
 
 std::string reason_for_no_keys(const member& serving, const std::string& ring) {
@@ -209,7 +219,7 @@ std::string reason_for_no_keys(const member& serving, const std::string& ring) {
 
 }  // namespace
 
-std::vector<finding> diagnose(const case_file& evidence) {
+std::vector<finding> diagnose(const process_evidence& evidence) {
   if (auto wrong = compare_settings(evidence)) {
     if (!evidence.is_joined) {
       wrong->side = "unknown";
@@ -218,46 +228,47 @@ std::vector<finding> diagnose(const case_file& evidence) {
     }
     return {*wrong};
   }
-  const auto who = subject_of(evidence);
+  const auto target = describe_target(evidence);
   if (!evidence.has_answered()) {
     const finding silence = explain_silence(evidence);
-    return {{silence.cause, silence.side, who + silence.explanation}};
+    return {{silence.cause, silence.side, target + silence.explanation}};
   }
-  std::vector<finding> all;
-  for (const auto& each : {check_protocol(evidence, &reach::udp),
-                           check_protocol(evidence, &reach::tcp), check_membership(evidence)})
-    if (each) all.push_back(*each);
-  const char* side = evidence.found.name == evidence.self.name ? "here" : "there";
+  std::vector<finding> findings;
+  for (const auto& each :
+       {check_protocol(evidence, &reachability::udp), check_protocol(evidence, &reachability::tcp),
+        check_membership(evidence)})
+    if (each) findings.push_back(*each);
+  const char* side = evidence.inspected.name == evidence.self.name ? "here" : "there";
   for (const fault& each : evidence.health.faults) {
-    if (std::ranges::count(each.members, evidence.found.name) == 0) continue;
-    if (each.cause == "silent" && all.empty()) {
-      all.push_back({"no_queries", side,
-                     who + " is a member, but answers no queries: a listener of its application "
-                           "is blocked; look at its threads, or restart it."});
+    if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
+    if (each.cause == "silent" && findings.empty()) {
+      findings.push_back({"no_queries", side,
+                          target + " is a member, but answers no queries: a listener of its "
+                                   "application is blocked; look at its threads, or restart it."});
     } else {
-      all.push_back({each.cause, side, who + " is unhealthy: " + each.text + '.'});
+      findings.push_back({each.cause, side, target + " is unhealthy: " + each.text + '.'});
     }
   }
-  return all;
+  return findings;
 }
 
-finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age) {
+finding diagnose(const rejection& rejected, const std::string& reporter, std::chrono::seconds age) {
   return misconfigured(
-      rejected.reason, process_at(rejected.name, rejected.address),
-      base::quoted(by) + " turned it away " + std::to_string(age.count()) + " s ago");
+      rejected.reason, describe_process(rejected.name, rejected.address),
+      base::quoted(reporter) + " rejected it " + std::to_string(age.count()) + " s ago");
 }
 
-reach reach_of(const inspection& found) {
-  // errc::busy means that we had no free stream to try TCP with, which says nothing about a
+reachability reachability_of(const inspection& inspected) {
+  // errc::busy means that we had no free TCP connection for the attempt, so it is no evidence of a
   // firewall.
-  return {!found.udp, !found.tcp || found.tcp == errc::busy};
+  return {!inspected.udp, !inspected.tcp || inspected.tcp == errc::busy};
 }
 
-finding healthy(const case_file& evidence, const ring_table& ring) {
-  const member subject = evidence.name_holder.value_or(evidence.self);
-  std::string text = subject_of(evidence) + " is a healthy, " +
+finding healthy_finding(const process_evidence& evidence, const ring_table& ring) {
+  const member subject = evidence.member_with_name.value_or(evidence.self);
+  std::string text = describe_target(evidence) + " is a healthy, " +
                      std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
-                     (evidence.to_us ? "in both directions." : "from here to there.");
+                     (evidence.target_to_us ? "in both directions." : "from here to there.");
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
     text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
   if (!evidence.health.faults.empty())
@@ -265,16 +276,17 @@ finding healthy(const case_file& evidence, const ring_table& ring) {
   return {"none", "", text};
 }
 
-finding unheard_of(const std::string& name) {
+finding unknown_name_finding(const std::string& name) {
   return {"unknown", "unknown",
           "No member has heard of " + base::quoted(name) +
               ": it is not running, reaches none of us, or started only seconds ago; ask again "
               "with its IP:PORT."};
 }
 
-finding displaced(const member& known, const std::string& by) {
+finding address_taken_finding(const member& known, const std::string& answering_name) {
   return {"process_gone", "there",
-          process_at(known.name, known.address) + " is not running, and " + base::quoted(by) +
+          describe_process(known.name, known.address) + " is not running, and " +
+              base::quoted(answering_name) +
               " answers there: start it elsewhere, or force it to leave with lifering forget."};
 }
 

@@ -16,65 +16,74 @@
 namespace lifering::control {
 
 struct finding {
-  std::string cause;  ///< Such as "wrong_key"; examples/guide/http.md lists them.
+  /// An identifier such as "wrong_key". examples/guide/http.md lists them all.
+  std::string cause;
   /// Where the fault must be repaired: "here" (the host of this member), "there" (the host of the
   /// examined process), "between" the two, or "unknown".
   std::string side;
   std::string explanation;  ///< A sentence for the operator, with the cause and its remedy.
 };
 
-/// The protocols over which one member has got an answer from another.
-struct reach {
+/// Whether one member has got an answer from another over UDP, and over TCP.
+struct reachability {
   bool udp = false;
   bool tcp = false;
 };
-using reach_by_member = std::map<std::string, reach>;
+using reachability_by_member = std::map<std::string, reachability>;
 
-reach reach_of(const inspection& found);
+reachability reachability_of(const inspection& inspected);
 
-/// The evidence about one examined process. A witness is another member that we have asked to try
-/// the same paths, which tells a fault of our host from a fault of the other.
-struct case_file {
+/// What we have found out about one process, the target. We also ask other members, the "checking
+/// peers", to try the same network paths. That tells a fault of our host from a fault of the
+/// target's host.
+struct process_evidence {
   member self{};
-  bool is_joined = false;  ///< Whether we have peers, which proves that our own settings are right.
+  /// Whether we have peers, which proves that our own settings are right.
+  bool is_joined = false;
 
   endpoint address{};
-  /// The member, present or gone, that our view lists at `address`.
-  std::optional<member> expected{};
-  inspection found{};
-  /// The present member that has the name with which the process answered. It may be the process
-  /// itself, or another one with the same name.
-  std::optional<member> name_holder{};
+  /// The member that our member list has at `address`. It may have failed or left.
+  std::optional<member> listed_member{};
+  inspection inspected{};
+  /// The present member that has the name with which the target answered. It may be the target
+  /// itself, or another process with the same name.
+  std::optional<member> member_with_name{};
+  /// Whether the target also answers at the address that it advertises to its peers.
   bool answers_as_advertised = true;
 
-  /// Whether the process can reach us. Known only if it is a member, and has answered that
-  /// question.
-  std::optional<reach> to_us{};
-  reach_by_member witnesses_to_it{};  ///< Whether each witness can reach the process.
-  reach_by_member witnesses_to_us{};  ///< Whether each witness can reach us.
-  std::size_t other_failures = 0;     ///< How many other members have failed.
-  /// For how much longer the process stays out of the ring, if it is held down.
-  std::optional<std::chrono::milliseconds> hold_down{};
-  verdict health{};  ///< Of the whole cluster, if `name_holder` is set.
+  /// Whether the target can reach us. Known only if the target is a member, and has answered our
+  /// query about that.
+  std::optional<reachability> target_to_us{};
+  reachability_by_member peers_to_target{};  ///< Whether each checking peer reaches the target.
+  reachability_by_member peers_to_us{};      ///< Whether each checking peer reaches us.
+  std::size_t other_failures = 0;            ///< How many other members have failed.
+  /// For how much longer flap damping keeps the target out of the ring, if it does.
+  std::optional<std::chrono::milliseconds> flap_damping_left{};
+  /// The health of the whole cluster. Filled in only if `member_with_name` is set.
+  verdict health{};
 
-  /// `found.udp` and `found.tcp` are error codes, so an empty one means an answer.
-  bool has_answered() const { return !found.udp || !found.tcp; }
-  bool is_silent() const { return !has_answered() && !found.tcp_connected; }
+  /// `inspected.udp` and `inspected.tcp` are error codes, so an empty one means that the target has
+  /// answered.
+  bool has_answered() const { return !inspected.udp || !inspected.tcp; }
+  bool is_silent() const { return !has_answered() && !inspected.tcp_connected; }
 };
 
-/// All faults that the evidence shows, and then those for which the verdict names the process. None
-/// if it is a healthy member.
-std::vector<finding> diagnose(const case_file& evidence);
+/// Returns all faults that the evidence shows, followed by those faults of the cluster's verdict
+/// that name the target. Returns none if the target is a healthy member.
+std::vector<finding> diagnose(const process_evidence& evidence);
 
-/// Explains a packet or join that the member `by` rejected `age` ago.
-finding diagnose(const rejection& rejected, const std::string& by, std::chrono::seconds age);
+/// Explains why the member `reporter` rejected a packet or a join, `age` ago.
+finding diagnose(const rejection& rejected, const std::string& reporter, std::chrono::seconds age);
 
-/// `ring` is the one that the verdict names.
-finding healthy(const case_file& evidence, const ring_table& ring);
-finding unheard_of(const std::string& name);
+/// The finding for a member without faults. `ring` is the default ring, on which the member's share
+/// is looked up.
+finding healthy_finding(const process_evidence& evidence, const ring_table& ring);
 
-/// The finding that `known` is not running, since a process with the name `by` answers at its
-/// address.
-finding displaced(const member& known, const std::string& by);
+/// The finding for a name that no member knows.
+finding unknown_name_finding(const std::string& name);
+
+/// The finding that the member `known` is not running, since a process with another name answers at
+/// its address.
+finding address_taken_finding(const member& known, const std::string& answering_name);
 
 }  // namespace lifering::control

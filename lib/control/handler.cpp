@@ -50,14 +50,15 @@ constexpr route routes[] = {
 
 const route& find_route(const request& asked) {
   const std::string method = asked.method == "HEAD" ? "GET" : asked.method;
-  std::string all;
+  std::string route_list;
   for (const auto& each : routes) {
     if (each.path == asked.path && each.method == method) return each;
-    all.append(all.empty() ? "" : ", ").append(each.method).append(" ").append(each.path);
+    route_list +=
+        (route_list.empty() ? "" : ", ") + std::string(each.method) + ' ' + std::string(each.path);
   }
   const auto* same_path = std::ranges::find(routes, asked.path, &route::path);
   if (same_path == std::end(routes))
-    throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + all);
+    throw http_error(404, "there is no " + base::quoted(asked.path) + "; there are " + route_list);
   throw http_error(405, asked.path + " takes " + std::string(same_path->method) + ", not " +
                             base::quoted(method));
 }
@@ -91,21 +92,19 @@ int status_of(const std::error_code& error) {
   }
 }
 
-response route_request(context& on, const request& asked) {
-  try {
-    const route& found = find_route(asked);
-    // Logged first, since the request may end the process or turn the log off.
-    // Runbook: Control request
-    if (found.method == "POST")
-      extension(on.cluster).log(log_level::warning, describe_change(asked));
-    return found.answer(on, asked);
-  } catch (const http_error& error) {
-    return error_reply(error.status, error.what());
-  } catch (const std::system_error& error) {
-    return error_reply(status_of(error.code()), error.what());
-  } catch (const std::exception& error) {
-    return error_reply(500, error.what());
-  }
+response route_request(context& shared, const request& asked) try {
+  const route& found = find_route(asked);
+  // The request is logged before it runs, since it may end the process or turn the log off.
+  // Runbook: Control request
+  if (found.method == "POST")
+    extension(shared.cluster).log(log_level::warning, describe_change(asked));
+  return found.answer(shared, asked);
+} catch (const http_error& error) {
+  return error_reply(error.status, error.what());
+} catch (const std::system_error& error) {
+  return error_reply(status_of(error.code()), error.what());
+} catch (const std::exception& error) {
+  return error_reply(500, error.what());
 }
 
 }  // namespace
@@ -113,38 +112,39 @@ response route_request(context& on, const request& asked) {
 handler::handler(cluster& member) : context_(std::make_unique<context>(member)) {}
 
 handler::~handler() {
-  if (context_->process.is_forked_child()) {
+  if (context_->forks.is_forked_child()) {
     base::leak_on_purpose(std::move(context_));
     return;
   }
-  // The last callbacks may still make requests, which are refused from now on.
+  // Callbacks that are still running may make new requests. Those are refused from now on.
   context_->is_closing = true;
-  std::call_once(context_->has_workers, [] {});
+  std::call_once(context_->workers_started, [] {});
   if (context_->workers) context_->workers->finish(0, std::chrono::years{10});
   extension(context_->cluster).callbacks()->flush();
 }
 
 pending_call handler::operator()(request asked, callback<response> done) const {
   constexpr int busy_workers_max = 64;
-  context& on = *context_;
-  const auto& thread = extension(on.cluster).callbacks();
+  context& shared = *context_;
+  const auto& thread = extension(shared.cluster).callbacks();
   if (asked.method != "POST" && (asked.path == "/ready" || asked.path == "/metrics") &&
       !asked.query.contains("wait"))
-    return base::answer_now(thread, done, route_request(on, asked));
-  if (on.is_closing)
+    return base::answer_now(thread, done, route_request(shared, asked));
+  if (shared.is_closing)
     return base::answer_now(thread, done, error_reply(503, "this member is stopping"));
-  std::call_once(on.has_workers, [&on] { on.workers.emplace("lifering-http"); });
-  const auto begin = [&](std::shared_ptr<async_detail::completion<response>> answered) {
-    if (++on.busy_workers > busy_workers_max) {
-      --on.busy_workers;
-      return answered->complete(error_reply(503, "too many requests are waiting; try again later"));
+  std::call_once(shared.workers_started, [&shared] { shared.workers.emplace("lifering-http"); });
+  const auto start_worker = [&](std::shared_ptr<async_detail::completion<response>> call) {
+    if (++shared.busy_workers > busy_workers_max) {
+      --shared.busy_workers;
+      return call->complete(error_reply(503, "too many requests are waiting; try again later"));
     }
-    on.workers->post([&on, asked = std::move(asked), answered] {
-      answered->complete(route_request(on, asked));
-      --on.busy_workers;
+    shared.workers->post([&shared, asked = std::move(asked), call] {
+      call->complete(route_request(shared, asked));
+      --shared.busy_workers;
     });
   };
-  return base::answer_later(thread, done, begin, error_reply(503, "the request was canceled"));
+  return base::answer_later(thread, done, start_worker,
+                            error_reply(503, "the request was canceled"));
 }
 
 response handler::operator()(const request& asked) const {
@@ -162,8 +162,8 @@ std::string optional_parameter(const request& asked, std::string_view name) {
   return asked.query.contains(name) ? parameter(asked, name) : "";
 }
 
-std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
-                        std::uint64_t max) {
+std::uint64_t number_parameter(const request& asked, const std::string& name,
+                               std::uint64_t fallback, std::uint64_t max) {
   if (!asked.query.contains(name)) return fallback;
   const auto& text = parameter(asked, name);
   std::uint64_t value = 0;
@@ -172,7 +172,7 @@ std::uint64_t number_of(const request& asked, const std::string& name, std::uint
                             base::quoted(text));
 }
 
-bool flag_of(const request& asked, const std::string& name) {
+bool bool_parameter(const request& asked, const std::string& name) {
   if (!asked.query.contains(name)) return false;
   const auto& text = parameter(asked, name);
   if (text.empty() || text == "1" || text == "true") return true;
@@ -180,20 +180,20 @@ bool flag_of(const request& asked, const std::string& name) {
   throw http_error(400, name + " takes true or false, not " + base::quoted(text));
 }
 
-std::chrono::milliseconds timeout_of(const request& asked) {
+std::chrono::milliseconds timeout_parameter(const request& asked) {
   return std::chrono::milliseconds(
-      number_of(asked, "timeout_ms", default_timeout.count(), timeout_ms_max));
+      number_parameter(asked, "timeout_ms", default_timeout.count(), timeout_ms_max));
 }
 
 void accept_only(const request& asked, std::initializer_list<std::string_view> names) {
-  std::string right;
+  std::string hint;
   for (const auto name : names)
-    right.append(right.empty() ? "; its query may have " : ", ").append(name);
+    hint.append(hint.empty() ? "; its query may have " : ", ").append(name);
   if (!asked.body.empty() && asked.body != "{}")
-    throw http_error(400, asked.path + " takes no body" + right);
+    throw http_error(400, asked.path + " takes no body" + hint);
   for (const auto& [name, value] : asked.query) {
     if (std::ranges::find(names, name) == names.end())
-      throw http_error(400, asked.path + " has no parameter " + base::quoted(name) + right);
+      throw http_error(400, asked.path + " has no parameter " + base::quoted(name) + hint);
   }
 }
 

@@ -1,5 +1,6 @@
-// Keeps the latest survey, so that all displays of one member judge the same evidence, and limits
-// how many surveys the page and the scrapes can cause.
+// Keeps the latest survey of the members, so that the status page, the metrics and /status are all
+// based on the same answers. Also limits how many surveys the page and the scrapes of /metrics can
+// cause.
 #pragma once
 
 #include <array>
@@ -16,46 +17,52 @@ namespace lifering::control {
 /// Thread-safe. The destructor waits for a survey that is under way.
 class health_monitor {
  public:
+  /// Which members a survey asks.
   enum class scope : std::uint8_t {
     all,
-    /// At most `sample_size` members: those that were unhealthy, and then the next ones in turn.
-    /// Every member is scraped, so surveys of all would grow with the square of their number.
+    /// At most `sample_size` members: those that were unhealthy, and then the next ones in
+    /// round-robin order. The metrics of every member are scraped, so if each scrape surveyed all
+    /// members, the traffic would grow with the square of their number.
     sample,
   };
   static constexpr std::size_t sample_size = 32;
 
-  struct examination {
-    verdict found;
-    std::shared_ptr<const survey> heard;
+  struct survey_result {
+    verdict health;
+    std::shared_ptr<const survey> results;
   };
 
-  explicit health_monitor(cluster& member) : cluster_(member), last_sampled_(member.name()) {}
+  explicit health_monitor(cluster& member) : cluster_(member), last_sampled_name_(member.name()) {}
 
-  /// Takes a survey now. It includes the member `suspect`, and tries `suspect_path` first.
-  examination examine(scope asked, const std::string& suspect = {},
-                      std::optional<blocked_path> suspect_path = {});
+  /// Takes a survey, and waits for it. A sample always includes the member `suspect`.
+  /// `suspect_path` is the first path that is checked for being blocked.
+  survey_result survey_now(scope coverage, const std::string& suspect = {},
+                           std::optional<blocked_path> suspect_path = {});
 
-  /// Judges the latest survey. Begins a new one in the background if the last of that scope has
-  /// ended a second ago, or in a large cluster ten times as long ago as it takes to ask everybody.
-  /// Waits for a survey until that is `patience` old.
-  verdict latest(scope asked, std::chrono::milliseconds patience);
+  /// Returns the verdict on the latest survey. Begins a new survey in the background if the last
+  /// one of that scope ended at least a second ago; in a large cluster the interval is longer. If a
+  /// survey is running, waits until it has ended or has run for `wait_max`.
+  verdict latest_verdict(scope coverage, std::chrono::milliseconds wait_max);
 
  private:
   using clock = std::chrono::steady_clock;
 
-  member_names choose_sample(const survey& before, const std::string& suspect);
-  std::optional<blocked_path> find_blocked_path(const survey& heard, const member_names& sample,
+  member_names choose_sample(const survey& previous, const std::string& suspect);
+  std::optional<blocked_path> find_blocked_path(const survey& results, const member_names& sample,
                                                 std::vector<blocked_path> suspects);
-  void refresh(scope asked) noexcept;
+  void refresh(scope coverage) noexcept;
 
   cluster& cluster_;
   base::mutex mutex_;
   std::condition_variable refreshed_;
-  std::shared_ptr<const survey> latest_ LIFERING_GUARDED_BY(mutex_) = std::make_shared<survey>();
-  std::string last_sampled_ LIFERING_GUARDED_BY(mutex_);
+  std::shared_ptr<const survey> latest_survey_ LIFERING_GUARDED_BY(mutex_) =
+      std::make_shared<survey>();
+  std::string last_sampled_name_ LIFERING_GUARDED_BY(mutex_);
   std::optional<clock::time_point> refreshing_since_ LIFERING_GUARDED_BY(mutex_);
-  std::array<clock::time_point, 2> due_ LIFERING_GUARDED_BY(mutex_) = {};  ///< By scope.
-  std::jthread refresher_ LIFERING_GUARDED_BY(mutex_);  ///< Last, since it uses the other fields.
+  /// The earliest time for the next background survey, indexed by scope.
+  std::array<clock::time_point, 2> next_survey_at_ LIFERING_GUARDED_BY(mutex_) = {};
+  /// Declared last, so that the thread is joined before the fields that it uses are destroyed.
+  std::jthread refresher_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::control

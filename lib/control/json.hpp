@@ -1,4 +1,4 @@
-// The library's values as JSON.
+// Helpers that parse and write JSON, and make HTTP responses of it.
 #pragma once
 
 #include <lifering/cluster/json.hpp>
@@ -14,8 +14,8 @@ using json = nlohmann::ordered_json;
 /// a JSON value is recursive, so a deep one would overflow the stack.
 json parse_answer(const std::string& text);
 
-/// The value on one line. Names and keys may contain bytes that are not UTF-8, for which dump()
-/// would throw by default; here they are replaced.
+/// Writes the value on one line. Names and keys may contain bytes that are not UTF-8, for which
+/// dump() would throw by default; here they are replaced.
 std::string serialize(const json& value);
 
 response reply(const json& body, int status = 200);

@@ -1,7 +1,7 @@
 // GET /keys and POST /keys/rotate.
 //
-// The member that receives POST /keys/rotate generates a new key and leads all members through the
-// following steps. Every member must finish a step before the next one begins.
+// The member that receives POST /keys/rotate generates a new encryption key, and leads all members
+// through the following steps. Every member must finish a step before the next one begins.
 //
 //   check      Each member confirms that its mode is `require` and that its key file is writable.
 //   install    Each member adds the new key, and so can decrypt with it.
@@ -28,8 +28,6 @@
 #include <array>
 #include <cstring>
 #include <lifering/cluster/keyring.hpp>
-#include <map>
-#include <set>
 #include <utility>
 
 #include "control/routes.hpp"
@@ -43,7 +41,7 @@ std::string id_of(std::string_view key) {
   return scratch.ids().front();
 }
 
-/// The text of a key, which is wiped at the end.
+/// The text of an encryption key. The destructor overwrites it.
 struct key_text {
   ~key_text() { wipe(text); }
   std::string_view view() const { return {text.data(), text.size()}; }
@@ -51,7 +49,8 @@ struct key_text {
   std::array<char, key_text_size> text{};
 };
 
-/// The key that encrypts a new key on its way, derived from the key with that id.
+/// The key that encrypts a new encryption key while it is sent to the members. It is derived from
+/// the existing key with that id.
 struct wrapping_key {
   wrapping_key(const keyring& keys, std::string_view id) {
     keys.derive(id, "rotation", bytes).or_throw();
@@ -64,8 +63,8 @@ constexpr std::size_t nonce_size = crypto_secretbox_NONCEBYTES;
 using wrapped_key =
     std::array<std::uint8_t, nonce_size + crypto_secretbox_MACBYTES + key_text_size>;
 
-/// Makes a key. Returns its id, and the argument of `install`: the id of our primary key, a space,
-/// and a wrapped_key.
+/// Generates an encryption key. Returns its id, and the argument of the step `install`, which
+/// consists of the id of our primary key, a space, and a wrapped_key.
 std::pair<std::string, std::string> make_new_key(const keyring& keys) {
   key_text key;
   generate_key(key.text);
@@ -77,7 +76,8 @@ std::pair<std::string, std::string> make_new_key(const keyring& keys) {
   return {id_of(key.view()), old_id + ' ' + std::string(wrapped.begin(), wrapped.end())};
 }
 
-/// Adds the key in the argument of `install` to the keyring, and returns its id.
+/// Decrypts the new key in the argument of the step `install`, adds it to the keyring, and returns
+/// its id.
 std::string install(keyring& keys, std::string_view argument) {
   const auto space = argument.find(' ');
   wrapped_key wrapped{};
@@ -96,7 +96,7 @@ std::string install(keyring& keys, std::string_view argument) {
 /// Carries out one step of a rotation on this member. `argument` is the new key for `install`, and
 /// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
-               std::string& rotating_to) {
+               std::string& new_key_id) {
   // In the other encryption modes anybody could have forged the request, and the new key would
   // cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
@@ -109,16 +109,15 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
     return keys.check_save().or_throw();
   }
   if (step == "install") {
-    rotating_to = install(keys, argument);
+    new_key_id = install(keys, argument);
   } else if (step == "discard") {
     keys.remove(argument);
-  } else if (argument != rotating_to) {
-    throw std::runtime_error(rotating_to.empty() ? "started during the rotation"
-                                                 : "another rotation is under way");
+  } else if (argument != new_key_id) {
+    throw std::runtime_error(new_key_id.empty() ? "started during the rotation"
+                                                : "another rotation is under way");
   } else if (step == "verify") {
-    if (std::ranges::count(keys.ids(), argument) == 0)
-      throw std::runtime_error("has lost the new key");
-    return;
+    if (std::ranges::count(keys.ids(), argument) > 0) return;
+    throw std::runtime_error("has lost the new key");
   } else if (step == "use") {
     keys.use(argument);
   } else if (keys.ids().front() != argument) {
@@ -136,6 +135,7 @@ void take_step(keyring& keys, std::string_view step, std::string_view argument,
   keys.save().or_throw();
 }
 
+/// One member's answer to a query about its encryption keys.
 struct key_report {
   std::vector<std::string> ids{};  ///< The ids of the member's keys. It encrypts with the first.
   std::string mode{};
@@ -151,26 +151,28 @@ key_report read_report(const std::string& answer) try {
   return {.problem = "the answer is malformed"};
 }
 
-key_reports ask_step(cluster& asker, std::string step, std::chrono::milliseconds timeout) {
-  const auto replies = messenger(asker).query({topic::keys, std::move(step)}, timeout).or_throw();
-  key_reports all;
+/// Sends a step of a rotation, or "list", to all members. Those that can't take part get a
+/// `problem`.
+key_reports send_step_to_all(cluster& local, std::string step, std::chrono::milliseconds timeout) {
+  const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
+  key_reports reports;
   for (const auto& [name, answer] : replies.answers)
-    all[name] = read_report(answer);
+    reports[name] = read_report(answer);
   for (const auto& name : replies.declined)
-    all[name].problem = "no control address, without which keys are not managed";
+    reports[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
-    all[name].problem = "no answer";
-  for (const auto& each : extension(asker).unreplaced())
-    if (each.state == member_state::failed) all[each.name].problem = "failed";
-  return all;
+    reports[name].problem = "no answer";
+  for (const auto& each : extension(local).unreplaced())
+    if (each.state == member_state::failed) reports[each.name].problem = "failed";
+  return reports;
 }
 
 /// Records a problem for each member that lacks a key with which another member encrypts.
-void note_lacking_keys(key_reports& all) {
+void mark_missing_keys(key_reports& reports) {
   std::set<std::string> primary_ids;
-  for (const auto& [name, report] : all)
+  for (const auto& [name, report] : reports)
     if (!report.ids.empty() && report.mode != "off") primary_ids.insert(report.ids.front());
-  for (auto& [name, report] : all) {
+  for (auto& [name, report] : reports) {
     for (const auto& id : primary_ids)
       if (report.problem.empty() && std::ranges::count(report.ids, id) == 0)
         report.problem = "lacks the key " + id;
@@ -179,9 +181,9 @@ void note_lacking_keys(key_reports& all) {
 
 /// If any member has a problem, throws an http_error that lists those members and then states the
 /// `consequence`.
-void require_no_problem(const key_reports& all, int status, const std::string& consequence) {
+void require_no_problem(const key_reports& reports, int status, const std::string& consequence) {
   std::map<std::string, std::vector<std::string>> names_by_problem;
-  for (const auto& [name, report] : all)
+  for (const auto& [name, report] : reports)
     if (!report.problem.empty()) names_by_problem[report.problem].push_back(name);
   std::string explanation;
   for (const auto& [problem, names] : names_by_problem)
@@ -189,35 +191,36 @@ void require_no_problem(const key_reports& all, int status, const std::string& c
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-/// A member that misses a rotation is locked out for good. So no member may be absent that could
-/// come back, for as long as its failure is remembered: it may be running on the other side of a
-/// partition.
-void require_whole_cluster(cluster& asker, bool without_left) {
-  const survey heard = take_survey(asker, {}, depth::any_absence);
-  verdict found = judge(asker, heard, heard.members, absence::any);
-  // A rotation is safe even if all members are drained. So it is while data moves, which a balancer
-  // may cause at any time. But a degraded service may know of a member that gossip doesn't reach.
-  std::erase_if(found.faults, [without_left](const fault& each) {
+/// Throws unless the cluster is healthy and complete. A member that misses a rotation is locked out
+/// permanently. So every failed member that has not been replaced prevents a rotation, since it may
+/// still be running on the other side of a partition.
+void require_whole_cluster(cluster& local, bool without_left) {
+  const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
+  verdict health = judge(local, responses, responses.members, absence_rule::not_replaced);
+  // Some faults don't prevent a rotation. It is safe when all members are drained, and also while
+  // data is moving, which a balancer may cause at any time. A degraded component does prevent it,
+  // because the component may know of a member that gossip doesn't reach.
+  std::erase_if(health.faults, [without_left](const fault& each) {
     return each.cause == "no_owners" || each.cause == "unsettled" ||
            (each.cause == "bootstrap" && without_left);
   });
-  if (!found.faults.empty()) {
+  if (!health.faults.empty()) {
     std::string explanation;
-    for (const fault& each : found.faults)
+    for (const fault& each : health.faults)
       explanation += each.text + "; ";
     explanation += "nothing was changed, since a member that misses a rotation can't rejoin";
-    if (const auto failed = found.with("failed"); !failed.empty()) {
+    if (const auto failed = health.members_with("failed"); !failed.empty()) {
       explanation += "; wait, or force a member to leave with: lifering forget " +
                      base::escaped(failed.front(), " ") + " (then rotate --without-left)";
-    } else if (found.faults.front().cause == "bootstrap") {
+    } else if (health.faults.front().cause == "bootstrap") {
       explanation += "; if the cluster has shrunk on purpose, rotate --without-left";
     }
     throw http_error(503, explanation);
   }
   // A member that has left may come back, for example after a reboot, and would have only the old
   // key.
-  if (!found.left.empty() && !without_left)
-    throw http_error(503, base::name_list(found.left) +
+  if (!health.left.empty() && !without_left)
+    throw http_error(503, base::name_list(health.left) +
                               ": left, and could not return with the old key; nothing was changed; "
                               "wait, or rotate --without-left");
 }
@@ -225,16 +228,16 @@ void require_whole_cluster(cluster& asker, bool without_left) {
 }  // namespace
 
 void peer_service::answer_keys(const incoming_query& query) {
-  keyring none;
-  auto& keys = monitor(cluster_).settings().keys ? *monitor(cluster_).settings().keys : none;
-  const std::string_view words = query.payload;
-  const auto step = words.substr(0, words.find(' '));
-  constexpr std::string_view changes[] = {"install", "discard", "use", "revert", "retire"};
-  if (std::ranges::count(changes, step) > 0) log_change(query, "keys " + std::string(step));
+  keyring no_keys;
+  auto& keys = monitor(cluster_).settings().keys ? *monitor(cluster_).settings().keys : no_keys;
+  const std::string_view payload = query.payload;
+  const auto step = payload.substr(0, payload.find(' '));
+  constexpr std::string_view changing_steps[] = {"install", "discard", "use", "revert", "retire"};
+  if (std::ranges::count(changing_steps, step) > 0) log_change(query, "keys " + std::string(step));
   std::string problem;
   try {
     if (step != "list")
-      take_step(keys, step, words.substr(std::min(step.size() + 1, words.size())), rotating_to_);
+      take_step(keys, step, payload.substr(std::min(step.size() + 1, payload.size())), new_key_id_);
   } catch (const std::runtime_error& error) {
     problem = error.what();
   }
@@ -242,10 +245,10 @@ void peer_service::answer_keys(const incoming_query& query) {
       reply({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}}).body);
 }
 
-response get_keys(context& on, const request& asked) {
+response get_keys(context& shared, const request& asked) {
   accept_only(asked, {});
-  auto reports = ask_step(on.cluster, "list", query_timeout(on.cluster));
-  note_lacking_keys(reports);
+  auto reports = send_step_to_all(shared.cluster, "list", query_timeout(shared.cluster));
+  mark_missing_keys(reports);
   auto members = json::array();
   for (const auto& [name, report] : reports)
     members.push_back({{"name", name},
@@ -255,42 +258,42 @@ response get_keys(context& on, const request& asked) {
   return reply({{"members", std::move(members)}});
 }
 
-response post_rotate(context& on, const request& asked) {
+response post_rotate(context& shared, const request& asked) {
   accept_only(asked, {"without_left"});
-  // Longer than usual, because each member writes its key file before it answers.
-  const auto timeout = 3 * query_timeout(on.cluster);
-  require_whole_cluster(on.cluster, flag_of(asked, "without_left"));
-  auto before = ask_step(on.cluster, "check", timeout);
-  note_lacking_keys(before);
-  require_no_problem(before, 409, "nothing was changed");
+  // The timeout is longer than usual, because each member writes its key file before it answers.
+  const auto timeout = 3 * query_timeout(shared.cluster);
+  require_whole_cluster(shared.cluster, bool_parameter(asked, "without_left"));
+  auto initial_reports = send_step_to_all(shared.cluster, "check", timeout);
+  mark_missing_keys(initial_reports);
+  require_no_problem(initial_reports, 409, "nothing was changed");
 
-  const auto everywhere = [&](std::string step, const std::string& otherwise) {
-    auto reports = ask_step(on.cluster, std::move(step), timeout);
-    for (const auto& [name, report] : before)
+  const auto require_step = [&](std::string step, const std::string& consequence) {
+    auto reports = send_step_to_all(shared.cluster, std::move(step), timeout);
+    for (const auto& [name, report] : initial_reports)
       reports.try_emplace(name, key_report{.problem = "left during the rotation"});
-    require_no_problem(reports, 503, otherwise + "; rotate again when the cluster is healthy");
+    require_no_problem(reports, 503, consequence + "; rotate again when the cluster is healthy");
   };
-  const auto [id, new_key] = make_new_key(*monitor(on.cluster).settings().keys);
+  const auto [id, new_key] = make_new_key(*monitor(shared.cluster).settings().keys);
   try {
-    everywhere("install " + new_key, "the new key was never used");
-    everywhere("verify " + id, "the new key was never used");
+    require_step("install " + new_key, "the new key was never used");
+    require_step("verify " + id, "the new key was never used");
   } catch (const http_error&) {
-    ask_step(on.cluster, "discard " + id, query_timeout(on.cluster));
+    send_step_to_all(shared.cluster, "discard " + id, query_timeout(shared.cluster));
     throw;
   }
   try {
-    everywhere("use " + id, "the members go back to the old key");
-    everywhere("confirm " + id, "the members go back to the old key");
+    require_step("use " + id, "the members go back to the old key");
+    require_step("confirm " + id, "the members go back to the old key");
   } catch (const http_error&) {
-    ask_step(on.cluster, "revert " + id, timeout);
+    send_step_to_all(shared.cluster, "revert " + id, timeout);
     throw;
   }
-  everywhere("retire " + id,
-             "all others have only the key " + id + ", so copy their key file there");
+  require_step("retire " + id,
+               "all others have only the key " + id + ", so copy their key file there");
   std::vector<std::string> left;
-  for (const auto& each : monitor(on.cluster).tombstones())
+  for (const auto& each : monitor(shared.cluster).tombstones())
     left.push_back(each.name);
-  return reply({{"key", id}, {"members", before.size()}, {"left", left}});
+  return reply({{"key", id}, {"members", initial_reports.size()}, {"left", left}});
 }
 
 }  // namespace lifering::control

@@ -25,38 +25,41 @@ peer_service::~peer_service() {
   extension(cluster_).detach(*this);
 }
 
-// Changes of keys are not among these, since they are refused without encryption. A confirmation
-// changes nothing, but makes us ping all peers, so a forged datagram must not cause one either.
-bool peer_service::changes_member(std::string_view asked, std::string_view payload) const {
-  return asked == topic::phase || asked == topic::confirmed ||
-         (asked == topic::balancer && payload != "status");
+// Without encryption, the queries for which this returns true are accepted only over TCP, because
+// datagrams can be forged. topic::keys needs no such protection, since it is refused without
+// encryption. topic::confirmed changes nothing, but it makes us ping all peers, so a forged
+// datagram must not cause it either.
+bool peer_service::changes_member(std::string_view query_topic, std::string_view payload) const {
+  return query_topic == topic::phase || query_topic == topic::confirmed ||
+         (query_topic == topic::balancer && payload != "status");
 }
 
-void peer_service::log_change(const incoming_query& query, const std::string& what) const {
+void peer_service::log_change(const incoming_query& query, const std::string& description) const {
   extension(cluster_).log(log_level::warning, "Control request from the member " +
                                                   base::quoted(query.from) + " at " +
-                                                  query.source.to_string() + ": " + what);
+                                                  query.source.to_string() + ": " + description);
 }
 
-std::chrono::milliseconds sweep_time(const cluster& asker, std::size_t members) {
-  constexpr int members_per_probe_timeout = 512;  // See swim::querier.
-  return monitor(asker).settings().protocol.probe_timeout * static_cast<int>(members) /
+std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t members) {
+  // The rate at which swim::querier sends queries.
+  constexpr int members_per_probe_timeout = 512;
+  return monitor(local).settings().protocol.probe_timeout * static_cast<int>(members) /
          members_per_probe_timeout;
 }
 
-std::chrono::milliseconds query_timeout(const cluster& asker, std::size_t members) {
-  const auto resending = 10 * monitor(asker).settings().protocol.probe_timeout;
-  return std::max(resending, std::chrono::milliseconds(2000)) + sweep_time(asker, members);
+std::chrono::milliseconds query_timeout(const cluster& local, std::size_t members) {
+  const auto resend_time = 10 * monitor(local).settings().protocol.probe_timeout;
+  return std::max(resend_time, std::chrono::milliseconds(2000)) + time_to_query_all(local, members);
 }
 
-std::chrono::milliseconds query_timeout(const cluster& asker) {
-  return query_timeout(asker, asker.members().size());
+std::chrono::milliseconds query_timeout(const cluster& local) {
+  return query_timeout(local, local.members().size());
 }
 
-std::future<result<inspection>> begin_inspection(const cluster& asker, const endpoint& address) {
+std::future<result<inspection>> begin_inspection(const cluster& local, const endpoint& address) {
   std::promise<result<inspection>> inspected;
   auto pending = inspected.get_future();
-  extension(asker).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
+  extension(local).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
     inspected.set_value(std::move(found));
   });
   return pending;

@@ -1,21 +1,20 @@
-// The routes for pins, dedicated members and held keys, and the parameter that selects a named
-// ring.
-#include <set>
+// The routes for pins, dedicated members, held keys and the balancer, and the parameter that
+// selects a service ring.
 
 #include "control/routes.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// Answers a request that has changed the records of these members, once all rings have the change.
-/// If the answer is about a key, its owner at that time is added.
-response reply_when_confirmed(cluster& of, const request& asked, const member_names& changed,
+/// Waits until all rings have the latest changes of the members in `changed`, and then returns
+/// `answer`. If `answer` has a key, the key's owner at that time is added.
+response reply_when_confirmed(cluster& local, const request& asked, const member_names& changed,
                               json answer) {
   std::string problem;
   for (const std::string& name : changed)
-    if (problem.empty()) problem = unconfirmed_change(of, name, timeout_of(asked));
+    if (problem.empty()) problem = await_confirmation(local, name, timeout_parameter(asked));
   if (answer.contains("key")) {
-    const auto owner = routing(of, answer.value("ring", "")).owner(answer.value("key", ""));
+    const auto owner = routing(local, answer.value("ring", "")).owner(answer.value("key", ""));
     answer["owner"] = owner ? json(owner->name) : json();
   }
   if (problem.empty()) return reply(answer);
@@ -32,9 +31,9 @@ std::string readable_key(const std::string& key) {
 
 }  // namespace
 
-std::set<std::string> offered_services(const cluster& of) {
+std::set<std::string> offered_services(const cluster& local) {
   std::set<std::string> names;
-  for (const member& each : of.members()) {
+  for (const member& each : local.members()) {
     for (const auto& [service, address] : each.services) {
       if (!service.starts_with("lifering.")) names.insert(service);
     }
@@ -47,10 +46,10 @@ std::string default_ring_of(const cluster& member) {
   return configured.empty() ? extension(member).default_ring() : configured;
 }
 
-std::string ring_name_of(const context& on, const request& asked) {
+std::string ring_parameter(const context& shared, const request& asked) {
   const std::string ring = optional_parameter(asked, "ring");
-  if (ring.empty()) return default_ring_of(on.cluster);
-  const auto offered = offered_services(on.cluster);
+  if (ring.empty()) return default_ring_of(shared.cluster);
+  const auto offered = offered_services(shared.cluster);
   if (offered.contains(ring)) return ring;
   const auto names = base::name_list(member_names(offered.begin(), offered.end()));
   const auto hint =
@@ -58,16 +57,16 @@ std::string ring_name_of(const context& on, const request& asked) {
   throw http_error(404, "no member offers the service " + base::quoted(ring) + "; " + hint);
 }
 
-std::string address_for_clients(const member& of, const std::string& ring) {
-  const auto named = of.services.find(ring);
-  const bool is_for_clients = named != of.services.end() && of.claims_on(ring).segment_bits == 0;
-  return is_for_clients ? named->second : of.service;
+std::string address_for_clients(const member& server, const std::string& ring) {
+  const auto named = server.services.find(ring);
+  if (named == server.services.end()) return server.service;
+  return server.claims_on(ring).segment_bits == 0 ? named->second : server.service;
 }
 
-response get_pins(context& on, const request& asked) {
-  std::set<std::string> rings{ring_name_of(on, asked)};
+response get_pins(context& shared, const request& asked) {
+  std::set<std::string> rings{ring_parameter(shared, asked)};
   member_names dedicated;
-  for (const member& each : on.cluster.members()) {
+  for (const member& each : shared.cluster.members()) {
     if (each.claims_on().dedicated) dedicated.push_back(each.name);
     for (const auto& [ring, claims] : each.claims) {
       const bool is_listed = !asked.query.contains("ring") && each.services.contains(ring);
@@ -76,7 +75,7 @@ response get_pins(context& on, const request& asked) {
   }
   auto rows = json::array();
   for (const std::string& ring : rings) {
-    for (const pin_status& pin : routing(on.cluster, ring).pins()) {
+    for (const pin_status& pin : routing(shared.cluster, ring).pins()) {
       rows.push_back({{"key", readable_key(pin.key)},
                       {"ring", ring},
                       {"member", pin.member},
@@ -87,11 +86,11 @@ response get_pins(context& on, const request& asked) {
   return reply({{"pins", std::move(rows)}, {"dedicated", dedicated}});
 }
 
-response get_held(context& on, const request& asked) {
+response get_held(context& shared, const request& asked) {
   constexpr std::uint64_t limit_max = 1'000'000;
-  const auto limit = static_cast<std::size_t>(number_of(asked, "limit", 100, limit_max));
+  const auto limit = static_cast<std::size_t>(number_parameter(asked, "limit", 100, limit_max));
   auto groups = json::array();
-  for (const held_keys& service : extension(on.cluster).list_held_keys(limit)) {
+  for (const held_keys& service : extension(shared.cluster).list_held_keys(limit)) {
     auto rows = json::array();
     for (const held_key& each : service.keys) {
       rows.push_back({{"key", readable_key(each.key)},
@@ -106,51 +105,52 @@ response get_held(context& on, const request& asked) {
   return reply({{"groups", std::move(groups)}});
 }
 
-response post_pin(context& on, const request& asked) {
+response post_pin(context& shared, const request& asked) {
   accept_only(asked, {"key", "member", "ring", "timeout_ms"});
-  const auto ring = ring_name_of(on, asked);
+  const auto ring = ring_parameter(shared, asked);
   const auto& key = parameter(asked, "key");
   const auto& name = parameter(asked, "member");
-  routing(on.cluster, ring).pin(key, name, timeout_of(asked)).or_throw();
-  return reply_when_confirmed(on.cluster, asked, {name}, {{"key", key}, {"ring", ring}});
+  routing(shared.cluster, ring).pin(key, name, timeout_parameter(asked)).or_throw();
+  return reply_when_confirmed(shared.cluster, asked, {name}, {{"key", key}, {"ring", ring}});
 }
 
-response post_unpin(context& on, const request& asked) {
+response post_unpin(context& shared, const request& asked) {
   accept_only(asked, {"key", "ring", "timeout_ms"});
-  const auto ring = ring_name_of(on, asked);
+  const auto ring = ring_parameter(shared, asked);
   const auto& key = parameter(asked, "key");
-  const routing pins(on.cluster, ring);
-  member_names holders;
+  const routing pins(shared.cluster, ring);
+  member_names pinned_to;
   for (const pin_status& pin : pins.pins())
-    if (pin.key == key) holders.push_back(pin.member);
-  pins.unpin(key, timeout_of(asked)).or_throw();
-  return reply_when_confirmed(on.cluster, asked, holders,
-                              {{"key", key}, {"ring", ring}, {"was_pinned", !holders.empty()}});
+    if (pin.key == key) pinned_to.push_back(pin.member);
+  pins.unpin(key, timeout_parameter(asked)).or_throw();
+  return reply_when_confirmed(shared.cluster, asked, pinned_to,
+                              {{"key", key}, {"ring", ring}, {"was_pinned", !pinned_to.empty()}});
 }
 
-response post_dedicate(context& on, const request& asked) {
+response post_dedicate(context& shared, const request& asked) {
   accept_only(asked, {"member", "off", "timeout_ms"});
   const auto& name = parameter(asked, "member");
-  const bool dedicated = !flag_of(asked, "off");
-  routing(on.cluster).dedicate(name, dedicated, timeout_of(asked)).or_throw();
-  return reply_when_confirmed(on.cluster, asked, {name},
+  const bool dedicated = !bool_parameter(asked, "off");
+  routing(shared.cluster).dedicate(name, dedicated, timeout_parameter(asked)).or_throw();
+  return reply_when_confirmed(shared.cluster, asked, {name},
                               {{"member", name}, {"dedicated", dedicated}});
 }
 
 /// POST /balancer/pause and /balancer/resume. Each lifering::balancer answers the query itself, so
 /// its member needs no control address.
-response post_balancer_order(context& on, const request& asked) {
-  const std::string order = asked.path.substr(asked.path.rfind('/') + 1);
+response post_balancer_order(context& shared, const request& asked) {
+  const std::string command = asked.path.substr(asked.path.rfind('/') + 1);
   accept_only(asked, {});
+  const question query{topic::balancer, command};
   const auto replies =
-      messenger(on.cluster).query({topic::balancer, order}, query_timeout(on.cluster)).or_throw();
+      messenger(shared.cluster).query(query, query_timeout(shared.cluster)).or_throw();
   if (replies.answers.empty() && replies.silent.empty())
     throw http_error(409, "no member has a lifering::balancer");
   json answer{{"members", replies.answers.size()}, {"silent", replies.silent}};
   if (replies.silent.empty()) return reply(answer);
-  answer["error"] = std::to_string(replies.answers.size()) + " members have obeyed, but " +
-                    base::name_list(replies.silent) +
-                    " did not answer; a balancer also learns the order from its peers";
+  answer["error"] = std::to_string(replies.answers.size()) +
+                    " members have applied the command, but " + base::name_list(replies.silent) +
+                    " did not answer; a balancer also learns of the command from its peers";
   return reply(answer, 503);
 }
 

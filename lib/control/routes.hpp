@@ -4,7 +4,6 @@
 
 #include <atomic>
 #include <chrono>
-#include <initializer_list>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/routing.hpp>
 #include <lifering/control.hpp>
@@ -19,8 +18,8 @@
 #include "base/text.hpp"
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
+#include "control/event_history.hpp"
 #include "control/health_monitor.hpp"
-#include "control/history.hpp"
 #include "control/json.hpp"
 #include "control/peer_service.hpp"
 #include "control/table_feed.hpp"
@@ -31,20 +30,21 @@ namespace lifering::control {
 struct context {
   explicit context(lifering::cluster& member) : cluster(member), events(member) {}
 
-  const base::fork_detector process;
+  const base::fork_detector forks;
   lifering::cluster& cluster;
-  history events;
+  event_history events;
   peer_service peers{cluster};
   table_feed tables{cluster};
   health_monitor health{cluster};
 
   base::mutex full_ring_mutex;
-  /// The ring that would result if all members were serving. It is kept, since changing a ring is
-  /// much quicker than building one.
+  /// The ring that would result if all members were serving. It is kept between requests, since
+  /// changing a ring is much quicker than building one.
   std::optional<hash_ring> full_ring LIFERING_GUARDED_BY(full_ring_mutex);
 
-  // For the callback form of `handler`.
-  std::once_flag has_workers;
+  // The threads that answer requests for the callback form of `handler`. They are started at its
+  // first use.
+  std::once_flag workers_started;
   std::atomic<bool> is_closing{false};
   std::atomic<int> busy_workers{0};
   std::optional<base::thread_pool> workers;
@@ -62,20 +62,20 @@ struct http_error : std::runtime_error {
 const std::string& parameter(const request& asked, std::string_view name);
 /// The value of a parameter that may be left out, in which case it is empty.
 std::string optional_parameter(const request& asked, std::string_view name);
-std::uint64_t number_of(const request& asked, const std::string& name, std::uint64_t fallback,
-                        std::uint64_t max);
+std::uint64_t number_parameter(const request& asked, const std::string& name,
+                               std::uint64_t fallback, std::uint64_t max);
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
-bool flag_of(const request& asked, const std::string& name);
+bool bool_parameter(const request& asked, const std::string& name);
 inline constexpr std::uint64_t timeout_ms_max = 600'000;
 
 /// The value of the parameter `timeout_ms`, or the cluster's default timeout if there is none.
-std::chrono::milliseconds timeout_of(const request& asked);
+std::chrono::milliseconds timeout_parameter(const request& asked);
 /// Throws if the request has a body, or a parameter that is not in `names`. Ignoring those would be
 /// dangerous: /leave?name=other would make this member leave, not the other one.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names);
 
-/// The names of the service rings.
-std::set<std::string> offered_services(const cluster& of);
+/// The names of all services that present members offer. Each has a service ring.
+std::set<std::string> offered_services(const cluster& local);
 
 /// The ring that a request means if it names none: `options::control_ring`, or else the cluster's
 /// default ring.
@@ -83,15 +83,16 @@ std::string default_ring_of(const cluster& member);
 
 /// The value of the parameter `ring`, or else default_ring_of(). Throws status 404 if no
 /// member offers the service that the parameter names.
-std::string ring_name_of(const context& on, const request& asked);
+std::string ring_parameter(const context& shared, const request& asked);
 
-/// Where a client sends its requests for a member of that ring. The named service of
-/// the cache is a port on which only members are understood, so `service` stands in for it.
-std::string address_for_clients(const member& of, const std::string& ring);
+/// The address to which a client sends its requests for a member of that ring. That is normally the
+/// address of the named service. But the named service of the cache is a port that only other
+/// members may use, so for it `member::service` is returned.
+std::string address_for_clients(const member& server, const std::string& ring);
 
-/// Waits until the rings of all members have the last change of the named member's record. Returns
-/// the reason if that doesn't happen in time, and an empty text otherwise.
-std::string unconfirmed_change(cluster& asker, const std::string& name,
+/// Waits until all members have applied the named member's latest change to their rings. Returns an
+/// empty string on success, and otherwise the reason why that has not happened in time.
+std::string await_confirmation(cluster& local, const std::string& name,
                                std::chrono::milliseconds timeout);
 
 /// The fields that /status and /overview share: `well`, `headline`, `summary`, `problems` and
@@ -99,40 +100,40 @@ std::string unconfirmed_change(cluster& asker, const std::string& name,
 json verdict_fields(const verdict& found);
 
 // table_feed.cpp
-response get_table(context& on, const request& asked);
+response get_table(context& shared, const request& asked);
 
 // views.cpp
-response get_page(context& on, const request& asked);
-response get_members(context& on, const request& asked);
-response get_ring(context& on, const request& asked);
-response get_overview(context& on, const request& asked);
-response get_owner(context& on, const request& asked);
-response get_events(context& on, const request& asked);
-response get_metrics(context& on, const request& asked);
-response get_services(context& on, const request& asked);
-response get_ready(context& on, const request& asked);
+response get_page(context& shared, const request& asked);
+response get_members(context& shared, const request& asked);
+response get_ring(context& shared, const request& asked);
+response get_overview(context& shared, const request& asked);
+response get_owner(context& shared, const request& asked);
+response get_events(context& shared, const request& asked);
+response get_metrics(context& shared, const request& asked);
+response get_services(context& shared, const request& asked);
+response get_ready(context& shared, const request& asked);
 
 // changes.cpp
-response post_drain_or_ready(context& on, const request& asked);
-response post_leave(context& on, const request& asked);
-response post_join(context& on, const request& asked);
-response post_forget(context& on, const request& asked);
-response post_log(context& on, const request& asked);
+response post_drain_or_ready(context& shared, const request& asked);
+response post_leave(context& shared, const request& asked);
+response post_join(context& shared, const request& asked);
+response post_forget(context& shared, const request& asked);
+response post_log(context& shared, const request& asked);
 
 // pins.cpp
-response get_pins(context& on, const request& asked);
-response get_held(context& on, const request& asked);
-response post_pin(context& on, const request& asked);
-response post_unpin(context& on, const request& asked);
-response post_dedicate(context& on, const request& asked);
-response post_balancer_order(context& on, const request& asked);
+response get_pins(context& shared, const request& asked);
+response get_held(context& shared, const request& asked);
+response post_pin(context& shared, const request& asked);
+response post_unpin(context& shared, const request& asked);
+response post_dedicate(context& shared, const request& asked);
+response post_balancer_order(context& shared, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
-response get_status(context& on, const request& asked);
-response get_confirmed(context& on, const request& asked);
-response post_phase(context& on, const request& asked);
-response get_keys(context& on, const request& asked);
-response post_rotate(context& on, const request& asked);
-response get_why(context& on, const request& asked);
+response get_status(context& shared, const request& asked);
+response get_confirmed(context& shared, const request& asked);
+response post_phase(context& shared, const request& asked);
+response get_keys(context& shared, const request& asked);
+response post_rotate(context& shared, const request& asked);
+response get_why(context& shared, const request& asked);
 
 }  // namespace lifering::control

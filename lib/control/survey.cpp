@@ -5,8 +5,8 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <iterator>
 #include <lifering/ring/hash.hpp>
-#include <set>
 #include <sstream>
 #include <thread>
 
@@ -16,13 +16,14 @@
 namespace lifering::control {
 namespace {
 
-/// The lines of an answer before the last, which is `services`.
-constexpr std::string member_answer::*answer_lines[] = {
-    &member_answer::view, &member_answer::marks, &member_answer::missing, &member_answer::reach,
-    &member_answer::balancer};
+/// The fields of an answer that take one line each, in their order. `component_reports` follows
+/// them, and takes the rest of the answer.
+constexpr std::string survey_answer::*answer_lines[] = {
+    &survey_answer::view_checksum, &survey_answer::flags, &survey_answer::absent_ids,
+    &survey_answer::next_member_reach, &survey_answer::balancer_status};
 
-/// Such a process still gossips, but accepts no connection. Its peers can't tell that from a
-/// firewall.
+/// A process without free descriptors still gossips, but accepts no connection. Its peers can't
+/// tell that from a firewall, so it reports the condition itself.
 bool is_out_of_descriptors() {
   const int opened = ::eventfd(0, EFD_CLOEXEC);
   if (opened < 0) return errno == EMFILE || errno == ENFILE;
@@ -30,196 +31,202 @@ bool is_out_of_descriptors() {
   return false;
 }
 
-/// A checksum of the names and epochs of all members. Comparing the fingerprints of rings is not
-/// enough, since they change neither when a member restarts nor when a member without keys joins.
+/// A checksum of the names and epochs of all members. Comparing ring checksums is not enough, since
+/// they change neither when a member restarts nor when a member without keys joins.
 std::string view_checksum(const member_list& members) {
-  std::string all;
+  std::string text;
   for (const auto& each : members)
-    all += each.name + '\n' + std::to_string(each.epoch) + '\n';
-  return std::to_string(crc32(all));
+    text += each.name + '\n' + std::to_string(each.epoch) + '\n';
+  return std::to_string(crc32(text));
 }
 
+/// Takes one survey, in its constructor.
 class surveyor {
  public:
-  surveyor(cluster& asker, const member_names& names, const std::string& how_deep)
-      : asker_(asker), is_about_all_(names.empty()) {
+  surveyor(cluster& local, const member_names& names, const std::string& depth)
+      : local_(local), asks_all_members_(names.empty()) {
     using std::chrono::steady_clock;
-    const auto state = [&asker] {
-      return std::pair(view_checksum(asker.members()), asker.ring().version());
+    const auto local_state = [&local] {
+      return std::pair(view_checksum(local.members()), local.ring().version());
     };
-    const auto at_first = state();
-    const bool tries_paths = how_deep != depth::any_absence;
-    ask(names, how_deep, tries_paths);
-    const auto deadline = steady_clock::now() + query_timeout(asker, 0) + extension::ring_gather();
-    while (!found.differing.empty() &&
-           steady_clock::now() + sweep_time(asker, found.differing.size()) < deadline) {
+    const auto initial_state = local_state();
+    const bool tries_paths = depth != survey_depth::with_all_absent;
+    ask(names, depth, tries_paths);
+    const auto deadline = steady_clock::now() + query_timeout(local, 0) + extension::ring_gather();
+    while (!results.differing.empty() &&
+           steady_clock::now() + time_to_query_all(local, results.differing.size()) < deadline) {
       std::this_thread::sleep_for(std::chrono::milliseconds(100));
-      ask(found.differing, tries_paths ? "" : how_deep, false);
+      ask({results.differing.begin(), results.differing.end()}, tries_paths ? "" : depth, false);
     }
-    found.is_changing = state() != at_first;
-    found.silent.assign(silent_.begin(), silent_.end());
+    results.is_changing = local_state() != initial_state;
+
     if (tries_paths) describe_balancers();
-    if (found.members.size() > 1) return;
-    auto ourselves = begin_inspection(asker, asker.self().address);
-    if (ourselves.wait_for(query_timeout(asker, 0)) == std::future_status::ready)
-      found.join_problem = ourselves.get().value.join_problem;
+    if (results.members.size() > 1) return;
+    auto self_inspection = begin_inspection(local, local.self().address);
+    if (self_inspection.wait_for(query_timeout(local, 0)) == std::future_status::ready)
+      results.join_problem = self_inspection.get().value.join_problem;
   }
 
-  survey found;
+  survey results;
 
  private:
   void ask(member_names names, const std::string& payload, bool tries_paths) {
-    auto timeout = names.empty() ? query_timeout(asker_) : query_timeout(asker_, names.size());
-    // A blocked path takes most of a timeout to show.
-    if (tries_paths) timeout += query_timeout(asker_, 0) / 2;
+    auto timeout = names.empty() ? query_timeout(local_) : query_timeout(local_, names.size());
+    // A member needs most of a query timeout to find that its path is blocked, so we wait longer
+    // for its answer.
+    if (tries_paths) timeout += query_timeout(local_, 0) / 2;
     const query_result replies =
-        messenger(asker_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
+        messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
     for (const auto& [name, text] : replies.answers) {
-      member_answer read, &kept = found.answers[name];
+      survey_answer parsed, &stored = results.answers[name];
       std::istringstream lines(text);
       for (const auto field : answer_lines)
-        std::getline(lines, read.*field);
-      std::getline(lines, read.services, '\0');
-      if (!tries_paths) std::tie(read.reach, read.balancer) = std::tie(kept.reach, kept.balancer);
-      kept = std::move(read);
+        std::getline(lines, parsed.*field);
+      std::getline(lines, parsed.component_reports, '\0');
+      // An answer without the results of those two checks must not erase the earlier ones.
+      if (!tries_paths) parsed.next_member_reach = stored.next_member_reach;
+      if (!tries_paths) parsed.balancer_status = stored.balancer_status;
+      stored = std::move(parsed);
     }
     declined_.insert(replies.declined.begin(), replies.declined.end());
     for (const std::string& name : replies.silent) {
-      silent_.insert(name);
-      found.answers.erase(name);
+      results.silent.insert(name);
+      results.answers.erase(name);
     }
     compare_views();
   }
 
   void compare_views() {
-    // Every packet carries the fingerprint of its sender's ring, so the replies have just refreshed
-    // what we know of their rings. That includes members that decline the query because they do not
-    // link lifering::control.
-    const auto rings = monitor(asker_).agreement();
-    found.members = asker_.members();
-    const auto our_view = view_checksum(found.members);
-    std::set<std::string> differing;
-    for (const auto& [name, answer] : found.answers)
-      if (answer.view != our_view) differing.insert(name);
+    // Every packet carries the checksum of its sender's ring, so the replies have just refreshed
+    // what we know of the peers' rings. That includes members that decline the query because they
+    // do not link lifering::control.
+    const auto rings = monitor(local_).agreement();
+    results.members = local_.members();
+    const auto our_view = view_checksum(results.members);
+    results.differing.clear();
+    for (const auto& [name, answer] : results.answers)
+      if (answer.view_checksum != our_view) results.differing.insert(name);
     for (const auto& peer : rings.peers) {
-      const bool has_replied = found.answers.contains(peer.name) || declined_.contains(peer.name);
-      const bool is_new = is_about_all_ && !silent_.contains(peer.name);
-      if (has_replied ? peer.fingerprint != rings.fingerprint : is_new) differing.insert(peer.name);
+      const bool has_replied = results.answers.contains(peer.name) || declined_.contains(peer.name);
+      const bool is_new = asks_all_members_ && !results.silent.contains(peer.name);
+      if (has_replied ? peer.fingerprint != rings.fingerprint : is_new)
+        results.differing.insert(peer.name);
     }
-    found.differing.assign(differing.begin(), differing.end());
   }
 
   void describe_balancers() {
-    std::map<std::string, std::string> phrases;
+    std::map<std::string, std::string> statuses;
     member_names without_control;
-    for (const member& each : found.members) {
+    for (const member& each : results.members) {
       if (!each.takes_keys()) continue;
       if (declined_.contains(each.name)) without_control.push_back(each.name);
-      if (found.answers.contains(each.name)) phrases[each.name] = found.answers[each.name].balancer;
+      if (results.answers.contains(each.name))
+        statuses[each.name] = results.answers[each.name].balancer_status;
     }
     if (const std::size_t count = without_control.size()) {
-      const question asked{topic::balancer, "status", std::move(without_control)};
-      phrases.merge(messenger(asker_).query(asked, query_timeout(asker_, count)).value.answers);
+      const question query{topic::balancer, "status", std::move(without_control)};
+      statuses.merge(messenger(local_).query(query, query_timeout(local_, count)).value.answers);
     }
-    std::map<std::string, member_names> names_by_phrase;
-    for (const auto& [name, phrase] : phrases)
-      if (!phrase.empty()) names_by_phrase[phrase].push_back(name);
-    for (const auto& [phrase, names] : names_by_phrase)
-      found.balancer.push_back("The balancer of " + base::name_list(names) + ' ' + phrase + '.');
+    std::map<std::string, member_names> names_by_status;
+    for (const auto& [name, status] : statuses)
+      if (!status.empty()) names_by_status[status].push_back(name);
+    for (const auto& [status, names] : names_by_status)
+      results.balancers.push_back("The balancer of " + base::name_list(names) + ' ' + status + '.');
   }
 
-  cluster& asker_;
-  const bool is_about_all_;
+  cluster& local_;
+  const bool asks_all_members_;
   std::set<std::string> declined_;
-  std::set<std::string> silent_;
 };
 
 }  // namespace
 
-survey take_survey(cluster& asker, const member_names& names, const std::string& how_deep) {
-  return surveyor(asker, names, how_deep).found;
+survey take_survey(cluster& local, const member_names& names, const std::string& depth) {
+  return surveyor(local, names, depth).results;
 }
 
-std::optional<blocked_path> confirm_blocked(cluster& asker, blocked_path path) {
-  const question asked{topic::reach, path.to, {path.from}};
+std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
+  const question query{topic::reach, path.to, {path.from}};
   const std::string reach =
-      messenger(asker).query(asked, query_timeout(asker, 1)).or_throw().answers[path.from];
+      messenger(local).query(query, query_timeout(local, 1)).or_throw().answers[path.from];
   if (reach != "- tcp" && reach != "udp -" && reach != "- -") return std::nullopt;
   // If nothing gets through, gossip keeps the two together by way of a third member.
   path.protocol = reach == "- -" ? "all traffic" : reach == "- tcp" ? "UDP" : "TCP";
   return path;
 }
 
-bool services_are_settled(const cluster& member) {
+bool components_are_stable(const cluster& member) {
   return std::ranges::all_of(extension(member).service_reports(), [&member](const auto& each) {
     return each.second.available && each.second.settled_in == member.self().phase;
   });
 }
 
-member_answer own_condition(const cluster& member) {
-  member_answer made;
-  if (!services_are_settled(member)) made.marks += member_answer::unsettled;
-  if (is_out_of_descriptors()) made.marks += member_answer::exhausted;
-  std::string& text = made.services;
+survey_answer own_condition(const cluster& member) {
+  survey_answer condition;
+  if (!components_are_stable(member)) condition.flags += survey_answer::rebalancing_flag;
+  if (is_out_of_descriptors()) condition.flags += survey_answer::no_descriptors_flag;
+  std::string& text = condition.component_reports;
   for (const auto& [name, report] : extension(member).service_reports()) {
-    if (report.degraded) made.marks += member_answer::degraded;
+    if (report.degraded) condition.flags += survey_answer::degraded_flag;
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
     if (!report.available) text += ", not serving";
     if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
   }
-  return made;
+  return condition;
 }
 
-std::string missing_mark(const member& gone) {
+std::string absent_member_id(const member& gone) {
   return std::to_string(crc32(gone.name));
 }
 
-std::vector<member> absent_members(const cluster& of, absence counted) {
-  auto absent = extension(of).missing();
-  if (counted == absence::any) {
-    std::erase_if(absent, [](const member& each) { return each.state == member_state::failed; });
-    for (member& each : extension(of).unreplaced())
-      if (each.state == member_state::failed) absent.push_back(std::move(each));
+std::vector<member> absent_members(const cluster& local, absence_rule counted) {
+  auto absent = extension(local).missing();
+  if (counted == absence_rule::not_replaced) {
+    const auto is_failed = [](const member& each) { return each.state == member_state::failed; };
+    std::erase_if(absent, is_failed);
+    std::ranges::copy_if(extension(local).unreplaced(), std::back_inserter(absent), is_failed);
   }
   std::ranges::stable_sort(absent, {}, &member::state);
   return absent;
 }
 
 void peer_service::answer_view(const incoming_query& query) {
-  // Two lines of the answer come later, and it is sent when the last of them lets go of it.
-  const auto send = [query](member_answer* complete) {
-    const std::unique_ptr<member_answer> owned(complete);
+  // The balancer's status and the result of trying the next member arrive asynchronously. Their
+  // callbacks share the answer, whose deleter sends it when the last callback has finished.
+  const auto send = [query](survey_answer* finished) {
+    const std::unique_ptr<survey_answer> owned(finished);
     std::string text;
     for (const auto field : answer_lines)
-      text += complete->*field + '\n';
-    query.respond((text + complete->services).substr(0, query.answer_max));
+      text += finished->*field + '\n';
+    query.respond((text + finished->component_reports).substr(0, query.answer_max));
   };
-  const std::shared_ptr<member_answer> answer(new member_answer(own_condition(cluster_)), send);
+  const std::shared_ptr<survey_answer> answer(new survey_answer(own_condition(cluster_)), send);
   const member_list members = cluster_.members();
-  answer->view = view_checksum(members);
-  constexpr std::size_t missing_max = 16;  // So many fit into any datagram.
-  const auto missing = absent_members(
-      cluster_, query.payload == depth::any_absence ? absence::any : absence::recent);
-  for (std::size_t i = 0; i < std::min(missing.size(), missing_max); ++i)
-    answer->missing += missing_mark(missing[i]) + ' ';
-  if (query.payload != depth::full && query.payload != depth::routine) return;
+  answer->view_checksum = view_checksum(members);
+  constexpr std::size_t absent_ids_max = 16;  // This many ids fit into any datagram.
+  const bool wants_all = query.payload == survey_depth::with_all_absent;
+  const auto absent = absent_members(
+      cluster_, wants_all ? absence_rule::not_replaced : absence_rule::recently_failed);
+  for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
+    answer->absent_ids += absent_member_id(absent[i]) + ' ';
+  if (query.payload != survey_depth::full && query.payload != survey_depth::routine) return;
   messenger(cluster_).query({topic::balancer, "status", {cluster_.name()}},
                             query_timeout(cluster_, 0) / 2,
                             [answer](const result<query_result>& replies) {
-                              for (const auto& [name, phrase] : replies.value.answers)
-                                answer->balancer = phrase;
+                              for (const auto& [name, status] : replies.value.answers)
+                                answer->balancer_status = status;
                             });
   const auto now = std::chrono::steady_clock::now();
   if (members.size() < 2 ||
-      (query.payload == depth::routine && now < path_trusted_until_->load())) {
-    answer->reach = reached_by_both;
+      (query.payload == survey_depth::routine && now < path_open_until_->load())) {
+    answer->next_member_reach = udp_and_tcp_work;
     return;
   }
   try_to_reach(member_after(members, cluster_.name()).name,
-               [answer, now, trusted_until = path_trusted_until_](const std::string& reach) {
-                 answer->reach = reach;
-                 *trusted_until = now + std::chrono::seconds(reach == reached_by_both ? 10 : 0);
+               [answer, now, open_until = path_open_until_](const std::string& reach) {
+                 answer->next_member_reach = reach;
+                 *open_until = now + std::chrono::seconds(reach == udp_and_tcp_work ? 10 : 0);
                });
 }
 

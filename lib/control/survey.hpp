@@ -1,81 +1,91 @@
-// Asks other members how they are. A survey only collects evidence; verdict.hpp judges it.
+// A survey asks other members for their condition and their view of the cluster. It only collects
+// the answers; judge() in verdict.hpp decides what is healthy.
 #pragma once
 
 #include <lifering/cluster.hpp>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 namespace lifering::control {
 
-/// Which failed members count.
-enum class absence {
-  recent,  ///< Those that have failed recently.
-  any,     ///< All that were not replaced. This is for steps that can't be undone.
+/// Which failed members are counted as absent.
+enum class absence_rule {
+  recently_failed,  ///< Members that have failed recently.
+  /// All failed members that have not been replaced, however long ago they failed. This is for
+  /// steps that can't be undone.
+  not_replaced,
 };
 
-/// What a member says about itself. It travels as lines of text, in the order of the fields, and is
-/// cut off where a datagram ends.
-struct member_answer {
-  std::string view;     ///< A checksum of its list of members.
-  std::string marks;    ///< Any of the three below.
-  std::string missing;  ///< A missing_mark() for each member that it misses, between spaces.
-  std::string reach;    ///< As for topic::reach, about the member after it.
-  std::string balancer;
-  std::string services;  ///< The reports of its components.
+/// One member's answer to a survey. It is sent as lines of text, in the order of the fields, and is
+/// truncated to fit into a datagram.
+struct survey_answer {
+  std::string view_checksum;  ///< A checksum of the member's list of members.
+  std::string flags;          ///< Any of the three flag characters below.
+  /// The absent_member_id() of each member that it counts as absent, separated by spaces.
+  std::string absent_ids;
+  /// Whether it reaches the next member by name, in the form of an answer to topic::reach.
+  std::string next_member_reach;
+  std::string balancer_status;    ///< What its balancer reports, if it has one.
+  std::string component_reports;  ///< The status texts of its components.
 
-  static constexpr char unsettled = '!';  ///< services_are_settled() is false.
-  static constexpr char degraded = '?';   ///< See service_report::degraded.
-  static constexpr char exhausted = '#';  ///< Its process can't open a file descriptor.
+  static constexpr char rebalancing_flag = '!';     ///< components_are_stable() is false.
+  static constexpr char degraded_flag = '?';        ///< See service_report::degraded.
+  static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
 };
 
-/// A path between two members that answer queries, on which `protocol` doesn't get through.
+/// A network path on which `protocol` doesn't get through, although both members answer queries.
 struct blocked_path {
   std::string from;
   std::string to;
   std::string protocol{};
 };
 
+/// The results of one survey.
 struct survey {
-  member_list members;  ///< Our list when the last answer came.
-  std::map<std::string, member_answer> answers;
-  member_names silent;
-  member_names differing;    ///< Their ring or their list of members differs from ours.
-  bool is_changing = false;  ///< Our own ring or list has changed during the survey.
+  member_list members;  ///< Our member list at the time of the last answer.
+  std::map<std::string, survey_answer> answers;
+  std::set<std::string> silent;     ///< The members that did not answer.
+  std::set<std::string> differing;  ///< The members whose ring or member list differs from ours.
+  bool is_changing = false;         ///< Our ring or member list changed during the survey.
   std::optional<blocked_path> blocked;
-  std::vector<std::string> balancer;  ///< What the balancers have to tell, as sentences.
-  std::string join_problem;           ///< If we are alone, what a seed last answered.
+  std::vector<std::string> balancers;  ///< The status of the balancers, as sentences.
+  std::string join_problem;            ///< If this member is alone, why its last join failed.
 };
 
-/// The payload of a survey's question.
-namespace depth {
-/// Only views and conditions, with the members that are missing by absence::any.
-inline constexpr char any_absence[] = "any";
-/// Each member also asks its balancer, and tries UDP and TCP to the member after it.
+/// How much a survey asks of each member. The value is the payload of the query.
+namespace survey_depth {
+/// Each member reports only its view, its condition, and all failed members that have not been
+/// replaced.
+inline constexpr char with_all_absent[] = "any";
+/// Each member also asks its balancer, and tries UDP and TCP to the next member by name.
 inline constexpr char full[] = "full";
-/// The same, but a path that has worked within the last ten seconds is not tried again.
+/// Like `full`, but a path that has worked within the last ten seconds is not tried again.
 inline constexpr char routine[] = "routine";
-}  // namespace depth
+}  // namespace survey_depth
 
-/// Asks the named members, or all if there are no names. Views differ for a moment after every
-/// change, so those that differ are asked again until a change has had enough time to spread.
-survey take_survey(cluster& asker, const member_names& names, const std::string& how_deep);
+/// Surveys the named members, or all members if `names` is empty. Views differ for a moment after
+/// every change, so members whose view differs are asked again until a change has had enough time
+/// to spread.
+survey take_survey(cluster& local, const member_names& names, const std::string& depth);
 
-/// Tries a path once more. Returns it with its protocol if it is blocked.
-std::optional<blocked_path> confirm_blocked(cluster& asker, blocked_path path);
+/// Tries a path once more. If it is blocked, returns the path with the failing protocol filled in.
+std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path);
 
-/// The fields `marks` and `services` of this member's answer.
-member_answer own_condition(const cluster& member);
+/// This member's answer to a survey, with only `flags` and `component_reports` filled in.
+survey_answer own_condition(const cluster& member);
 
 /// Whether every component of this member can serve requests, and has finished moving its data
 /// after the latest drain or return to serving.
-bool services_are_settled(const cluster& member);
+bool components_are_stable(const cluster& member);
 
-/// The failed and left members that this member misses, the failed ones first.
-std::vector<member> absent_members(const cluster& of, absence counted);
+/// The failed and left members that this member counts as absent, the failed ones first.
+std::vector<member> absent_members(const cluster& local, absence_rule counted);
 
-/// How an answer names a missing member. The name itself could be too long.
-std::string missing_mark(const member& gone);
+/// A short hash that stands for an absent member in a survey_answer. The name itself could be too
+/// long.
+std::string absent_member_id(const member& gone);
 
 }  // namespace lifering::control

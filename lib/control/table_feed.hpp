@@ -1,4 +1,4 @@
-// GET /ring/table: the finished table of owners, for clients that are not members.
+// GET /ring/table: a table with the owner of each segment, for clients that are not members.
 // examples/guide/ring-table.md specifies the request and the format.
 #pragma once
 
@@ -19,34 +19,37 @@ namespace lifering::control {
 /// The parameters of GET /ring/table.
 struct table_request {
   std::string ring{};
-  std::uint64_t after = 0;  ///< The tag of the table that the client has, or 0.
-  bool takes_changes = false;
-  std::chrono::steady_clock::time_point deadline{};  ///< When the client is told "no change".
+  std::uint64_t after = 0;     ///< The tag of the table that the client has, or 0.
+  bool accepts_delta = false;  ///< Whether the client accepts a delta instead of a whole table.
+  /// When the request is answered with "no change".
+  std::chrono::steady_clock::time_point deadline{};
 };
 
 /// The responses for one state of one ring. They are encoded once, and shared by all clients.
-struct table_edition {
-  /// The response to that request, or null if the client has this table and should wait.
-  const response* answer(const table_request& asked) const;
+struct encoded_table {
+  /// The response to that request. Null if the client already has this table, and should wait for
+  /// the next one.
+  const response* response_to(const table_request& asked) const;
 
-  std::uint64_t tag = 0;  ///< 0 if `whole` is an error.
+  std::uint64_t tag = 0;  ///< Identifies the table. 0 if `whole` is an error response.
   response whole{};
   std::uint64_t previous_tag = 0;
-  response changes{};  ///< To the table of `previous_tag`. Without a body if `whole` is shorter.
+  /// The delta from the table with `previous_tag`. Its body is empty if the whole table is shorter.
+  response delta{};
 };
 
-/// The latest edition of a ring, and what it was made from.
-struct table_source {
-  /// Encodes `ring`, all of whose nodes must be in `members`. Fills in `owners` and `edition`.
-  void encode(const table_source& previous, std::string_view cluster_id);
+/// The latest encoded table of one ring, with the ring and the members from which it was made.
+struct cached_table {
+  /// Encodes `ring`, all of whose nodes must be in `members`. Fills in `owners` and `encoded`.
+  void encode(const cached_table& previous, std::string_view cluster_id);
 
   ring_snapshot ring{};
   member_list members{};
   bool minority = false;  ///< See "flags" in examples/guide/ring-table.md.
-  std::chrono::steady_clock::time_point asked_at{};
+  std::chrono::steady_clock::time_point requested_at{};
   std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
   std::vector<std::uint16_t> owners{};                 ///< The owner's number, for each segment.
-  std::shared_ptr<const table_edition> edition{};
+  std::shared_ptr<const encoded_table> encoded{};
 };
 
 /// Encodes the tables of a member's rings when somebody asks for them. Thread-safe.
@@ -54,13 +57,14 @@ class table_feed {
  public:
   explicit table_feed(cluster& member) : cluster_(member) {}
 
-  /// Throws http_error for a request that this member can't serve.
-  table_request read(const request& asked) const;
+  /// Parses the parameters of a request. Throws http_error for a request that this member can't
+  /// serve.
+  table_request parse_request(const request& asked) const;
 
-  /// The current edition of a ring, which may be an error. It compares the ring and the members
-  /// with those of the last call, and does not rely on events, which a slow listener can delay.
-  /// Takes some milliseconds after a change, and a microsecond otherwise.
-  std::shared_ptr<const table_edition> current(const std::string& ring);
+  /// The current table of a ring, or an error response. It compares the ring and the members with
+  /// those of the last call, and does not rely on events, which a slow listener can delay. Takes
+  /// some milliseconds after a change, and a microsecond otherwise.
+  std::shared_ptr<const encoded_table> current(const std::string& ring);
 
  private:
   bool make_room_for(const std::string& ring) LIFERING_REQUIRES(mutex_);
@@ -70,9 +74,9 @@ class table_feed {
       hash_ring({.kind = placement_kind::slots, .segments = 10}).snapshot();
   base::mutex mutex_;
   /// By the name of the ring.
-  std::map<std::string, table_source> sources_ LIFERING_GUARDED_BY(mutex_);
-  /// Stands for the rings of all services that nobody offers.
-  table_source unoffered_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, cached_table> cache_ LIFERING_GUARDED_BY(mutex_);
+  /// The empty table that is served for every service that no member offers.
+  cached_table unknown_service_table_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::control

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <chrono>
-#include <cstdint>
 #include <map>
 #include <string>
 #include <vector>
@@ -14,34 +13,39 @@ namespace lifering::control {
 
 /// One reason why the cluster is unhealthy.
 struct fault {
-  std::string cause;     ///< Such as "degraded"; examples/guide/http.md lists them.
+  /// An identifier such as "degraded". examples/guide/http.md lists them all.
+  std::string cause;
   member_names members;  ///< The members that are unhealthy for this reason, if any.
-  std::string text;      ///< Such as `"a" has failed`.
+  std::string text;      ///< A description, such as `"a" has failed`.
 };
 
-/// The cluster is healthy if it has no fault, and a member if no fault names it.
+/// The health of the cluster. The cluster is healthy if there is no fault, and a member is healthy
+/// if no fault names it.
 struct verdict {
-  std::vector<fault> faults;                     ///< Likely causes come before their effects.
-  std::map<std::string, std::string> unhealthy;  ///< The cause of each such member's first fault.
-  std::string headline;                          ///< A few words.
-  std::string summary;  ///< All faults, and then what else an operator should know.
+  std::vector<fault> faults;  ///< Likely causes come before their effects.
+  /// For each unhealthy member, the cause of its first fault.
+  std::map<std::string, std::string> unhealthy;
+  std::string headline;  ///< The verdict in a few words.
+  /// Sentences that list all faults, followed by notes for the operator.
+  std::string summary;
 
   member_list members;
-  member_names left;  ///< The members that have left and are still missed.
-  std::string ring;   ///< The name of the default ring.
-  std::string fingerprint;
-  std::vector<std::string> advice;
+  member_names left;        ///< The members that have left recently and have not been replaced.
+  std::string ring;         ///< The name of the default ring.
+  std::string fingerprint;  ///< The checksum of that ring.
+  std::vector<std::string> advice;  ///< Suggestions for better settings. They are not faults.
 
   /// The members that have a fault with that cause.
-  member_names with(std::string_view cause) const;
+  member_names members_with(std::string_view cause) const;
 };
 
-/// Judges what this member knows now, together with what its peers have said in a survey. `members`
-/// is the survey's list or a later one. Sends nothing; the time is linear in the number of members.
-verdict judge(cluster& asker, const survey& heard, const member_list& members,
-              absence counted = absence::recent);
+/// Decides which faults there are, from this member's current state and its peers' answers to a
+/// survey. `members` is the survey's member list or a later one. Sends nothing, and takes time
+/// linear in the number of members.
+verdict judge(cluster& local, const survey& responses, const member_list& members,
+              absence_rule counted = absence_rule::recently_failed);
 
-/// Such as "held down for another 40 s, because it has failed repeatedly".
-std::string describe_hold_down(std::chrono::milliseconds remaining);
+/// Describes flap damping, as in "held down for another 40 s, because it has failed repeatedly".
+std::string describe_flap_damping(std::chrono::milliseconds remaining);
 
 }  // namespace lifering::control

@@ -1,4 +1,4 @@
-// The routes that only read.
+// The routes that only read this member's state.
 #include <algorithm>
 #include <map>
 #include <tuple>
@@ -8,9 +8,9 @@
 namespace lifering::control {
 namespace {
 
-/// How long members that are gone stay in /members and /ring.
-constexpr std::chrono::minutes failed_shown{60};
-constexpr std::chrono::minutes left_shown{1};
+/// How long failed and left members stay listed in /members and /ring.
+constexpr std::chrono::minutes failed_age_max{60};
+constexpr std::chrono::minutes left_age_max{1};
 
 /// Seconds since 1970, to the millisecond.
 double unix_seconds(std::chrono::system_clock::time_point time) {
@@ -18,15 +18,17 @@ double unix_seconds(std::chrono::system_clock::time_point time) {
   return duration<double>(floor<milliseconds>(time.time_since_epoch())).count();
 }
 
-/// Present members, ourselves, and recent or all tombstones, sorted by name.
-std::vector<member> listed_members(const context& on, bool all) {
-  const auto present = on.cluster.members();
+/// The present members, this member, and the members that have failed or left recently (or ever, if
+/// `all` is set), sorted by name.
+std::vector<member> listed_members(const context& shared, bool all) {
+  const auto present = shared.cluster.members();
   std::vector<member> listed(present.begin(), present.end());
-  if (auto self = on.cluster.self(); !present.find(self.name)) listed.push_back(std::move(self));
+  if (!present.find(shared.cluster.name())) listed.push_back(shared.cluster.self());
   const auto now = std::chrono::system_clock::now();
-  for (auto& gone : monitor(on.cluster).tombstones()) {
-    const auto age = now - on.events.since(gone.name).value_or(on.events.started());
-    const bool recent = age < (gone.state == member_state::failed ? failed_shown : left_shown);
+  for (auto& gone : monitor(shared.cluster).tombstones()) {
+    const auto gone_at = shared.events.changed_at(gone.name).value_or(shared.events.started_at);
+    const auto age_max = gone.state == member_state::failed ? failed_age_max : left_age_max;
+    const bool recent = now - gone_at < age_max;
     if ((all || recent) && !present.find(gone.name)) listed.push_back(std::move(gone));
   }
   std::ranges::sort(listed, {}, &member::name);
@@ -34,30 +36,31 @@ std::vector<member> listed_members(const context& on, bool all) {
 }
 
 /// Writes the rows of /members.
-class member_rows {
+class member_row_writer {
  public:
-  explicit member_rows(const context& on)
-      : on_(on),
-        peers_(monitor(on.cluster).agreement().peers),
-        missing_(extension(on.cluster).missing()) {}
+  explicit member_row_writer(const context& shared)
+      : shared_(shared),
+        peers_(monitor(shared.cluster).agreement().peers),
+        recently_gone_(extension(shared.cluster).missing()) {}
 
-  json row(const member& of) const {
-    json made = of;
-    made["missing"] = std::ranges::binary_search(missing_, of.name, {}, &member::name);
-    const bool is_self = of.name == on_.cluster.name();
-    const auto since = is_self ? on_.events.started() : on_.events.since(of.name);
-    const auto next = std::ranges::lower_bound(peers_, of.name, {}, &peer_status::name);
-    const auto peer = next != peers_.end() && next->name == of.name ? *next : peer_status{};
-    made["since"] = since ? json(unix_seconds(*since)) : json();
-    made["heard"] =
+  json row(const member& subject) const {
+    json fields = subject;
+    fields["missing"] = std::ranges::binary_search(recently_gone_, subject.name, {}, &member::name);
+    const bool is_self = subject.name == shared_.cluster.name();
+    const auto since =
+        is_self ? shared_.events.started_at : shared_.events.changed_at(subject.name);
+    const auto next = std::ranges::lower_bound(peers_, subject.name, {}, &peer_status::name);
+    const auto peer = next != peers_.end() && next->name == subject.name ? *next : peer_status{};
+    fields["since"] = since ? json(unix_seconds(*since)) : json();
+    fields["heard"] =
         peer.heard_ago ? json(std::chrono::duration<double>(*peer.heard_ago).count()) : json();
-    made["rtt"] = peer.round_trip ? json(peer.round_trip->count()) : json();
-    made["ring"] = !peer.agrees ? json() : json(*peer.agrees ? "same" : "other");
-    return made;
+    fields["rtt"] = peer.round_trip ? json(peer.round_trip->count()) : json();
+    fields["ring"] = !peer.agrees ? json() : json(*peer.agrees ? "same" : "other");
+    return fields;
   }
 
   json listing(json rows) const {
-    const monitor local(on_.cluster);
+    const monitor local(shared_.cluster);
     return {{"cluster", local.settings().cluster},
             {"self", local.settings().name},
             {"connectivity", to_string(local.connectivity())},
@@ -67,9 +70,9 @@ class member_rows {
   }
 
  private:
-  const context& on_;
+  const context& shared_;
   const std::vector<peer_status> peers_;
-  const std::vector<member> missing_;
+  const std::vector<member> recently_gone_;
 };
 
 /// The fraction of all keys that each node of a ring owns, by the node's name.
@@ -91,33 +94,35 @@ bool is_on_ring(const member& subject, const std::string& ring) {
 struct ring_shares {
   ring_snapshot ring;
   std::vector<member> members;
-  share_map now = shares_in(ring);
-  share_map if_all_served = now;  ///< Like `now` if that ring cannot be built.
+  share_map current = shares_in(ring);
+
+  /// The shares if no member were drained or gone. Equal to `current` if that ring cannot be built.
+  share_map if_all_served = current;
 };
 
-ring_shares shares_of(context& on, const std::string& name) {
-  ring_shares made{routing(on.cluster, name).snapshot(), listed_members(on, false)};
+ring_shares shares_of(context& shared, const std::string& name) {
+  ring_shares shares{routing(shared.cluster, name).snapshot(), listed_members(shared, false)};
   std::vector<ring_node> nodes;
-  for (const member& each : made.members) {
+  for (const member& each : shares.members) {
     nodes.push_back({each.name, each.weight, each.zone, 0, each.claims_on(name)});
     if (!is_on_ring(each, name)) nodes.back() = {each.name, 0};
   }
 
-  const auto serves = [&made](const ring_node& node) {
-    const auto* found = made.ring.find(node.name);
-    return node.weight.owns_nothing() || (found != nullptr && found->weight == node.weight);
+  const auto serves = [&shares](const ring_node& node) {
+    const auto* on_ring = shares.ring.find(node.name);
+    return node.weight.owns_nothing() || (on_ring != nullptr && on_ring->weight == node.weight);
   };
-  if (std::ranges::all_of(nodes, serves)) return made;
-  const base::unique_lock lock(on.full_ring_mutex);
-  auto& full = on.full_ring;
-  if (!full || full->snapshot().placement() != made.ring.placement())
-    full.emplace(made.ring.placement());
+  if (std::ranges::all_of(nodes, serves)) return shares;
+  const base::unique_lock lock(shared.full_ring_mutex);
+  auto& full = shared.full_ring;
+  if (!full || full->snapshot().placement() != shares.ring.placement())
+    full.emplace(shares.ring.placement());
   try {
     full->assign(nodes);
-    made.if_all_served = shares_in(full->snapshot());
-  } catch (const std::system_error&) {  // For example, it has too many nodes.
+    shares.if_all_served = shares_in(full->snapshot());
+  } catch (const std::system_error&) {  // For example, the ring has too many nodes.
   }
-  return made;
+  return shares;
 }
 
 }  // namespace
@@ -126,56 +131,59 @@ response get_page(context&, const request&) {
   return {.content_type = "text/html; charset=utf-8", .body = std::string(to_html())};
 }
 
-response get_members(context& on, const request& asked) {
-  const member_rows format(on);
+response get_members(context& shared, const request& asked) {
+  const member_row_writer writer(shared);
   auto rows = json::array();
-  for (const auto& each : listed_members(on, flag_of(asked, "all")))
-    rows.push_back(format.row(each));
-  return reply(format.listing(std::move(rows)));
+  for (const auto& each : listed_members(shared, bool_parameter(asked, "all")))
+    rows.push_back(writer.row(each));
+  return reply(writer.listing(std::move(rows)));
 }
 
-response get_ring(context& on, const request& asked) {
-  const std::string name = ring_name_of(on, asked);
-  ring_shares found = shares_of(on, name);
-  json::object_t shares;
-  for (const member& each : found.members) {
+response get_ring(context& shared, const request& asked) {
+  const std::string name = ring_parameter(shared, asked);
+  ring_shares shares = shares_of(shared, name);
+  json::object_t by_name;
+  for (const member& each : shares.members) {
     if (!is_on_ring(each, name)) continue;
-    shares.emplace_back(each.name, json{found.now[each.name], found.if_all_served[each.name]});
+    by_name.emplace_back(each.name,
+                         json{shares.current[each.name], shares.if_all_served[each.name]});
   }
-  return reply({{"fingerprint", fingerprint_text(found.ring.fingerprint())},
-                {"placement", found.ring.placement().text()},
-                {"shares", std::move(shares)}});
+  return reply({{"fingerprint", fingerprint_text(shares.ring.fingerprint())},
+                {"placement", shares.ring.placement().text()},
+                {"shares", std::move(by_name)}});
 }
 
-response get_overview(context& on, const request& asked) {
+response get_overview(context& shared, const request& asked) {
   constexpr std::size_t rows_max = 200;
-  const std::string ring = ring_name_of(on, asked);
-  // That is long enough to find a silent member. Only the page's later polls don't wait.
-  const bool waits = !asked.query.contains("wait") || flag_of(asked, "wait");
-  const verdict health =
-      on.health.latest(health_monitor::scope::all, std::chrono::milliseconds(waits ? 3500 : 0));
+  const std::string ring = ring_parameter(shared, asked);
+  // 3.5 s is long enough for a survey to find a silent member. The status page waits only in its
+  // first request.
+  const bool waits = !asked.query.contains("wait") || bool_parameter(asked, "wait");
+  const verdict health = shared.health.latest_verdict(health_monitor::scope::all,
+                                                      std::chrono::milliseconds(waits ? 3500 : 0));
   const auto fault_of = [&health](const member& each) {
     const auto cause = health.unhealthy.find(each.name);
     return cause == health.unhealthy.end() ? "" : cause->second;
   };
-  ring_shares found = shares_of(on, ring);
-  const member_rows format(on);
-  const std::string sought = optional_parameter(asked, "find");
+  ring_shares shares = shares_of(shared, ring);
+  const member_row_writer writer(shared);
+  const std::string search = optional_parameter(asked, "find");
   std::size_t matches = 0;
   std::multimap<int, const member*> by_urgency;
-  for (const member& each : found.members) {
+  for (const member& each : shares.members) {
     if (asked.query.contains("ring") && !is_on_ring(each, parameter(asked, "ring"))) continue;
-    const bool is_match = !sought.empty() && (each.name.find(sought) != std::string::npos ||
-                                              each.address.to_string().starts_with(sought));
-    const bool is_sought = is_match && ++matches <= rows_max / 2;
-    const bool is_troubled = each.state == member_state::suspect || !fault_of(each).empty();
+    const bool is_match = !search.empty() && (each.name.find(search) != std::string::npos ||
+                                              each.address.to_string().starts_with(search));
+    const bool is_listed_match = is_match && ++matches <= rows_max / 2;
+    const bool has_problem = each.state == member_state::suspect || !fault_of(each).empty();
     const bool serves = each.state == member_state::alive && each.phase == member_phase::serving;
-    const bool is_self = each.name == on.cluster.name();
-    const int urgency = is_self || is_sought ? 0 : is_troubled ? 1 : serves ? 3 : 2;
+    const bool is_self = each.name == shared.cluster.name();
+    const int urgency = is_self || is_listed_match ? 0 : has_problem ? 1 : serves ? 3 : 2;
     by_urgency.emplace(urgency, &each);
   }
 
-  // The members beyond the first rows are counted in groups whose members look alike.
+  // The members that don't fit into the rows are only counted, in groups with equal state, phase,
+  // zone and fault.
   struct group {
     std::size_t count = 0;
     double share = 0;
@@ -184,44 +192,44 @@ response get_overview(context& on, const request& asked) {
   std::map<std::tuple<member_state, member_phase, std::string, std::string>, group> groups;
   auto rows = json::array();
   for (const auto& [urgency, listed] : by_urgency) {
-    const double share = found.now[listed->name];
-    const double full_share = found.if_all_served[listed->name];
+    const double share = shares.current[listed->name];
+    const double full_share = shares.if_all_served[listed->name];
     if (rows.size() < rows_max) {
-      rows.push_back(format.row(*listed));
+      rows.push_back(writer.row(*listed));
       rows.back().update(
           {{"share", share}, {"full_share", full_share}, {"fault", fault_of(*listed)}});
       continue;
     }
-    group& alike = groups[{listed->state, listed->phase, listed->zone, fault_of(*listed)}];
-    alike = {alike.count + 1, alike.share + share, alike.full_share + full_share};
+    group& similar = groups[{listed->state, listed->phase, listed->zone, fault_of(*listed)}];
+    similar = {similar.count + 1, similar.share + share, similar.full_share + full_share};
   }
-  json answer = format.listing(std::move(rows));
+  json answer = writer.listing(std::move(rows));
   answer.update(verdict_fields(health));
   answer.update({{"ring", ring},
-                 {"fingerprint", fingerprint_text(found.ring.fingerprint())},
-                 {"rings", offered_services(on.cluster)},
+                 {"fingerprint", fingerprint_text(shares.ring.fingerprint())},
+                 {"rings", offered_services(shared.cluster)},
                  {"matches", matches},
                  {"others", json::array()}});
-  for (const auto& [traits, alike] : groups) {
+  for (const auto& [traits, similar] : groups) {
     const auto& [state, phase, zone, cause] = traits;
-    answer["others"].push_back({{"count", alike.count},
+    answer["others"].push_back({{"count", similar.count},
                                 {"state", to_string(state)},
                                 {"phase", to_string(phase)},
                                 {"zone", zone},
                                 {"fault", cause},
-                                {"share", alike.share},
-                                {"full_share", alike.full_share}});
+                                {"share", similar.share},
+                                {"full_share", similar.full_share}});
   }
   return reply(answer);
 }
 
-response get_owner(context& on, const request& asked) {
+response get_owner(context& shared, const request& asked) {
   constexpr std::uint64_t owners_max = 1024;
   const auto& key = parameter(asked, "key");
-  const auto count = static_cast<std::size_t>(number_of(asked, "n", 3, owners_max));
+  const auto count = static_cast<std::size_t>(number_parameter(asked, "n", 3, owners_max));
   json answer{{"key", key}, {"owner", nullptr}, {"service", nullptr}, {"owners", json::array()}};
-  const auto ring = ring_name_of(on, asked);
-  const auto owners = routing(on.cluster, ring).owners(key, count);
+  const auto ring = ring_parameter(shared, asked);
+  const auto owners = routing(shared.cluster, ring).owners(key, count);
   for (const auto& each : owners)
     answer["owners"].push_back(each.name);
   if (!owners.empty()) {
@@ -231,38 +239,40 @@ response get_owner(context& on, const request& asked) {
   return reply(answer);
 }
 
-response get_events(context& on, const request& asked) {
-  const auto newest = on.events.newest();
-  auto position = newest - std::min(newest, number_of(asked, "last", 200, history::events_max));
+response get_events(context& shared, const request& asked) {
+  const auto newest = shared.events.newest();
+  auto position =
+      newest - std::min(newest, number_parameter(asked, "last", 200, event_history::events_max));
   return {.content_type = "text/event-stream",
           .body = "retry: 1000\n\n",
-          .more = [&events = on.events, position](std::chrono::milliseconds wait) mutable {
+          .more = [&events = shared.events, position](std::chrono::milliseconds wait) mutable {
             return events.read(position, wait);
           }};
 }
 
-response get_metrics(context& on, const request& asked) {
-  // A survey takes longer only if a member or a path is down, and must not delay the scrape then.
-  const std::chrono::milliseconds patience(flag_of(asked, "wait") ? 250 : 0);
-  const verdict health = on.health.latest(health_monitor::scope::sample, patience);
-  std::vector<metric> all = monitor(on.cluster).stats();
+response get_metrics(context& shared, const request& asked) {
+  // A survey takes more than 250 ms only if a member or a path is down, and then it must not delay
+  // the scrape.
+  const std::chrono::milliseconds wait_max(bool_parameter(asked, "wait") ? 250 : 0);
+  const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, wait_max);
+  std::vector<metric> all = monitor(shared.cluster).stats();
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
   };
   add_gauge("cluster_healthy", "1 if lifering status at this member finds no fault.",
             health.faults.empty());
   add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
-            !health.unhealthy.contains(on.cluster.name()));
+            !health.unhealthy.contains(shared.cluster.name()));
   add_gauge("ring_info", "The ring checksum, as logs and JSON write it.", true);
   // The gauge lifering_ring_fingerprint is a number, which is rounded to 53 bits. This label has
   // the exact value, in the form that the log and the JSON use.
-  all.back().labels = {{"fingerprint", fingerprint_text(on.cluster.ring().fingerprint())}};
+  all.back().labels = {{"fingerprint", fingerprint_text(shared.cluster.ring().fingerprint())}};
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }
 
-response get_services(context& on, const request&) {
+response get_services(context& shared, const request&) {
   auto rows = json::array();
-  for (const metric& each : extension(on.cluster).service_metrics()) {
+  for (const metric& each : extension(shared.cluster).service_metrics()) {
     const json::object_t labels(each.labels.begin(), each.labels.end());
     rows.push_back(
         {{"name", each.name}, {"help", each.help}, {"labels", labels}, {"value", each.value}});
@@ -270,8 +280,8 @@ response get_services(context& on, const request&) {
   return reply({{"metrics", std::move(rows)}});
 }
 
-response get_ready(context& on, const request&) {
-  const readiness now = on.cluster.readiness();
+response get_ready(context& shared, const request&) {
+  const readiness now = shared.cluster.readiness();
   return now ? reply({{"ready", true}}) : reply({{"ready", false}, {"error", now.reason}}, 503);
 }
 

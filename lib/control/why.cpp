@@ -1,4 +1,10 @@
-// GET /why: collects evidence about one process, from which diagnosis.cpp draws the conclusions.
+// GET /why: collects evidence about one process, the target. diagnosis.cpp draws the conclusions.
+//
+// To inspect an address means to ask over both UDP and TCP which process is listening there. This
+// member inspects the target's address, and asks two other members, the checking peers, to do the
+// same. If the target is a member, it is asked to inspect us too. A process that has never been
+// admitted has no known address, so we look for it among the senders that any member has recently
+// rejected.
 //
 // To inspect an address means to ask over both UDP and TCP who is listening there. This member
 // inspects the address of the process, and asks two other members, the witnesses, to do the same.
@@ -16,83 +22,79 @@
 namespace lifering::control {
 namespace {
 
-constexpr std::size_t witnesses_max = 2;
-/// The most senders with undecodable packets that one response describes.
+constexpr std::size_t checking_peers_max = 2;
+/// One response describes at most this many senders whose packets could not be decoded.
 constexpr std::size_t unknown_senders_max = 4;
 
-/// How long a rejection stays relevant. A refused process keeps trying, so an old rejection means
-/// that the problem is over. The exception is a process whose name was in use: it stops after one
-/// attempt.
-std::chrono::seconds relevance_of(const rejection& rejected) {
-  return std::chrono::seconds(rejected.reason == errc::name_in_use ? 300 : 30);
-}
-
+/// A rejection, as the member that made it has reported it.
 struct reported_rejection {
-  rejection what;
-  std::string by;
+  rejection rejected;
+  std::string reporter;
   std::chrono::seconds age;
 
   bool is_at(const endpoint& address) const {
-    return what.address.bytes == address.bytes &&
-           (what.address.port == 0 || what.address.port == address.port);
+    return rejected.address.bytes == address.bytes &&
+           (rejected.address.port == 0 || rejected.address.port == address.port);
   }
 };
 
 /// Asks all members whom they have rejected recently. Rejections in which the port of the sender is
 /// known come first, and within each group the newest come first.
-std::vector<reported_rejection> collect_rejections(cluster& asker, const std::string& target) {
+std::vector<reported_rejection> collect_rejections(cluster& local, const std::string& target) {
   std::vector<reported_rejection> all;
   const auto replies =
-      messenger(asker).query({topic::rejections, target}, query_timeout(asker) / 2).or_throw();
-  for (const auto& [by, answer] : replies.answers) {
+      messenger(local).query({topic::rejections, target}, query_timeout(local) / 2).or_throw();
+  for (const auto& [reporter, answer] : replies.answers) {
     try {
       for (const auto& row : parse_answer(answer)) {
         const auto address = endpoint::parse(row.at(1).get<std::string>());
         if (!address) continue;
         const auto reason = static_cast<errc>(row.at(0).get<int>());
         const std::chrono::seconds age(row.at(3).get<int>());
-        all.push_back({{reason, *address, {}, row.at(2).get<std::string>()}, by, age});
+        all.push_back({{reason, *address, {}, row.at(2).get<std::string>()}, reporter, age});
       }
     } catch (const std::exception&) {
       // One malformed answer must not hide the others.
     }
   }
-  std::ranges::sort(
-      all, {}, [](const auto& each) { return std::pair(each.what.address.port == 0, each.age); });
+  std::ranges::sort(all, {}, [](const auto& each) {
+    return std::pair(each.rejected.address.port == 0, each.age);
+  });
   return all;
 }
 
 /// Finds the member whose `field` equals `value`. Present members take precedence over tombstones.
 template <class Value>
-std::optional<member> find_known(const cluster& in, Value member::*field, const Value& value) {
-  for (const auto& each : in.members())
+std::optional<member> find_known(const cluster& local, Value member::*field, const Value& value) {
+  for (const auto& each : local.members())
     if (each.*field == value) return each;
-  for (const auto& each : monitor(in).tombstones())
+  for (const auto& each : monitor(local).tombstones())
     if (each.*field == value) return each;
-  // If our peers refuse us, we are in neither of the two lists ourselves.
-  if (auto self = in.self(); self.*field == value) return self;
+  // If our peers refuse us, this member is in neither of those two lists.
+  if (auto self = local.self(); self.*field == value) return self;
   return std::nullopt;
 }
 
 /// Resolves an IP address, HOST:PORT, or a host name that contains a dot. The address family, and
 /// the port if none is given, are those of our own address.
-std::optional<endpoint> resolve_target(const std::string& text, const cluster& asker) {
-  const endpoint ours = asker.self().address;
-  if (const auto address = endpoint::parse(text, ours.port)) return address;
+std::optional<endpoint> resolve_target(const std::string& text, const cluster& local) {
+  const endpoint own = local.self().address;
+  if (const auto address = endpoint::parse(text, own.port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
   const auto colon = text.find(':');
-  std::uint16_t port = ours.port;
+  std::uint16_t port = own.port;
   if (colon != text.npos && !base::parse_number(std::string_view(text).substr(colon + 1), port))
     return std::nullopt;
-  // The lookup has a thread that nobody waits for, since stopping the member waits for this one.
-  std::packaged_task<base::resolved_host()> lookup([host = text.substr(0, colon), port, ours] {
-    return base::resolve_host(host, port, ours.is_v4() ? AF_INET : AF_INET6);
+  // The DNS lookup can't be interrupted, so it runs on a detached thread. Otherwise it would delay
+  // stopping the member, which waits for the thread of this request.
+  std::packaged_task<base::resolved_host()> lookup([host = text.substr(0, colon), port, own] {
+    return base::resolve_host(host, port, own.is_v4() ? AF_INET : AF_INET6);
   });
   auto pending = lookup.get_future();
   base::start_thread("lifering-dns", std::move(lookup)).detach();
   const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
   while (pending.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
-    if (monitor(asker).running() && std::chrono::steady_clock::now() < deadline) continue;
+    if (monitor(local).running() && std::chrono::steady_clock::now() < deadline) continue;
     throw http_error(503,
                      "looking up " + base::quoted(text) + " takes too long; ask with its IP:PORT");
   }
@@ -104,41 +106,44 @@ bool is_inspectable(const endpoint& address) {
   return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }
 
-/// A survey tries only the paths between neighbours. So it is told of the one that has failed here,
-/// and keeps trying that for as long as it is blocked.
-std::optional<blocked_path> failed_path(const case_file& evidence) {
+/// The network path on which the inspection of the target has failed. A survey itself tries only
+/// the path from each member to the next by name. So it is given this path, and keeps trying it for
+/// as long as it is blocked.
+std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
   if (diagnose(evidence).empty()) return std::nullopt;
-  reach_by_member paths = evidence.witnesses_to_it;
-  paths[evidence.self.name] = reach_of(evidence.found);
+  reachability_by_member paths = evidence.peers_to_target;
+  paths[evidence.self.name] = reachability_of(evidence.inspected);
   for (const auto& [from, reached] : paths)
-    if (!reached.udp || !reached.tcp) return {{from, evidence.found.name}};
-  return {{evidence.found.name, evidence.self.name}};
+    if (!reached.udp || !reached.tcp) return {{from, evidence.inspected.name}};
+  return {{evidence.inspected.name, evidence.self.name}};
 }
 
+/// Answers one request for /why.
 class investigation {
  public:
-  investigation(context& on, const std::string& target)
-      : cluster_(on.cluster),
-        health_(on.health),
+  investigation(context& shared, const std::string& target)
+      : cluster_(shared.cluster),
+        health_(shared.health),
         target_(target),
-        rejections_(collect_rejections(on.cluster, target)) {}
+        rejections_(collect_rejections(shared.cluster, target)) {}
 
   std::vector<finding> run() {
+    const auto has_target_name = [this](const auto& each) { return each.rejected.name == target_; };
     if (const auto known = find_known(cluster_, &member::name, target_)) {
       explain_member(*known);
-    } else if (add_first_report([this](const auto& each) { return each.what.name == target_; })) {
+    } else if (add_first_rejection(has_target_name)) {
       return findings_;
     } else if (const auto address = resolve_target(target_, cluster_)) {
       explain_address(*address);
     } else {
       add_unknown_senders();
-      if (next_confirmed_ == 0) findings_.insert(findings_.begin(), unheard_of(target_));
+      if (next_index_ == 0) findings_.insert(findings_.begin(), unknown_name_finding(target_));
     }
     return findings_;
   }
 
  private:
-  inspection await(std::future<result<inspection>> pending) {
+  inspection await_inspection(std::future<result<inspection>> pending) {
     if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
       throw http_error(503, "a callback of this member is blocked; ask another member");
     auto found = pending.get().or_throw();
@@ -146,130 +151,133 @@ class investigation {
     return found;
   }
 
-  reach_by_member ask_reach(const std::string& name, std::vector<std::string> asked) {
-    reach_by_member all;
-    if (asked.empty()) return all;
-    const question query{topic::reach, name, std::move(asked)};
+  /// Asks the members in `peers` whether they reach the member `name`.
+  reachability_by_member ask_peers(const std::string& name, member_names peers) {
+    reachability_by_member all;
+    if (peers.empty()) return all;
+    const question query{topic::reach, name, std::move(peers)};
     const auto replies =
         messenger(cluster_).query(query, query_timeout(cluster_) * 3 / 2).or_throw();
-    for (const auto& [by, answer] : replies.answers)
-      all[by] = {answer.starts_with("udp"), answer.ends_with("tcp")};
+    for (const auto& [reporter, answer] : replies.answers)
+      all[reporter] = {answer.starts_with("udp"), answer.ends_with("tcp")};
     return all;
   }
 
-  std::vector<std::string> choose_witnesses(const std::string& subject) {
+  std::vector<std::string> checking_peers_for(const std::string& subject) {
     std::vector<std::string> names;
     for (const auto& each : cluster_.members()) {
       if (each.name == subject || each.name == cluster_.name()) continue;
-      if (each.state == member_state::alive && names.size() < witnesses_max)
+      if (each.state == member_state::alive && names.size() < checking_peers_max)
         names.push_back(each.name);
     }
     return names;
   }
 
-  case_file examine(const endpoint& address, std::optional<member> expected) {
-    case_file evidence{cluster_.self(), monitor(cluster_).connectivity() == connectivity::joined,
-                       address, expected};
-    examined_.push_back(address);
+  process_evidence examine(const endpoint& address, std::optional<member> listed_member) {
+    const bool is_joined = monitor(cluster_).connectivity() == connectivity::joined;
+    process_evidence evidence{cluster_.self(), is_joined, address, listed_member};
+    inspected_addresses_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
     auto pending = begin_inspection(cluster_, address);
-    if (expected) {
-      auto asked = choose_witnesses(expected->name);
-      if (expected->present()) asked.push_back(expected->name);
-      evidence.witnesses_to_it = ask_reach(expected->name, std::move(asked));
-      if (const auto own = evidence.witnesses_to_it.extract(expected->name))
-        evidence.to_us = own.mapped();
+    if (listed_member) {
+      auto peers = checking_peers_for(listed_member->name);
+      if (listed_member->present()) peers.push_back(listed_member->name);
+      evidence.peers_to_target = ask_peers(listed_member->name, std::move(peers));
+      if (const auto from_target = evidence.peers_to_target.extract(listed_member->name))
+        evidence.target_to_us = from_target.mapped();
     }
-    const auto& found = evidence.found = await(std::move(pending));
+    const auto& inspected = evidence.inspected = await_inspection(std::move(pending));
     if (!evidence.has_answered()) return evidence;
-    // A restarted process of that name is not held down, and has another epoch.
+    // Flap damping applies to one epoch, so it does not apply if the member has been restarted.
     const auto hold_downs = extension(cluster_).hold_downs();
-    const auto known = find_known(cluster_, &member::name, found.name);
-    if (hold_downs.contains(found.name) && known && known->epoch == found.epoch)
-      evidence.hold_down = hold_downs.at(found.name);
+    const auto known = find_known(cluster_, &member::name, inspected.name);
+    if (hold_downs.contains(inspected.name) && known && known->epoch == inspected.epoch)
+      evidence.flap_damping_left = hold_downs.at(inspected.name);
     const auto members = cluster_.members();
-    if (const auto* holder = members.find(found.name)) evidence.name_holder = *holder;
-    if (found.advertised != address) {
+    if (const auto* namesake = members.find(inspected.name)) evidence.member_with_name = *namesake;
+    if (inspected.advertised != address) {
       evidence.answers_as_advertised =
-          is_inspectable(found.advertised) &&
-          await(begin_inspection(cluster_, found.advertised)).name == found.name;
+          is_inspectable(inspected.advertised) &&
+          await_inspection(begin_inspection(cluster_, inspected.advertised)).name == inspected.name;
     }
-    evidence.witnesses_to_us = ask_reach(evidence.self.name, choose_witnesses(found.name));
-    if (evidence.name_holder) {
-      evidence.health =
-          health_.examine(health_monitor::scope::sample, found.name, failed_path(evidence)).found;
-    }
+    evidence.peers_to_us = ask_peers(evidence.self.name, checking_peers_for(inspected.name));
+    if (!evidence.member_with_name) return evidence;
+    const auto path = path_that_failed(evidence);
+    evidence.health =
+        health_.survey_now(health_monitor::scope::sample, inspected.name, path).health;
     return evidence;
   }
 
   /// Adds a finding for a rejected sender, after inspecting it. If the inspection shows the same
   /// fault, the finding goes to the front. Otherwise the fault may have been repaired since, and
   /// the finding goes to the end.
-  void add_report(const reported_rejection& report, const std::string& remark) {
-    auto result = diagnose(report.what, report.by, report.age);
-    auto address = report.what.address;
+  void add_rejection(const reported_rejection& report, const std::string& remark) {
+    auto result = diagnose(report.rejected, report.reporter, report.age);
+    auto address = report.rejected.address;
     if (address.port == 0) address.port = cluster_.self().address.port;
-    std::vector<finding> seen;
-    if (report.what.reason != errc::invalid_address && is_inspectable(address))
-      seen = diagnose(examine(address, std::nullopt));
-    const bool is_confirmed = !seen.empty() && seen.front().cause == result.cause;
-    if (is_confirmed) result = seen.front();
+    std::vector<finding> current;
+    if (report.rejected.reason != errc::invalid_address && is_inspectable(address))
+      current = diagnose(examine(address, std::nullopt));
+    const bool is_confirmed = !current.empty() && current.front().cause == result.cause;
+    if (is_confirmed) result = current.front();
     result.explanation += remark;
-    findings_.insert(is_confirmed ? findings_.begin() + next_confirmed_++ : findings_.end(),
-                     result);
+    findings_.insert(is_confirmed ? findings_.begin() + next_index_++ : findings_.end(), result);
   }
 
-  bool add_first_report(const auto& is_relevant) {
+  /// Adds a finding for the first relevant rejection. Returns whether there was one.
+  bool add_first_rejection(const auto& is_relevant) {
     const auto report = std::ranges::find_if(rejections_, is_relevant);
-    if (report != rejections_.end()) add_report(*report, "");
+    if (report != rejections_.end()) add_rejection(*report, "");
     return report != rejections_.end();
   }
 
   /// Adds findings for rejected senders whose name is unknown. We cannot decode the packets of a
-  /// sender with another key, cluster id or protocol version, so any such sender may be the target.
+  /// sender with another encryption key, cluster id or protocol version, so any such sender may be
+  /// the target.
   void add_unknown_senders() {
-    std::vector<endpoint> excluded = examined_;
+    std::vector<endpoint> excluded = inspected_addresses_;
     for (const auto& each : cluster_.members())
       excluded.push_back(each.address);
     std::size_t added = 0;
     for (const auto& each : rejections_) {
       const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
-      if (!each.what.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
-      add_report(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
-      excluded.push_back(each.what.address);
+      if (!each.rejected.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
+      add_rejection(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
+      excluded.push_back(each.rejected.address);
       if (++added == unknown_senders_max) break;
     }
   }
 
-  void add_healthy(const case_file& evidence) {
-    findings_.push_back(healthy(evidence, routing(cluster_, evidence.health.ring).snapshot()));
+  void add_healthy(const process_evidence& evidence) {
+    const auto ring = routing(cluster_, evidence.health.ring).snapshot();
+    findings_.push_back(healthy_finding(evidence, ring));
   }
 
   void explain_member(const member& known) {
     const auto evidence = examine(known.address, known);
-    const bool is_displaced = evidence.has_answered() && evidence.found.name != known.name;
-    findings_ =
-        is_displaced ? std::vector{displaced(known, evidence.found.name)} : diagnose(evidence);
+    const bool is_displaced = evidence.has_answered() && evidence.inspected.name != known.name;
+    findings_ = is_displaced ? std::vector{address_taken_finding(known, evidence.inspected.name)}
+                             : diagnose(evidence);
     // The member may have been restarted on another host, and be rejected there.
     if (is_displaced || evidence.is_silent()) {
-      add_first_report([&](const auto& each) {
-        return each.what.name == known.name && each.what.reason != errc::name_in_use &&
+      add_first_rejection([&](const auto& each) {
+        return each.rejected.name == known.name && each.rejected.reason != errc::name_in_use &&
                !each.is_at(known.address);
       });
       // Senders without a name are listed last, since they may have nothing to do with this member.
-      next_confirmed_ = std::ssize(findings_);
+      next_index_ = std::ssize(findings_);
       add_unknown_senders();
     } else if (findings_.empty()) {
-      add_first_report([&](const auto& each) {
+      add_first_rejection([&](const auto& each) {
         // The member is healthy, but a second process may have tried to use its name. That is not
         // reported if the second process has since joined under another name.
-        const auto is_there = [&each](const member& present) {
+        const auto is_same_process = [&each](const member& present) {
           return each.is_at(present.address) &&
-                 (each.what.address.port != 0 || !present.address.is_loopback());
+                 (each.rejected.address.port != 0 || !present.address.is_loopback());
         };
-        return each.what.name == known.name && each.what.reason == errc::name_in_use &&
-               std::ranges::none_of(cluster_.members(), is_there);
+        return each.rejected.name == known.name && each.rejected.reason == errc::name_in_use &&
+               std::ranges::none_of(cluster_.members(), is_same_process);
       });
       add_healthy(evidence);
     }
@@ -285,20 +293,20 @@ class investigation {
     // A process stops when its name is in use. If its port is now closed, that rejection is the
     // cause, and is listed first.
     const bool is_cause =
-        report->what.reason == errc::name_in_use && evidence.found.udp == errc::unreachable;
+        report->rejected.reason == errc::name_in_use && evidence.inspected.udp == errc::unreachable;
     findings_.insert(is_cause ? findings_.begin() : findings_.end(),
-                     diagnose(report->what, report->by, report->age));
+                     diagnose(report->rejected, report->reporter, report->age));
   }
 
   cluster& cluster_;
   health_monitor& health_;
   const std::string target_;
   const std::vector<reported_rejection> rejections_;
-  std::vector<endpoint> examined_;
+  std::vector<endpoint> inspected_addresses_;
   std::vector<finding> findings_;
-  /// The index in `findings_` at which add_report() inserts the next rejection that an inspection
-  /// has confirmed.
-  std::ptrdiff_t next_confirmed_ = 0;
+  /// The findings that an inspection has confirmed are the first in `findings_`. add_rejection()
+  /// inserts the next one at this index.
+  std::ptrdiff_t next_index_ = 0;
 };
 
 }  // namespace
@@ -315,7 +323,7 @@ void peer_service::try_to_reach(const std::string& name, std::function<void(std:
   if (!known) return;
   extension(cluster_).inspect(known->address, [name, done](const result<inspection>& found) {
     if (!found || found.value.udp == errc::busy) return;
-    const auto reached = found.value.name == name ? reach_of(found.value) : reach{};
+    const auto reached = found.value.name == name ? reachability_of(found.value) : reachability{};
     done(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
   });
 }
@@ -332,7 +340,9 @@ void peer_service::answer_rejections(const incoming_query& query) {
   for (const auto& each : all) {
     const auto age =
         std::chrono::floor<std::chrono::seconds>(std::chrono::steady_clock::now() - each.time);
-    if (age <= relevance_of(each))
+    // A refused process keeps trying, so an old rejection means that the problem is over. The
+    // exception is a process whose name was in use, which stops after one attempt.
+    if (age.count() <= (each.reason == errc::name_in_use ? 300 : 30))
       rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
   }
   while (!rows.empty() && reply(rows).body.size() > query.answer_max)
@@ -340,13 +350,13 @@ void peer_service::answer_rejections(const incoming_query& query) {
   query.respond(reply(rows).body);
 }
 
-response get_why(context& on, const request& asked) {
+response get_why(context& shared, const request& asked) {
   accept_only(asked, {"target"});
   const auto& target = parameter(asked, "target");
   if (target.empty() || target.size() > 255)
     throw http_error(400,
                      "the target is a member's name or HOST:PORT, not " + base::quoted(target));
-  const auto all = investigation(on, target).run();
+  const auto all = investigation(shared, target).run();
   auto findings = json::array();
   for (const auto& each : all)
     findings.push_back(

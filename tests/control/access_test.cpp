@@ -1,4 +1,4 @@
-// The rules of who may ask what, without sockets and with the time as an argument.
+// The rules of access control, without sockets and with the time as an argument.
 #include "control/server/access.hpp"
 
 #include <chrono>
@@ -18,8 +18,9 @@ constexpr lifering::base::time_point some_time{1h};
 const lifering::control::request read_members{"GET", "/members"};
 const lifering::control::request make_leave{"POST", "/leave"};
 
-caller client_at(const char* ip, std::string token = "") {
-  return {.address = lifering::endpoint::parse(ip, 50000).value(), .token = std::move(token)};
+caller client_at(const char* ip, std::string bearer_token = "") {
+  return {.address = lifering::endpoint::parse(ip, 50000).value(),
+          .bearer_token = std::move(bearer_token)};
 }
 
 int status_under(const lifering::options& settings, const lifering::control::request& asked,
@@ -30,7 +31,7 @@ int status_under(const lifering::options& settings, const lifering::control::req
 
 }  // namespace
 
-TEST_CASE("without a token, other hosts get only the probes") {
+TEST_CASE("without a bearer token, other hosts get only the probes") {
   CHECK(status_under({}, {"GET", "/ready"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, {"GET", "/metrics"}, client_at("192.0.2.1")) == 200);
   CHECK(status_under({}, read_members, client_at("192.0.2.1")) == 403);
@@ -44,7 +45,7 @@ TEST_CASE("web pages can't use a Unix socket through a tunnel") {
   CHECK(status_under({}, make_leave, {.origin = "null"}) == 403);
 }
 
-TEST_CASE("either token closes loopback, and leaves the Unix socket open") {
+TEST_CASE("with either bearer token set, loopback needs it but the Unix socket does not") {
   lifering::options settings;
   (GENERATE(true, false) ? settings.control_token : settings.control_read_token) = "secret";
   for (const char* ip : {"127.0.0.1", "127.0.0.6", "[::1]"}) {
@@ -58,7 +59,7 @@ TEST_CASE("either token closes loopback, and leaves the Unix socket open") {
   CHECK(status_under(settings, make_leave, {.forwarded = "192.0.2.1"}) == 401);
 }
 
-TEST_CASE("the allow list covers every route but GET /ready, whatever the token") {
+TEST_CASE("the allow list covers every route but GET /ready, with any bearer token") {
   const lifering::options settings{.allow = {"10.0.0.0/8"}, .control_token = "secret"};
   for (const char* ip : {"192.0.2.1", "127.0.0.6"}) {
     CHECK(status_under(settings, {"GET", "/ready"}, client_at(ip)) == 200);
@@ -70,7 +71,7 @@ TEST_CASE("the allow list covers every route but GET /ready, whatever the token"
   CHECK(status_under(settings, make_leave, {}) == 200);
 }
 
-TEST_CASE("wrong tokens are counted, logged once, and refused one at a time") {
+TEST_CASE("wrong bearer tokens are counted, logged once, and refused one at a time") {
   const lifering::options settings{.control_token = "secret"};
   lifering_test::log_memory log;
   access_control rules(settings, {log.sink(), lifering::log_level::info});
@@ -84,11 +85,11 @@ TEST_CASE("wrong tokens are counted, logged once, and refused one at a time") {
   for (int i = 0; i < 996; ++i)
     guess();
   CHECK(guess() == 10s);
-  CHECK(rules.wrong_tokens() == 1000);
+  CHECK(rules.wrong_bearer_tokens() == 1000);
   CHECK(log.lines() == std::vector<std::string>{"A wrong control token came from somebody."});
 }
 
-TEST_CASE("a guesser can't tell the right token by a quick answer, and nobody else waits") {
+TEST_CASE("a quick answer doesn't reveal the right bearer token, and no other address waits") {
   const lifering::options settings{.control_token = "secret", .control_read_token = "reader"};
   access_control rules(settings, {});
   const auto delay = [&](const auto& asked, const caller& from, std::chrono::milliseconds later) {

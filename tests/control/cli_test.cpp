@@ -6,14 +6,14 @@
 
 #include "base/system/descriptor.hpp"
 #include "control/json.hpp"
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"
 #include "support/sanitized.hpp"
 
 using namespace lifering_test;
 
-TEST_CASE("lifering steers an agent from its join to its leave") {
+TEST_CASE("lifering controls an agent from its join to its leave") {
   const scratch_folder folder;
   const auto at = folder / "a.sock";
   agent first("a", {}, {"--control", at, "--tolerated-outage", "60000"});
@@ -139,14 +139,14 @@ TEST_CASE("lifering ring diff needs no member") {
         "0.166512\ta\tc\n0.166969\tb\tc\n0.333481\ttotal\n");
 }
 
-TEST_CASE("with the read token lifering asks, and with the control token it also steers") {
+TEST_CASE("with the read token lifering only reads, and changes need the control token") {
   const key_file control_token(new_key());
   const key_file read_token(new_key());
   const auto at = any_port().substr(0, any_port().find(':')) + ":17947";
   agent first("a", {},
               {"--control", at, "--control-token-file", control_token.path(),
                "--control-read-token-file", read_token.path()});
-  CHECK_THAT(ask_at(at, {"members"}).err, ContainsSubstring("wants a token"));
+  CHECK_THAT(ask_at(at, {"members"}).err, ContainsSubstring("requires a bearer token"));
   CHECK(ask_at(at, {"owner", "key", "--control-token-file", read_token.path()}).out == "a\n");
   CHECK_THAT(ask_at(at, {"drain", "--control-token-file", read_token.path()}).err,
              ContainsSubstring("may only read"));
@@ -196,7 +196,7 @@ TEST_CASE("JSON that is nested deeply is an error, whoever reads it") {
   readers.push_back({LIFERING_RING_FROM_CONSUL, "cache", "http://" + at});
 #endif
   for (const auto& words : readers) {
-    const lifering::control::listener server(at);
+    const lifering::control::listening_socket server(at);
     process reader(words);
     int accepted = -1;
     REQUIRE(
@@ -272,7 +272,8 @@ TEST_CASE("a failed member is a fault until it is replaced, whichever member is 
   CHECK(eventually([&] { return all[0]->stat("members_unreplaced") == 0; }));
 }
 
-TEST_CASE("a member whose peers have failed is unready only while they are missing", "[long]") {
+TEST_CASE("a member whose peers have failed is unready only while the failures are recent",
+          "[long]") {
   const scratch_folder folder;
   const auto at = folder / "a.sock";
   agent first("a", {}, {"--control", at, "--no-serve-alone", "--missing-time", "3000"});

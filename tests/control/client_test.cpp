@@ -18,7 +18,7 @@
 #include "base/system/descriptor.hpp"
 #include "client/table.hpp"
 #include "control/json.hpp"
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
 #include "control/table_feed.hpp"
 #include "support.hpp"
 #include "support/hex.hpp"
@@ -140,7 +140,7 @@ const std::string status_200 = "HTTP/1.1 200 OK\r\n\r\n";
 
 TEST_CASE("the client gives the answers that the specification's test vectors state") {
   const scratch_folder folder;
-  const lifering::control::listener listener(folder / "s");
+  const lifering::control::listening_socket listener(folder / "s");
   scripted_server server(listener.socket());
   const auto tables = specified_tables();
   server.answer_with(status_200 + tables[0]);
@@ -209,7 +209,7 @@ TEST_CASE("every truncated or damaged table is refused") {
 
 TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
   const scratch_folder folder;
-  const lifering::control::listener listener(folder / "s");
+  const lifering::control::listening_socket listener(folder / "s");
   scripted_server server(listener.socket());
   const auto tables = specified_tables();
   server.answer_with(status_200 + tables[0]);
@@ -227,8 +227,8 @@ TEST_CASE("a client keeps its table when the answers are malformed", "[long]") {
 
 TEST_CASE("an address that has only accepted the connection may not hold a request", "[long]") {
   const scratch_folder folder;
-  const lifering::control::listener first(folder / "s");
-  const lifering::control::listener proxy(folder / "t");
+  const lifering::control::listening_socket first(folder / "s");
+  const lifering::control::listening_socket proxy(folder / "t");
   scripted_server server(first.socket());
   server.answer_with(status_200 + specified_tables()[0]);
   const lifering::ring_client client({.members = {folder / "s", folder / "t"}, .timeout = 60s});
@@ -268,7 +268,7 @@ TEST_CASE("a client that gets no table says why") {
   newcomer.phase = lifering::member_phase::joining;
   apart.start(newcomer);
   CHECK(complaint_of(following("b"), "knows no owners") == lifering::errc::busy);
-  const lifering::control::listener silent(control_of('s'));
+  const lifering::control::listening_socket silent(control_of('s'));
   CHECK(complaint_of({.members = {control_of('s')}, .heartbeat = 100ms, .timeout = 100ms},
                      "no table from") == lifering::errc::timed_out);
   CHECK(lifering::ring_client_options{}.validate());
@@ -324,7 +324,7 @@ TEST_CASE("a callback learns of the first table, its timeout, a cancellation or 
   }
 }
 
-TEST_CASE("a member serves only a table that can be believed") {
+TEST_CASE("a member serves only a table that can be trusted") {
   served_cluster all;
   auto given = all.options('a');
   given.control = {};
@@ -434,7 +434,7 @@ TEST_CASE("both clients name the members' owners through joins, a pin and crashe
   CHECK(kept.owner("key") != nullptr);
 }
 
-TEST_CASE("a client believes a member that is alone only if no other one answers", "[long]") {
+TEST_CASE("a client trusts a member that is alone only if no other one answers", "[long]") {
   served_cluster all;
   served_cluster elsewhere;
   elsewhere.start(elsewhere.options('a'));
@@ -538,7 +538,7 @@ TEST_CASE("a client prefers a ring with owners to the empty one of newcomers tha
 
 TEST_CASE("a client behind one address uses a minority's table only after many such answers") {
   const scratch_folder folder;
-  const lifering::control::listener listener(folder / "s");
+  const lifering::control::listening_socket listener(folder / "s");
   scripted_server server(listener.socket());
   const auto majority = specified_tables()[0];
   auto minority = majority;
@@ -570,9 +570,9 @@ TEST_CASE("a table that would take hundreds of megabytes in memory is refused") 
              ContainsSubstring("more than 262144 services"));
 }
 
-TEST_CASE("no message of a client shows its token") {
+TEST_CASE("no message of a client shows its bearer token") {
   const scratch_folder folder;
-  const lifering::control::listener listener(folder / "s");
+  const lifering::control::listening_socket listener(folder / "s");
   scripted_server server(listener.socket());
   const std::string padding(GENERATE(0U, 55U, 290U), '.');  // So that the token is cut in two.
   const std::string header = GENERATE("", "HTTP/1.1 400 Bad\r\n\r\n");
@@ -596,7 +596,7 @@ TEST_CASE("a client leaves a member that is cut off, and one that is silent", "[
   for (const char name : {'a', 'b', 'c'})
     all.start(all.options(name));
   all.await_rings_of(3);
-  const lifering::control::listener silent(control_of('s'));
+  const lifering::control::listening_socket silent(control_of('s'));
   auto given = following("sab");
   given.timeout = 1s;
   const lifering::ring_client client(given);
@@ -662,7 +662,7 @@ TEST_CASE("no number of requests uses up the service rings of the application") 
 
 TEST_CASE("tables and changes name the ring's owners on both sides of 255 members") {
   lifering::hash_ring ring(lifering::placement_options::slots(12));
-  lifering::control::table_source before;
+  lifering::control::cached_table before;
   lifering::client_detail::table held;
   for (const std::size_t size : {254U, 255U, 256U, 257U, 270U, 255U}) {
     CAPTURE(size);
@@ -676,18 +676,18 @@ TEST_CASE("tables and changes name the ring's owners on both sides of 255 member
       if (i >= size - 2) nodes.back().claims.segments = {5};
     }
     ring.assign(nodes);
-    lifering::control::table_source now{ring.snapshot(), lifering::member_list(members)};
+    lifering::control::cached_table now{ring.snapshot(), lifering::member_list(members)};
     now.encode(before, "test");
 
-    const auto whole = parse_table(now.edition->whole.body, {}).or_throw();
+    const auto whole = parse_table(now.encoded->whole.body, {}).or_throw();
     const auto name_of = [&](std::size_t number) { return whole.members.at(number - 1).name; };
     for (std::uint32_t segment = 0; segment < 1 << 12; ++segment) {
       if (name_of(whole.owners.at(segment)) != now.ring.owner_at(segment << 20)->name)
         FAIL("segment " << segment << " has the wrong owner");
     }
     CHECK(name_of(whole.shared.at(5).at(1)) == now.ring.claim_of(5)->claimants[1]->name);
-    if (before.edition)
-      CHECK(parse_table(now.edition->changes.body, held).or_throw().owners == whole.owners);
+    if (before.encoded)
+      CHECK(parse_table(now.encoded->delta.body, held).or_throw().owners == whole.owners);
     before = now;
     held = whole;
   }

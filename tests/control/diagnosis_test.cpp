@@ -7,17 +7,18 @@ namespace diagnosis_test {
 namespace {
 
 using namespace lifering;
-using control::case_file;
+using control::process_evidence;
 
 /// Each finding as "CAUSE SIDE", after a change to the evidence of a healthy member.
-std::string verdict_after(void (*change)(case_file&)) {
+std::string verdict_after(void (*change)(process_evidence&)) {
   member peer;
   peer.name = "b";
-  case_file evidence{.is_joined = true, .expected = peer, .name_holder = peer};
-  evidence.found.name = "b";
-  evidence.found.same_placement = evidence.found.udp_arrived = evidence.found.tcp_connected = true;
-  evidence.to_us = {true, true};
-  evidence.witnesses_to_it = evidence.witnesses_to_us = {{"c", {true, true}}, {"d", {true, true}}};
+  process_evidence evidence{.is_joined = true, .listed_member = peer, .member_with_name = peer};
+  evidence.inspected.name = "b";
+  evidence.inspected.same_placement = evidence.inspected.udp_arrived =
+      evidence.inspected.tcp_connected = true;
+  evidence.target_to_us = {true, true};
+  evidence.peers_to_target = evidence.peers_to_us = {{"c", {true, true}}, {"d", {true, true}}};
   change(evidence);
   std::string all;
   for (const control::finding& each : diagnose(evidence))
@@ -25,52 +26,52 @@ std::string verdict_after(void (*change)(case_file&)) {
   return all;
 }
 
-case_file& silent(case_file& c) {
-  c.found.udp = c.found.tcp = errc::timed_out;
-  c.found.tcp_connected = false;
-  c.witnesses_to_it = {{"c", {}}};
+process_evidence& silent(process_evidence& c) {
+  c.inspected.udp = c.inspected.tcp = errc::timed_out;
+  c.inspected.tcp_connected = false;
+  c.peers_to_target = {{"c", {}}};
   return c;
 }
 
-case_file& without_tcp(case_file& c) {
-  c.found.tcp = errc::timed_out;
+process_evidence& without_tcp(process_evidence& c) {
+  c.inspected.tcp = errc::timed_out;
   return c;
 }
 
 TEST_CASE("each kind of evidence has its own cause, and its own side to repair") {
   // clang-format off
-  const std::pair<const char*, void (*)(case_file&)> rows[] = {
-      {"", [](case_file&) {}},
-      {"", [](case_file& c) { c.found.tcp = errc::busy; }},
-      {"wrong_version there", [](case_file& c) { c.found.tcp = errc::wrong_version; }},
-      {"other_program there", [](case_file& c) { c.found.tcp = errc::not_a_member; }},
-      {"wrong_key unknown", [](case_file& c) { c.found.tcp = errc::wrong_key, c.is_joined = false; }},
-      {"wrong_address there", [](case_file& c) { c.answers_as_advertised = false; }},
-      {"name_in_use there", [](case_file& c) { c.found.epoch = 9, c.found.advertised.port = 9; }},
-      {"", [](case_file& c) { c.found.epoch = 9; }},
-      {"host_gone there", [](case_file& c) { silent(c); }},
-      {"host_gone unknown", [](case_file& c) { silent(c).is_joined = false; }},
-      {"not_allowed here", [](case_file& c) { silent(c).found.tcp = errc::invalid_address; }},
-      {"path_blocked between", [](case_file& c) { silent(c).witnesses_to_it["d"].tcp = true; }},
-      {"process_hangs there", [](case_file& c) { silent(c).found.tcp_connected = true; }},
-      {"connection_closed there", [](case_file& c) { silent(c).found.tcp_connected = true, c.found.tcp = errc::unreachable; }},
-      {"left there", [](case_file& c) { silent(c).expected->state = member_state::left; }},
-      {"process_gone there", [](case_file& c) { silent(c).found.udp = errc::unreachable; }},
-      {"tcp_blocked between", [](case_file& c) { without_tcp(c); }},
-      {"tcp_blocked there", [](case_file& c) { without_tcp(c).witnesses_to_it = {{"c", {true, false}}}; }},
-      {"tcp_blocked here", [](case_file& c) { without_tcp(c).witnesses_to_us = {{"c", {true, false}}}; }},
-      {"tcp_blocked there", [](case_file& c) { without_tcp(c).expected.reset(); }},
-      {"udp_blocked between", [](case_file& c) { c.to_us->udp = false; }},
-      {"udp_blocked between", [](case_file& c) { c.found.udp_arrived = false; }},
-      {"tcp_blocked between", [](case_file& c) { c.to_us->tcp = false; }},
-      {"udp_blocked between", [](case_file& c) { c.witnesses_to_it["c"].udp = false; }},
-      {"", [](case_file& c) { c.witnesses_to_it["c"].udp = c.witnesses_to_us["c"].udp = false; }},
-      {"held_down there", [](case_file& c) { c.hold_down = std::chrono::seconds{1}; }},
-      {"not_joined there", [](case_file& c) { c.name_holder.reset(); }},
-      {"not_joined here", [](case_file& c) { c.self.name = "b", c.is_joined = false; }},
-      {"", [](case_file& c) { c.health.faults = {{"degraded", {"c"}, ""}}; }},
-      {"degraded there", [](case_file& c) { c.health.faults = {{"degraded", {"c", "b"}, ""}}; }},
-      {"no_queries there", [](case_file& c) { c.health.faults = {{"silent", {"b"}, ""}}; }}};
+  const std::pair<const char*, void (*)(process_evidence&)> rows[] = {
+      {"", [](process_evidence&) {}},
+      {"", [](process_evidence& c) { c.inspected.tcp = errc::busy; }},
+      {"wrong_version there", [](process_evidence& c) { c.inspected.tcp = errc::wrong_version; }},
+      {"other_program there", [](process_evidence& c) { c.inspected.tcp = errc::not_a_member; }},
+      {"wrong_key unknown", [](process_evidence& c) { c.inspected.tcp = errc::wrong_key, c.is_joined = false; }},
+      {"wrong_address there", [](process_evidence& c) { c.answers_as_advertised = false; }},
+      {"name_in_use there", [](process_evidence& c) { c.inspected.epoch = 9, c.inspected.advertised.port = 9; }},
+      {"", [](process_evidence& c) { c.inspected.epoch = 9; }},
+      {"host_gone there", [](process_evidence& c) { silent(c); }},
+      {"host_gone unknown", [](process_evidence& c) { silent(c).is_joined = false; }},
+      {"not_allowed here", [](process_evidence& c) { silent(c).inspected.tcp = errc::invalid_address; }},
+      {"path_blocked between", [](process_evidence& c) { silent(c).peers_to_target["d"].tcp = true; }},
+      {"process_hangs there", [](process_evidence& c) { silent(c).inspected.tcp_connected = true; }},
+      {"connection_closed there", [](process_evidence& c) { silent(c).inspected.tcp_connected = true, c.inspected.tcp = errc::unreachable; }},
+      {"left there", [](process_evidence& c) { silent(c).listed_member->state = member_state::left; }},
+      {"process_gone there", [](process_evidence& c) { silent(c).inspected.udp = errc::unreachable; }},
+      {"tcp_blocked between", [](process_evidence& c) { without_tcp(c); }},
+      {"tcp_blocked there", [](process_evidence& c) { without_tcp(c).peers_to_target = {{"c", {true, false}}}; }},
+      {"tcp_blocked here", [](process_evidence& c) { without_tcp(c).peers_to_us = {{"c", {true, false}}}; }},
+      {"tcp_blocked there", [](process_evidence& c) { without_tcp(c).listed_member.reset(); }},
+      {"udp_blocked between", [](process_evidence& c) { c.target_to_us->udp = false; }},
+      {"udp_blocked between", [](process_evidence& c) { c.inspected.udp_arrived = false; }},
+      {"tcp_blocked between", [](process_evidence& c) { c.target_to_us->tcp = false; }},
+      {"udp_blocked between", [](process_evidence& c) { c.peers_to_target["c"].udp = false; }},
+      {"", [](process_evidence& c) { c.peers_to_target["c"].udp = c.peers_to_us["c"].udp = false; }},
+      {"held_down there", [](process_evidence& c) { c.flap_damping_left = std::chrono::seconds{1}; }},
+      {"not_joined there", [](process_evidence& c) { c.member_with_name.reset(); }},
+      {"not_joined here", [](process_evidence& c) { c.self.name = "b", c.is_joined = false; }},
+      {"", [](process_evidence& c) { c.health.faults = {{"degraded", {"c"}, ""}}; }},
+      {"degraded there", [](process_evidence& c) { c.health.faults = {{"degraded", {"c", "b"}, ""}}; }},
+      {"no_queries there", [](process_evidence& c) { c.health.faults = {{"silent", {"b"}, ""}}; }}};
   // clang-format on
   for (const auto& row : rows) {
     INFO("row " << &row - rows);

@@ -163,11 +163,11 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
   check_keys(first_key);
 }
 
-TEST_CASE_METHOD(operated_trio, "a degraded service stops a rotation, but moving data doesn't",
+TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but moving data doesn't",
                  "[operations]") {
   lifering::extension(c.member).attach(store, "store");
   lifering::extension(c.member).report(store, {{.available = true, .degraded = true}});
-  CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded service"));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("has a degraded component"));
   lifering::extension(c.member).report(store, {{.available = true}});
   CHECK_THAT(a.status(), ContainsSubstring(R"("unsettled":["c"])"));
   CHECK(a.rotate().status == 200);

@@ -63,7 +63,7 @@ class Client(unittest.TestCase):
                 self.assertEqual(client.table.owner(key).name, server.table.owners[hash_of(key) >> 22])
         self.assertEqual(server.whole_tables, 1)
 
-    def test_no_answer_ends_the_thread_or_puts_the_token_into_a_message(self):
+    def test_no_answer_ends_the_thread_or_puts_the_bearer_token_into_a_message(self):
         server = table_server.TableServer(table_server.Table({"a": ""}, ["a", "a"]))
         client = self.follow(server)
         client.wait_for_table(60)
@@ -82,7 +82,7 @@ class Client(unittest.TestCase):
                 RingClient(**wrong)
             self.assertNotIn(TOKEN[:8], str(raised.exception))
 
-    def test_a_minority_is_believed_only_if_no_larger_side_answers(self):
+    def test_a_minority_is_trusted_only_if_no_larger_side_answers(self):
         large, medium, small = (table_server.Table(dict.fromkeys(names, ""), ["a", "a"], minority=len(names) < 4)
                                 for names in ("abcd", "abc", "ab"))
         server, sides = table_server.TableServer(), itertools.cycle([small] * 5 + [large])

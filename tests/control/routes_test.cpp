@@ -143,7 +143,7 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   CHECK(stream.more(0ms).empty());
 }
 
-TEST_CASE("status and why name a member that is held down", "[long]") {
+TEST_CASE("status and why name a member under flap damping", "[long]") {
   lifering::testing::network network;
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefghi")) {
@@ -239,7 +239,7 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
   CHECK_THAT(unanswered.body, ContainsSubstring("did not answer in time"));
 }
 
-TEST_CASE("a member changes the phase of another, but not of a later instance") {
+TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   trio all;
   for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
     all.ask("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
@@ -262,7 +262,7 @@ TEST_CASE("a member changes the phase of another, but not of a later instance") 
   CHECK(all.of_a({"POST", "/balancer/pause"}).status == 503);
 }
 
-TEST_CASE("what the parts and the balancers of any member report reaches the operator") {
+TEST_CASE("what the components and the balancers of any member report reaches the operator") {
   struct holder : lifering::part {
     std::optional<lifering::held_keys> list_keys(std::size_t limit) override {
       return {{"jobs", limit + 1, {{"\xff", "releasing", 1500ms, 2, true}}}};

@@ -11,7 +11,7 @@
 #include "base/system/descriptor.hpp"
 #include "control/json.hpp"
 #include "control/server/access.hpp"
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
 #include "support.hpp"
 #include "support/freezer.hpp"
 #include "support/log_memory.hpp"
@@ -147,7 +147,8 @@ TEST_CASE("followers of the table are limited in number, and outlast a flood of 
   std::list<http_client> followers;
   for (int i = 0; i < 128; ++i)
     followers.emplace_back(http(route + "&timeout_ms=30000"));
-  // The server has read those requests when it has answered a later one and finished that turn.
+  // The server has read those requests when it has answered a later one and finished that iteration
+  // of its loop.
   CHECK(status_for(http("GET /members")) == 200);
   CHECK(http_client(http(route)).receives("128 clients follow"));
   // The place of a follower that has hung up is free long before its 30 seconds have passed, when
@@ -213,7 +214,8 @@ TEST_CASE("web pages and the clients of a proxy can't use a loopback address") {
   }
 }
 
-TEST_CASE("with a token, loopback needs it too, and every change is logged with its caller") {
+TEST_CASE(
+    "with a bearer token, loopback needs it too, and every change is logged with its caller") {
   log_memory log;
   auto options = controlled();
   options.control_token = "token-for-changes";
@@ -247,7 +249,7 @@ TEST_CASE("with a token, loopback needs it too, and every change is logged with 
   CHECK_FALSE(log.says("token-for"));
 }
 
-TEST_CASE("more guessers than there are connections lock out neither the token nor the probes",
+TEST_CASE("more guessers than there are connections lock out neither operators nor the probes",
           "[long]") {
   auto options = controlled();
   options.control_token = "token-for-changes";
@@ -257,7 +259,7 @@ TEST_CASE("more guessers than there are connections lock out neither the token n
   CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 0\n"));
   const auto began = std::chrono::steady_clock::now();
   CHECK(status_for(http("GET /ring", with + "token-for-changeS")) == 401);
-  CHECK(std::chrono::steady_clock::now() - began >= control::access_control::token_delay);
+  CHECK(std::chrono::steady_clock::now() - began >= control::access_control::penalty_delay);
   CHECK(http_client(http("GET /metrics")).receives("\nlifering_control_wrong_tokens_total 1\n"));
   // The server reads this request before it has accepted the hundreds that push old ones out.
   http_client delayed(http("GET /ring", with + "token-for-changes"));
@@ -320,7 +322,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   const auto status = handle({"GET", "/status"}).body;
   CHECK_THAT(status,
              ContainsSubstring(R"("unsettled":[])"));  // For which `lifering drain NAME` waits.
-  CHECK_THAT(status, ContainsSubstring("has a degraded service"));
+  CHECK_THAT(status, ContainsSubstring("has a degraded component"));
   CHECK_THAT(readiness().body, ContainsSubstring("draining"));
   CHECK_THAT(handle({"GET", "/ring"}).body, ContainsSubstring(R"("a":[0.0,1.0])"));
   CHECK_THAT(handle({"GET", "/events"}).more(agent_patience),
@@ -349,7 +351,7 @@ struct measured_part : lifering::part {
   std::function<void(std::vector<lifering::metric>&)> add;
 };
 
-TEST_CASE("the metrics of a part are served until it is detached") {
+TEST_CASE("the metrics of a component are served until it is detached") {
   const auto cache_called = [](const std::string& cache) {
     return measured_part([cache](auto& metrics) {
       metrics.push_back({"cache_hits", "Hits.", {{"cache", cache}}, true, 1234567});
@@ -373,7 +375,7 @@ TEST_CASE("the metrics of a part are served until it is detached") {
   CHECK_THAT(handle({"GET", "/metrics"}).body, !ContainsSubstring("users"));
 }
 
-TEST_CASE("a part that hangs holds up /metrics, and nothing else") {
+TEST_CASE("a component that hangs holds up /metrics, and nothing else") {
   lifering::cluster member(controlled());
   std::promise<void> entered, released;
   const auto may_return = released.get_future().share();
@@ -422,7 +424,7 @@ TEST_CASE("destroying a member answers the requests that wait, and ends its stre
   member->start();
   http_client stream(http("GET /events"));
   REQUIRE(stream.receives("alone"));
-  const control::listener silent(control_host + ":17948");
+  const control::listening_socket silent(control_host + ":17948");
   http_client join(http("POST /join?timeout_ms=600000&seed=" + control_host + ":17948"));
   int accepted = -1;
   REQUIRE(

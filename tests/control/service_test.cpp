@@ -10,7 +10,7 @@
 #include <thread>
 
 #include "base/system/descriptor.hpp"
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
 #include "support.hpp"
 #include "support/key_file.hpp"
 #include "support/skipped.hpp"
@@ -181,7 +181,7 @@ TEST_CASE("an agent whose stderr is full stays a member, and leaves on SIGTERM",
   CHECK(stalled.exit_code() == 0);
 }
 
-TEST_CASE("a token that is short, or that others can read, is refused") {
+TEST_CASE("a bearer token that is short, or that others can read, is refused") {
   const std::string flag = GENERATE("--control-token-file=", "--control-read-token-file=");
   const auto start_with = [&](const std::string& token, mode_t mode) {
     const key_file file(token);

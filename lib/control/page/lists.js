@@ -1,10 +1,10 @@
 // The tables of members and of services, and the list of events.
 
-const rowsFolded = 20;
+const collapsedRowsMax = 20;
 const eventLinesMax = 10;
 
-// `fault` is the member's part of the verdict, which the page only shows.
-const isMissed = member => member.state === 'failed' && member.fault;
+// The server sets `fault` on each member that makes the cluster unhealthy. The page never decides that itself.
+const isRecentlyFailed = member => member.state === 'failed' && member.fault;
 
 function conditionOf({ state, phase, fault }) {
   if (state === 'alive') return fault ? fault.replaceAll('_', ' ') : phase;
@@ -15,38 +15,38 @@ function conditionOf({ state, phase, fault }) {
 // is stated once instead.
 const columns = [
   { title: 'State', value: m => m.fault ? styled('alarm', conditionOf(m)) : conditionOf(m) },
-  { title: 'Keys', value: m => percent(m.share), style: 'number' },
+  { title: 'Keys', value: m => formatPercent(m.share), style: 'number' },
   { title: 'Zone', value: m => m.zone, common: true },
   { title: 'Weight', value: m => String(m.weight), style: 'number', common: true },
   { title: 'Version', value: m => m.version, common: true },
   { title: 'Address', value: m => m.address },
   { title: 'Service', value: m => m.service },
-  { title: 'Since', value: (m, now) => m.since && duration(now - m.since), style: 'number' },
+  { title: 'Since', value: (m, now) => m.since && formatDuration(now - m.since), style: 'number' },
   { title: 'Round trip', value: m => m.rtt && `${(m.rtt / 1000).toFixed(1)} ms`, style: 'number' },
 ];
 
-function showMembers({ listed, members, matches, now, ring, fingerprint }, sought, expanded) {
+function showMembers({ listed, members, matches, now, ring, fingerprint }, searchText, expanded) {
   const urgency = m => m.fault ? 0 : conditionOf(m) === 'serving' ? 2 : 1;
-  const rows = listed.filter(m => m.name.includes(sought) || m.address.startsWith(sought))
+  const rows = listed.filter(m => m.name.includes(searchText) || m.address.startsWith(searchText))
     .sort((a, b) => urgency(a) - urgency(b) || compareNames(a.name, b.name));
-  const available = sought ? matches : members.length;
+  const available = searchText ? matches : members.length;
   const filled = columns.filter(({ value }) => rows.some(m => value(m, now)));
   const equal = filled.filter(({ value, common }) => common && rows.length > 1 && rows.every(m => value(m) === value(rows[0])));
   const shown = filled.filter(column => !equal.includes(column));
-  show('common', sought && `${count(matches)} of ${count(members.length)} match. `,
-    equal.length > 0 && words`All ${rows.length < members.length && 'that are listed '}have ${
-      series(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
-    words`The ring ${ring && ['of ', named(ring), ' ']}is ${fingerprint}.`);
+  show('common', searchText && `${formatCount(matches)} of ${formatCount(members.length)} match. `,
+    equal.length > 0 && richText`All ${rows.length < members.length && 'that are listed '}have ${
+      joinWithAnd(equal.map(c => `${c.title.toLowerCase()} ${c.value(rows[0])}`))}. `,
+    richText`The ring ${ring && ['of ', nameElement(ring), ' ']}is ${fingerprint}.`);
   show('members',
     html('thead', {}, html('tr', {},
       [{ title: 'Member' }, ...shown].map(({ title, style = '' }) => html('th', { scope: 'col', class: style }, title)))),
-    html('tbody', {}, (expanded ? rows : rows.slice(0, rowsFolded)).map(m => html('tr', {},
+    html('tbody', {}, (expanded ? rows : rows.slice(0, collapsedRowsMax)).map(m => html('tr', {},
       html('th', { scope: 'row' }, m.name), shown.map(({ value, style = '' }) => html('td', { class: style }, value(m, now)))))));
-  byId('find').hidden = members.length <= rowsFolded && !sought;
-  byId('expand').hidden = rows.length <= rowsFolded;
+  byId('find').hidden = members.length <= collapsedRowsMax && !searchText;
+  byId('expand').hidden = rows.length <= collapsedRowsMax;
   byId('expand').setAttribute('aria-expanded', expanded);
   show('expand', expanded ? 'Show fewer'
-    : rows.length < available ? `Show ${rows.length} of ${count(available)} members` : `Show all ${rows.length} members`);
+    : rows.length < available ? `Show ${rows.length} of ${formatCount(available)} members` : `Show all ${rows.length} members`);
 }
 
 // The first word of a metric's name, such as "cache", names its section. Within a section, the metrics that have the same
@@ -73,7 +73,7 @@ function showServices(metrics) {
     [...groupBy(all, m => Object.keys(m.labels).join()).values()].map(cells => tableOf(section, cells))]));
 }
 
-function verbOf({ event, member, restarted, changed = [] }) {
+function describeEvent({ event, member, restarted, changed = [] }) {
   if (restarted) return 'restarted';
   const changes = { phase: `began ${member.phase}`, weight: `changed to the weight ${member.weight}`,
     service: 'changed the service address', services: 'changed the named services', meta: 'changed the metadata',
@@ -94,7 +94,7 @@ function groupEvents(events) {
       causes.clear();
     }
     if (!name || (kind === 'suspected' && events.slice(i + 1).find(e => e.member?.name === name)?.event === 'failed')) return;
-    const verb = verbOf(event);
+    const verb = describeEvent(event);
     if (lines.at(-1)?.verb !== verb || time - lines.at(-1).time > 3) lines.push({ verb, time, names: new Set(), moves: [] });
     lines.at(-1).names.add(name);
     if (kind !== 'suspected' && kind !== 'recovered') causes.add(lines.at(-1));
@@ -104,11 +104,11 @@ function groupEvents(events) {
 
 function showEvents(events, { failed }) {
   const items = groupEvents(events).slice(-eventLinesMax).reverse().map(({ verb, time, names, moves }) => {
-    const lasts = verb === 'failed' && failed.some(m => names.has(m.name) && m.since <= time + 3);
+    const isStillFailed = verb === 'failed' && failed.some(m => names.has(m.name) && m.since <= time + 3);
     // Successive ring changes may move the same keys, so their shares cannot be added up.
-    const moved = moves.length === 1 && moves[0] > 0 && `, ${percent(moves[0])} of the keys moved`;
-    return html('li', {}, html('time', { class: 'quiet' }, timeOfDay(time)), html('span', {},
-      styled(lasts ? 'alarm' : '', namesOf([...names].map(name => ({ name }))), ` ${verb}`), styled('quiet', moved)));
+    const moved = moves.length === 1 && moves[0] > 0 && `, ${formatPercent(moves[0])} of the keys moved`;
+    return html('li', {}, html('time', { class: 'quiet' }, formatTime(time)), html('span', {},
+      styled(isStillFailed ? 'alarm' : '', formatNames([...names].map(name => ({ name }))), ` ${verb}`), styled('quiet', moved)));
   });
   show('events', items.length ? items : html('li', { class: 'quiet' }, 'Nothing yet.'));
 }

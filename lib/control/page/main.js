@@ -1,42 +1,42 @@
-// Fetching the member's view, and keeping it current.
+// Fetches the member's view of the cluster, and keeps the page current.
 
 const pollMs = 2000;
 const answerTimeoutMs = 6000;
 const eventsMax = 200;
 
-const state = { view: null, namedView: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
+const state = { view: null, serviceView: null, answeredAt: 0, stale: false, events: [], lookup: null, metrics: [], expanded: false };
 
 // If the page's URL contains a password, fetch() refuses relative URLs. So they are resolved against a URL without one.
-const addressOf = path => new URL(path, location.origin + location.pathname);
+const urlOf = path => new URL(path, location.origin + location.pathname);
 
 async function get(path) {
-  const response = await fetch(addressOf(path), { signal: AbortSignal.timeout(answerTimeoutMs) });
+  const response = await fetch(urlOf(path), { signal: AbortSignal.timeout(answerTimeoutMs) });
   if (!response.ok) throw new Error(`${path}: status ${response.status}`);
   return response.json();
 }
 
-// Takes an answer of /overview. It names only some members of a large cluster, and counts the others in groups. `listed`
-// are the former and `groups` the latter, while `members` has an element for every member, with or without a name.
+// Converts an answer of /overview. In a large cluster, that answer names only some members, which become `listed`, and
+// counts the others in `groups`. `members` has an element for every member, with or without a name.
 function makeView(overview, service) {
   const listed = overview.members.map(member =>
     ({ ...member, fullShare: member.full_share, service: service ? member.services[service] : member.service }));
-  const groups = overview.others.map(group => ({ ...group, fullShare: group.full_share, name: `${count(group.count)} others` }));
+  const groups = overview.others.map(group => ({ ...group, fullShare: group.full_share, name: `${formatCount(group.count)} others` }));
   const members = listed.concat(...groups.map(group => Array(group.count).fill(
     { ...group, name: null, share: group.share / group.count, fullShare: group.fullShare / group.count })));
   return { ...overview, service, listed, groups, members, self: listed.find(m => m.name === overview.self),
-    failed: members.filter(isMissed), suspects: members.filter(m => m.state === 'suspect') };
+    failed: members.filter(isRecentlyFailed), suspects: members.filter(m => m.state === 'suspect') };
 }
 
-function answerOf(lookup) {
+function describeLookup(lookup) {
   if (!lookup) return 'Type one to see its owner and who is next in line.';
-  const [owner, ...next] = lookup.owners.map(named);
-  return [owner ? words`${html('b', {}, owner)} has it.` : 'Nobody has it.',
-    next.length > 0 && words` Next in line: ${series(next)}.`,
-    lookup.previous && words` ${named(lookup.previous.name)} had it until ${timeOfDay(lookup.previous.until)}.`];
+  const [owner, ...next] = lookup.owners.map(nameElement);
+  return [owner ? richText`${html('b', {}, owner)} has it.` : 'Nobody has it.',
+    next.length > 0 && richText` Next in line: ${joinWithAnd(next)}.`,
+    lookup.previous && richText` ${nameElement(lookup.previous.name)} had it until ${formatTime(lookup.previous.until)}.`];
 }
 
-// Offers the service rings for the picture, the table of members and the lookup. The list is replaced only when it
-// changes, so that an open menu stays open.
+// Fills the menu that selects the ring for the picture, the table of members and the lookup. The options are replaced
+// only when they change, so that an open menu stays open.
 function showRingNames(rings) {
   const menu = byId('service'), chosen = menu.value;
   const names = ['', ...rings];
@@ -45,7 +45,8 @@ function showRingNames(rings) {
   menu.replaceChildren(...names.map(name => new Option(name ? `ring of ${name}` : 'default ring', name, false, name === chosen)));
 }
 
-// The member has judged; see lib/control/verdict.hpp. The page has no rule of its own for what is healthy.
+// Shows the health verdict that the server has made; see lib/control/verdict.hpp. The page has no rule of its own for
+// what is healthy.
 function showVerdict({ well, headline, summary }) {
   show('headline', styled(well ? '' : 'alarm', headline));
   show('detail', summary);
@@ -57,20 +58,20 @@ function render() {
   document.body.classList.toggle('stale', stale);
   if (stale) {
     show('connection', styled('alarm', 'no answer'));
-    showVerdict({ well: false, headline: words`${view ? named(view.self.name) : 'This member'} does not answer this page.`,
-      summary: view && `What you see is ${duration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
+    showVerdict({ well: false, headline: richText`${view ? nameElement(view.self.name) : 'This member'} does not answer this page.`,
+      summary: view && `What you see is ${formatDuration((Date.now() - state.answeredAt) / 1000)} old. Ask another member.` });
   }
   if (!view) return;
   if (!stale) {
     show('connection', 'live');
     showVerdict(view);
   }
-  show('viewpoint', words`${html('b', {}, named(view.cluster))} as ${named(view.self.name)} sees it`);
-  const chosen = state.namedView ?? view;
+  show('viewpoint', richText`${html('b', {}, nameElement(view.cluster))} as ${nameElement(view.self.name)} sees it`);
+  const chosen = state.serviceView ?? view;
   show('caption', captionOf(chosen));
-  show('members-title', chosen.service ? words`Members that offer ${named(chosen.service)}` : 'Members');
+  show('members-title', chosen.service ? richText`Members that offer ${nameElement(chosen.service)}` : 'Members');
   showRingNames(view.rings);
-  show('answer', answerOf(lookup));
+  show('answer', describeLookup(lookup));
   showRing([...chosen.listed, ...chosen.groups], lookup?.owners ?? []);
   showEvents(state.events, view);
   showMembers(chosen, byId('find').value, state.expanded);
@@ -84,42 +85,42 @@ async function load() {
   const lookUp = () => !service ? get(`owner?${new URLSearchParams({ key })}`)
     : get(`owner?${new URLSearchParams({ key, ring: service })}`).then(found => ({ ...found, ring: service }), () => null);
   const find = byId('find').value;
-  const [overview, { metrics }, lookup, namedRing] = await Promise.all(
+  const [overview, { metrics }, lookup, serviceOverview] = await Promise.all(
     [get(`overview?${new URLSearchParams({ find, wait: !state.view || state.stale })}`), get('services'), key ? lookUp() : null,
       service ? get(`overview?${new URLSearchParams({ find, ring: service, wait: false })}`).catch(() => null) : null]);
   if (lookup && lookup.key === state.lookup?.key && lookup.ring === state.lookup.ring) {
     const { owner, previous } = state.lookup;
     lookup.previous = owner === lookup.owner ? previous : owner && { name: owner, until: overview.now };
   }
-  const view = makeView(overview), namedView = namedRing && makeView(namedRing, service);
-  Object.assign(state, { view, namedView, lookup, metrics, answeredAt: Date.now() });
+  const view = makeView(overview), serviceView = serviceOverview && makeView(serviceOverview, service);
+  Object.assign(state, { view, serviceView, lookup, metrics, answeredAt: Date.now() });
 }
 
-let loading = false, outdated = false;
+let loading = false, needsReload = false;
 
-// Only one load runs at a time. If this is called during a load, however often, one more load follows it. A
-// pause between them keeps a stream of events, as in a large rollout, from costing the member much of its time.
+// Only one load runs at a time. If this is called during a load, however often, one more load follows. A pause between
+// loads limits the work that a burst of events, as in a large rollout, causes for the member.
 async function refresh() {
-  outdated = true;
+  needsReload = true;
   if (loading) return;
   loading = true;
-  outdated = false;
+  needsReload = false;
   const began = performance.now();
   state.stale = await load().then(() => false, () => true);
   render();
   await new Promise(resume => setTimeout(resume, Math.min(pollMs, 100 + 10 * (performance.now() - began))));
   loading = false;
-  if (outdated) refresh();
+  if (needsReload) refresh();
 }
 
 let stream = null;
 
 // A browser opens at most six connections to one server, so a hidden tab closes its stream of events.
-function keepCurrent() {
+function pollAndListen() {
   if (document.hidden) {
     stream?.close();
   } else if (!stream || stream.readyState === EventSource.CLOSED) {
-    stream = new EventSource(addressOf('events'));
+    stream = new EventSource(urlOf('events'));
     stream.onopen = () => { state.events = []; };  // Each connection begins with the recent events.
     stream.onerror = refresh;
     stream.onmessage = ({ data }) => {
@@ -134,6 +135,6 @@ byId('key').value = new URLSearchParams(location.search).get('key') ?? '';
 byId('key').oninput = byId('find').oninput = byId('service').onchange = refresh;
 byId('expand').onclick = () => { state.expanded = !state.expanded; render(); };
 window.onresize = render;
-document.onvisibilitychange = keepCurrent;
-setInterval(keepCurrent, pollMs);
-keepCurrent();
+document.onvisibilitychange = pollAndListen;
+setInterval(pollAndListen, pollMs);
+pollAndListen();

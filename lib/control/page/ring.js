@@ -6,20 +6,20 @@ const transitionMs = 1500;
 const labelledMax = 24;
 const ribbonsMax = 1000;
 
-// Positions are fractions of a turn, clockwise from the top.
+// The coordinates of a point. `turn` is a fraction of the full circle, clockwise from the top.
 const point = (turn, radius) =>
   [Math.sin(2 * Math.PI * turn), -Math.cos(2 * Math.PI * turn)].map(unit => +(unit * radius).toFixed(2));
-// Drawn in two halves, since one SVG arc cannot be a full circle.
-const along = (from, to, radius) =>
+// The SVG path along a circle. It is drawn in two halves, since one SVG arc cannot be a full circle.
+const arcPath = (from, to, radius) =>
   [(from + to) / 2, to].map(end => `A${radius},${radius} 0 0 ${+(to > from)} ${point(end, radius)}`).join('');
 const sector = (style, { from, to }, inner, outer) => svg('path', { class: style,
-  d: `M${point(from, outer)}${along(from, to, outer)}L${point(to, inner)}${along(to, from, inner)}Z` });
+  d: `M${point(from, outer)}${arcPath(from, to, outer)}L${point(to, inner)}${arcPath(to, from, inner)}Z` });
 
 // Members are sorted by zone, so that a lost zone appears as one gap.
 function layOut(members) {
   const sorted = members.filter(m => m.length > 0).sort((a, b) => compareNames(a.zone, b.zone) || compareNames(a.name, b.name));
   const zones = [...new Set(sorted.map(m => m.zone))];
-  const whole = total(sorted, m => m.length);
+  const whole = sumOf(sorted, m => m.length);
   let end = 0;
   return sorted.map(member => {
     const size = member.length / whole, start = end;
@@ -31,9 +31,9 @@ function layOut(members) {
 }
 
 function drawArc(arc, radiusAt, rimStyle) {
-  const gapStyle = `gap ${isMissed(arc) ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
+  const gapStyle = `gap ${isRecentlyFailed(arc) ? 'alarm' : 'quiet'} ${arc.length < 0.012 ? 'thin' : ''}`;
   const style = arc.state === 'suspect' ? 'doubtful' : `zone${arc.shade}`;
-  return svg('g', {}, svg('title', {}, `${arc.name}: ${percent(arc.share)} of the keys`),
+  return svg('g', {}, svg('title', {}, `${arc.name}: ${formatPercent(arc.share)} of the keys`),
     arc.fill < 0.99 && sector(gapStyle, arc, radiusAt(0), radiusAt(1)),
     arc.fill > 0.01 && sector(style, arc, radiusAt(0), radiusAt(Math.min(1, arc.fill))),
     arc.fill > 1.001 && sector(rimStyle, arc, radiusAt(1), Math.max(radiusAt(arc.fill), radiusAt(1) + 1)));
@@ -52,19 +52,20 @@ function gapsOf(arcs) {
 
 // Draws a ribbon from each gap to each member that has taken over keys. Its width shows how many that member took.
 function drawRibbons(arcs, radius) {
-  const gaps = gapsOf(arcs), heirs = arcs.filter(arc => arc.fill > 1.0001);
-  if (gaps.length * heirs.length > ribbonsMax) return [];
-  const moved = total(heirs, heir => heir.surplus);
+  const gaps = gapsOf(arcs), successors = arcs.filter(arc => arc.fill > 1.0001);
+  if (gaps.length * successors.length > ribbonsMax) return [];
+  const moved = sumOf(successors, successor => successor.surplus);
   return gaps.map(gap => {
-    const distance = heir => (gap.middle - heir.middle + 1) % 1;  // In this order, ribbons don't cross.
-    let lane = gap.from;
-    return heirs.sort((a, b) => distance(a) - distance(b)).map(heir => {
-      const room = (gap.to - gap.from) * heir.surplus / moved, source = lane + room / 2;
-      const half = 0.4 * Math.min(room, heir.to - heir.from) * (1 - gap.fill);
-      const edge = middle => point(middle - half, radius) + along(middle - half, middle + half, radius);
-      lane += room;
-      return svg('path', { class: isMissed(gap) ? 'ribbon alarm' : 'ribbon',
-        d: `M${edge(source)}Q0,0 ${edge(heir.middle)}Q0,0 ${point(source - half, radius)}` });
+    // Sorting by this keeps ribbons from crossing.
+    const distance = successor => (gap.middle - successor.middle + 1) % 1;
+    let ribbonStart = gap.from;
+    return successors.sort((a, b) => distance(a) - distance(b)).map(successor => {
+      const ribbonWidth = (gap.to - gap.from) * successor.surplus / moved, source = ribbonStart + ribbonWidth / 2;
+      const half = 0.4 * Math.min(ribbonWidth, successor.to - successor.from) * (1 - gap.fill);
+      const edge = middle => point(middle - half, radius) + arcPath(middle - half, middle + half, radius);
+      ribbonStart += ribbonWidth;
+      return svg('path', { class: isRecentlyFailed(gap) ? 'ribbon alarm' : 'ribbon',
+        d: `M${edge(source)}Q0,0 ${edge(successor.middle)}Q0,0 ${point(source - half, radius)}` });
     });
   });
 }
@@ -73,15 +74,15 @@ function drawRibbons(arcs, radius) {
 // would overlap another is left out.
 function drawLabels(arcs, owners, radius, lettersMax) {
   const notable = arc => conditionOf(arc) !== 'serving' || owners.includes(arc.name);
-  const taken = [];
+  const placed = [];
   return [...arcs.filter(notable), ...arcs.filter(arc => arcs.length <= labelledMax && !notable(arc))].map(arc => {
     const letters = [...arc.name];
     const name = letters.length > lettersMax ? `…${letters.slice(1 - lettersMax).join('')}` : arc.name;
-    const note = conditionOf(arc) === 'serving' ? percent(arc.share) : conditionOf(arc);
+    const note = conditionOf(arc) === 'serving' ? formatPercent(arc.share) : conditionOf(arc);
     const half = 4 * Math.max(name.length, note.length);
     const [x] = point(arc.middle, radius + half + 14), [, y] = point(arc.middle, radius + 30);
-    if (taken.some(other => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < 32)) return null;
-    taken.push({ x, y, half });
+    if (placed.some(other => Math.abs(other.x - x) < other.half + half && Math.abs(other.y - y) < 32)) return null;
+    placed.push({ x, y, half });
     return svg('g', { class: arc.fault ? 'alarm' : '' },
       svg('text', { x, y: y - 8 }, name), svg('text', { x, y: y + 8, class: arc.fault ? '' : 'quiet' }, note));
   });
@@ -98,7 +99,7 @@ function drawRing(members, owners) {
   const outer = Math.min(220, width * 0.3), inner = outer * 0.66;
   const fillMax = Math.max(1.25, ...arcs.map(arc => arc.fill));
   const radiusAt = fill => Math.sqrt(inner ** 2 + (outer ** 2 - inner ** 2) * fill / fillMax);
-  const rimStyle = arcs.some(isMissed) ? 'rim alarm' : 'rim';
+  const rimStyle = arcs.some(isRecentlyFailed) ? 'rim alarm' : 'rim';
   byId('ring').setAttribute('viewBox', [-width / 2, -outer - 48, width, 2 * outer + 96].join(' '));
   show('drawing', svg('g', { 'text-anchor': 'middle' },
     drawRibbons(arcs, inner - 3),
@@ -107,15 +108,15 @@ function drawRing(members, owners) {
     drawLabels(arcs, owners, outer, Math.max(4, Math.floor((width / 2 - outer) / 8)))));
 }
 
-const transition = { goal: '', start: 0, from: new Map(), drawn: [], frame: 0 };
+const transition = { targetShares: '', start: 0, from: new Map(), drawn: [], frame: 0 };
 
 // When the shares have changed, animates the picture from the shares that are drawn to the new ones.
 function showRing(members, owners) {
-  const goal = JSON.stringify(members.map(m => [m.name, m.share, m.fullShare]));
-  if (goal !== transition.goal) {
-    const animate = transition.goal && !matchMedia('(prefers-reduced-motion: reduce)').matches;
+  const targetShares = JSON.stringify(members.map(m => [m.name, m.share, m.fullShare]));
+  if (targetShares !== transition.targetShares) {
+    const animate = transition.targetShares && !matchMedia('(prefers-reduced-motion: reduce)').matches;
     Object.assign(transition,
-      { goal, start: animate ? performance.now() : -Infinity, from: new Map(transition.drawn.map(m => [m.name, m])) });
+      { targetShares, start: animate ? performance.now() : -Infinity, from: new Map(transition.drawn.map(m => [m.name, m])) });
   }
   const progress = Math.min(1, (performance.now() - transition.start) / transitionMs);
   const blend = (from = 0, to) => to + (from - to) * (1 - progress) ** 2;
@@ -130,7 +131,7 @@ function showRing(members, owners) {
 
 function captionOf({ members, suspects }) {
   const empty = members.filter(m => m.fullShare && !m.share);
-  if (empty.length && members.some(m => m.share)) return words`The keys of ${namesOf(empty)} are the rim on the others.`;
+  if (empty.length && members.some(m => m.share)) return richText`The keys of ${formatNames(empty)} are the rim on the others.`;
   if (suspects.length) return 'Hatched members do not answer. They keep their keys for now.';
   return `Each arc is a member, and its length is its share of the keys.${members.some(m => m.zone) ? ' Shades are zones.' : ''}`;
 }

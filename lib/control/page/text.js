@@ -13,7 +13,8 @@ const builder = namespace => (tag, attributes, ...content) => {
 const html = builder(document.body.namespaceURI);
 const svg = builder(byId('ring').namespaceURI);
 
-// Replaces only the nodes that differ, so that selected text and a screen reader's position are kept.
+// Makes the children of `parent` equal to `wanted`. Replaces only the DOM nodes that differ, so that selected text and
+// a screen reader's position are kept.
 function patch(parent, wanted) {
   const existing = [...parent.childNodes];
   wanted.forEach((node, i) => {
@@ -27,35 +28,36 @@ function patch(parent, wanted) {
 const show = (id, ...content) => patch(byId(id), [...html('div', {}, content).childNodes]);
 
 // A tag for template literals whose values may be DOM elements as well as strings.
-const words = (texts, ...values) => texts.map((text, i) => [text, values[i]]);
+const richText = (texts, ...values) => texts.map((text, i) => [text, values[i]]);
 const styled = (style, ...content) => html('span', { class: style }, content);
-const named = name => html('bdi', {}, name);
+const nameElement = name => html('bdi', {}, name);
 const compareNames = new Intl.Collator('en', { numeric: true }).compare;
-const total = (items, value) => items.reduce((sum, item) => sum + value(item), 0);
-const count = number => number.toLocaleString('en');
+const sumOf = (items, value) => items.reduce((sum, item) => sum + value(item), 0);
+const formatCount = number => number.toLocaleString('en');
 
-// `unnamed` is the number of further items, which have no part.
-function series(parts, unnamed = 0) {
+// Joins items as in "a, b and c". Of a long list, it names three items and counts the others. `unnamed` is the number
+// of further items that are only counted.
+function joinWithAnd(parts, unnamed = 0) {
   const shown = parts.length > 4 || unnamed ? parts.slice(0, 3) : [...parts];
   const rest = parts.length + unnamed - shown.length;
-  if (rest) shown.push(`${count(rest)} ${shown.length ? 'other' : 'member'}${rest > 1 ? 's' : ''}`);
+  if (rest) shown.push(`${formatCount(rest)} ${shown.length ? 'other' : 'member'}${rest > 1 ? 's' : ''}`);
   return shown.map((part, i) => [i > 0 && (i === shown.length - 1 ? ' and ' : ', '), part]);
 }
 
-function namesOf(members) {
+function formatNames(members) {
   const names = members.map(m => m.name).filter(name => name !== null).sort(compareNames);
-  return series(names.map(named), members.length - names.length);
+  return joinWithAnd(names.map(nameElement), members.length - names.length);
 }
 
-const percent = share => `${share >= 0.1 ? Math.round(share * 100) : +(share * 100).toPrecision(2)}\u00a0%`;
+const formatPercent = share => `${share >= 0.1 ? Math.round(share * 100) : +(share * 100).toPrecision(2)}\u00a0%`;
 
-function duration(seconds) {
+function formatDuration(seconds) {
   const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'min']].find(([size]) => seconds >= size) ?? [1, 's'];
   return `${Math.max(0, Math.floor(seconds / size))}\u00a0${unit}`;
 }
 
 // Formats a time with its time zone, and with the date unless that is today.
-function timeOfDay(seconds) {
+function formatTime(seconds) {
   const time = new Date(seconds * 1000);
   const date = time.toDateString() === new Date().toDateString() ? {} : { day: 'numeric', month: 'short' };
   return time.toLocaleTimeString('en-GB', { ...date, hour: '2-digit', minute: '2-digit', second: '2-digit', timeZoneName: 'short' });

@@ -1,4 +1,4 @@
-// Who may ask what on a control address.
+// Access control for the control address: which clients may make which requests.
 #pragma once
 
 #include <array>
@@ -15,24 +15,34 @@
 
 namespace lifering::control {
 
-/// What the connection and the headers say about a client. A header that is missing is empty.
+/// What the connection and the headers say about a client. A missing header is an empty string.
 struct caller {
-  /// Empty on a Unix socket. Browsers can reach that too, through a tunnel or a proxy.
+  /// The client's address, or empty on a Unix socket. A browser can reach a Unix socket too,
+  /// through a tunnel or a proxy.
   std::optional<endpoint> address{};
   std::string_view forwarded{};   ///< Forwarded, X-Forwarded-For or X-Real-IP, which proxies add.
-  std::string_view host{};        ///< Host
-  std::string_view origin{};      ///< Origin
-  std::string_view fetch_site{};  ///< Sec-Fetch-Site
-  std::string token{};            ///< A bearer token, or the password of basic authentication.
+  std::string_view host{};        ///< The header Host.
+  std::string_view origin{};      ///< The header Origin.
+  std::string_view fetch_site{};  ///< The header Sec-Fetch-Site.
+  /// Sent as a bearer token, or as the password of basic authentication.
+  std::string bearer_token{};
 };
 
 /// Whether the method is GET or HEAD.
 bool is_read(const request& asked);
 
-/// Whether the request is GET /ready or GET /metrics. Those need no token and never block.
+/// Whether the request is GET /ready or GET /metrics, which need no bearer token.
 bool is_probe(const request& asked);
 
-/// Decides which requests are allowed, and slows down the guessing of tokens.
+/// Decides which requests are allowed, and slows down the guessing of bearer tokens.
+///
+/// Delaying only the refusals would not slow an attacker down, who would take a missing answer for
+/// a refusal and hang up. So for a while after a wrong bearer token, every request with a bearer
+/// token from that IP address is delayed, whether it is right or wrong. Nobody is locked out, and
+/// other addresses do not wait. Refusals are also sent at a limited rate, so that opening more
+/// connections does not help an attacker.
+///
+/// The caller passes the time in. Not thread-safe.
 ///
 /// Delaying only the refusals would not slow a guesser down: it would take silence for a no, and
 /// hang up. So for a while after a wrong token, every request with a token from that IP address is
@@ -42,8 +52,8 @@ bool is_probe(const request& asked);
 /// The time is passed in. Not thread-safe.
 class access_control {
  public:
-  static constexpr base::duration distrust_time = std::chrono::seconds(5);
-  static constexpr base::duration token_delay = std::chrono::milliseconds(500);
+  static constexpr base::duration penalty_time = std::chrono::seconds(5);
+  static constexpr base::duration penalty_delay = std::chrono::milliseconds(500);
   static constexpr base::duration refusal_interval = std::chrono::milliseconds(100);
   static constexpr base::duration refusal_delay_max = std::chrono::seconds(10);
 
@@ -52,26 +62,26 @@ class access_control {
 
   struct decision {
     std::optional<response> refusal{};  ///< Empty if the request is allowed.
-    base::time_point not_before{};      ///< Until then the client must not learn of the decision.
+    base::time_point not_before{};      ///< The response must be held back until this time.
   };
-  decision decide(const request& asked, const caller& from, base::time_point now);
+  decision decide(const request& asked, const caller& client, base::time_point now);
 
-  std::uint64_t wrong_tokens() const noexcept { return wrong_tokens_; }
+  std::uint64_t wrong_bearer_tokens() const noexcept { return wrong_bearer_tokens_; }
 
  private:
-  enum class limited_line { wrong_token, count_ };
+  enum class log_line_kind { wrong_bearer_token, count_ };
 
-  decision check_token(const request& asked, const caller& from, base::time_point now);
+  decision authenticate(const request& asked, const caller& client, base::time_point now);
 
   const options& settings_;
   const base::allow_list allowed_;
-  base::limited_log<limited_line> log_;
-  std::uint64_t wrong_tokens_ = 0;
-  base::time_point last_refusal_{};
+  base::limited_log<log_line_kind> log_;
+  std::uint64_t wrong_bearer_tokens_ = 0;
+  base::time_point last_refusal_at_{};
 
-  /// Indexed by a hash of the IP address, so that no number of addresses makes it grow. A collision
-  /// only delays an innocent client by `token_delay`.
-  std::array<base::time_point, 256> distrusted_until_{};
+  /// Until when requests from an address are delayed. Indexed by a hash of the IP address, so that
+  /// the table has a fixed size. A collision only delays an innocent client by `penalty_delay`.
+  std::array<base::time_point, 256> penalized_until_{};
 };
 
 }  // namespace lifering::control

@@ -23,39 +23,45 @@
 #include "base/system/descriptor.hpp"
 #include "base/system/sockets.hpp"
 #include "base/threads/thread.hpp"
-#include "control/exchange.hpp"
 #include "control/routes.hpp"
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
+#include "control/server/microhttpd_adapter.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// When this many connections are open, and as many more as there may be followers, each new one
-/// closes the one that has been idle for longest.
-constexpr std::size_t base_connections = 384;
-/// Extra room for such connections, which stay open until the next turn of the event loop.
+/// The limit of open connections is this number plus the limit of followers (see
+/// followers_allowed()). At the limit, each new connection closes the one that has been idle for
+/// longest.
+constexpr std::size_t ordinary_connections_max = 384;
+/// Extra room for connections that we have closed, which libmicrohttpd releases only in the next
+/// iteration of the event loop.
 constexpr std::size_t closing_max = 64;
 /// The most requests that run on worker threads, and the most open streams of /events. Requests
 /// beyond these limits get status 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
-static_assert(workers_max + streams_max + closing_max < base_connections, "probes find room");
+static_assert(workers_max + streams_max + closing_max < ordinary_connections_max,
+              "a readiness probe must always find a connection that can be closed");
 
-/// A follower is a request for /ring/table that waits for a table or is being sent one. Each holds
-/// a descriptor, and the server leaves half of the process's descriptors to the application.
+/// Returns the limit of followers. A follower is a request for /ring/table that waits for a table
+/// or is being sent one. Each holds a descriptor, and the server leaves half of the process's
+/// descriptors to the application.
 std::size_t followers_allowed() {
-  constexpr rlim_t least = 32;
-  constexpr rlim_t most = 2048;
+  constexpr rlim_t lower_limit = 32;
+  constexpr rlim_t upper_limit = 2048;
   rlimit files{};
   ::getrlimit(RLIMIT_NOFILE, &files);
-  const auto share = std::max<rlim_t>(files.rlim_cur / 2, base_connections) - base_connections;
-  return static_cast<std::size_t>(std::clamp(share, least, most));
+  const auto share =
+      std::max<rlim_t>(files.rlim_cur / 2, ordinary_connections_max) - ordinary_connections_max;
+  return static_cast<std::size_t>(std::clamp(share, lower_limit, upper_limit));
 }
 
-/// The most followers that are answered in one turn of the event loop. So a probe waits for this
-/// many tables to be sent, and not for a thousand.
-constexpr std::size_t tables_per_turn = 16;
-/// A follower that takes longer to read its table is cut off, since it keeps that table in memory.
+/// The most followers that are answered in one iteration of the event loop. A readiness probe
+/// therefore waits for at most this many tables to be sent.
+constexpr std::size_t tables_per_iteration = 16;
+/// A follower that takes longer than this to read its table is disconnected, since it keeps that
+/// table in memory.
 constexpr std::chrono::seconds download_time_max{10};
 
 constexpr std::size_t header_bytes_max = 32 << 10;
@@ -73,30 +79,31 @@ struct job {
   std::jthread worker;
 };
 
-/// A connection and its current request. It belongs to the event loop.
+/// A connection and its current request. Only the thread of the event loop uses it.
 struct connection {
   enum class stage {
-    idle,
-    delayed,
-    receiving,
-    working,
-    scraping,  ///< Waits for the answer to /metrics.
+    idle,              ///< Waits for a request.
+    delayed,           ///< Access control holds the response back.
+    receiving,         ///< Receives the body of the request.
+    awaiting_worker,   ///< Waits for a worker thread.
+    awaiting_metrics,  ///< Waits for the answer to /metrics.
     sending,
     streaming,
-    following,    ///< Waits for a table.
-    downloading,  ///< Is being sent `edition`.
+    awaiting_table,  ///< Waits for a table.
+    downloading,     ///< Is being sent `table`.
     closing,
   };
 
-  explicit connection(MHD_Connection* of) : handle(of) {}
+  explicit connection(MHD_Connection* opened) : handle(opened) {}
 
   void suspend() {
     LIFERING_CHECK(!std::exchange(suspended, true));
     MHD_suspend_connection(handle);
   }
-  /// Suspends the request in that stage. The result is for libmicrohttpd's access handler.
+  /// Enters that stage and suspends the connection. Returns the value with which libmicrohttpd
+  /// keeps the request open.
   MHD_Result wait_in(stage next) {
-    at = next;
+    state = next;
     suspend();
     return MHD_YES;
   }
@@ -104,7 +111,7 @@ struct connection {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
   void close() {
-    at = stage::closing;
+    state = stage::closing;
     resume();
     ::shutdown(socket(), SHUT_RDWR);
   }
@@ -113,15 +120,16 @@ struct connection {
   }
 
   MHD_Connection* const handle;
-  stage at = stage::idle;
+  stage state = stage::idle;
   bool suspended = false;
-  std::chrono::steady_clock::time_point used = std::chrono::steady_clock::now();
+  std::chrono::steady_clock::time_point last_active = std::chrono::steady_clock::now();
   request asked;
-  access_control::decision access;  ///< Stage `delayed` lasts until its `not_before`.
+  /// The stage `delayed` lasts until `access.not_before`.
+  access_control::decision access;
   response answer;
-  table_request wanted;
-  std::shared_ptr<const table_edition> edition;
-  std::shared_ptr<job> work;
+  table_request table_query;
+  std::shared_ptr<const encoded_table> table;
+  std::shared_ptr<job> worker_job;
 };
 
 class server {
@@ -135,13 +143,13 @@ class server {
   MHD_Daemon* start_daemon();
   void run();
   bool accept_waiting();
-  void wait_for_work(bool accepting, std::chrono::milliseconds longest);
-  void resume_ready();
+  void wait_for_work(bool accepting, std::chrono::milliseconds sleep_max);
+  void resume_ready_connections();
   std::chrono::milliseconds resume_followers();
   void finish_requests();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
-  void close_idlest();
+  void close_longest_idle();
   MHD_Result on_headers(connection& client, const char* method, const char* path);
   MHD_Result apply_decision(connection& client);
   MHD_Result on_request(connection& client);
@@ -153,14 +161,14 @@ class server {
   void release_departed_followers();
   MHD_Result send_table(connection& client);
   MHD_Result advance(connection& client, std::string_view body);
-  std::size_t count(stage at) const {
-    return static_cast<std::size_t>(std::ranges::count(connections_, at, &connection::at));
+  std::size_t count_in(stage counted) const {
+    return static_cast<std::size_t>(std::ranges::count(connections_, counted, &connection::state));
   }
 
   const std::size_t followers_max_ = followers_allowed();
-  const std::size_t connections_max_ = base_connections + followers_max_;
+  const std::size_t connections_max_ = ordinary_connections_max + followers_max_;
   access_control access_;
-  const listener listener_;
+  const listening_socket socket_;
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
   table_feed tables_;
@@ -169,8 +177,9 @@ class server {
   const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
-  std::list<connection*> waiting_followers_;  ///< Suspended; in the order of their requests.
-  std::shared_ptr<job> scrape_;  ///< The request for /metrics that is under way, if any.
+  /// The suspended followers, in the order of their requests.
+  std::list<connection*> waiting_followers_;
+  std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is under way, if any.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
 };
@@ -185,7 +194,7 @@ connection& connection_of(MHD_Connection* handle) {
 }
 
 /// libmicrohttpd calls this for the next bytes of a stream of /events. If there are none, the
-/// connection is suspended until resume_ready() finds some.
+/// connection is suspended until resume_ready_connections() finds some.
 ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) noexcept {
   auto& client = *static_cast<connection*>(context);
   auto& pending = client.answer.body;
@@ -194,14 +203,14 @@ ssize_t read_stream(void* context, std::uint64_t, char* to, std::size_t room) no
   if (pending.empty()) client.suspend();
   const auto size = pending.copy(to, room);
   pending.erase(0, size);
-  client.used = std::chrono::steady_clock::now();
+  client.last_active = std::chrono::steady_clock::now();
   return static_cast<ssize_t>(size);
 }
 
 server::server(cluster& member)
     : access_(monitor(member).settings(),
               {std::bind_front(&extension::log, extension(member)), log_level::debug}),
-      listener_(monitor(member).settings().control.text()),
+      socket_(monitor(member).settings().control.text()),
       handler_(member),
       tables_(member),
       wake_on_event_(member, [this](const event&) { wake(); }),
@@ -219,13 +228,13 @@ server::~server() {
 MHD_Daemon* server::start_daemon() {
   // libmicrohttpd calls this several times for one request: when the headers have arrived, for each
   // part of the body, at the end of the body, and whenever the connection is resumed.
-  const MHD_AccessHandlerCallback step = [](void* context, MHD_Connection* handle, const char* path,
-                                            const char* method, const char*, const char* body,
-                                            std::size_t* size, void**) {
+  const MHD_AccessHandlerCallback on_access = [](void* context, MHD_Connection* handle,
+                                                 const char* path, const char* method, const char*,
+                                                 const char* body, std::size_t* size, void**) {
     auto& self = *static_cast<server*>(context);
     auto& client = connection_of(handle);
     try {
-      if (client.at == stage::idle) return self.on_headers(client, method, path);
+      if (client.state == stage::idle) return self.on_headers(client, method, path);
       return self.advance(client, {body, std::exchange(*size, 0)});
     } catch (const std::exception&) {
       return MHD_NO;  // Memory or threads have run out. This closes the connection.
@@ -234,9 +243,9 @@ MHD_Daemon* server::start_daemon() {
   const MHD_RequestCompletedCallback completed = [](void*, MHD_Connection* handle, void**,
                                                     MHD_RequestTerminationCode) {
     auto& client = connection_of(handle);
-    if (client.at != stage::closing) client.at = stage::idle;
-    client.edition.reset();
-    client.work.reset();
+    if (client.state != stage::closing) client.state = stage::idle;
+    client.table.reset();
+    client.worker_job.reset();
   };
   const MHD_NotifyConnectionCallback changed = [](void* self, MHD_Connection* handle, void** slot,
                                                   MHD_ConnectionNotificationCode code) {
@@ -250,7 +259,7 @@ MHD_Daemon* server::start_daemon() {
   // clang-format off
   return MHD_start_daemon(
       MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME,
-      0, nullptr, nullptr, step, this,
+      0, nullptr, nullptr, on_access, this,
       MHD_OPTION_CONNECTION_LIMIT, static_cast<unsigned>(connections_max_ + closing_max),
       MHD_OPTION_CONNECTION_MEMORY_LIMIT, header_bytes_max,
       MHD_OPTION_CONNECTION_TIMEOUT, idle_seconds_max,
@@ -265,7 +274,7 @@ MHD_Daemon* server::start_daemon() {
 void server::run() {
   while (!stopping_) {
     const bool accepting = accept_waiting();
-    resume_ready();
+    resume_ready_connections();
     MHD_run(daemon_.get());
     wait_for_work(accepting, resume_followers());
   }
@@ -276,79 +285,83 @@ void server::run() {
 /// so that the caller pauses before it tries again. We accept connections ourselves because in that
 /// situation libmicrohttpd either spins, or accepts nothing more until one of its connections ends.
 bool server::accept_waiting() {
-  // The loop counts what it adds, because newer versions of libmicrohttpd report a new connection
-  // to on_connection() only in the next turn.
-  const auto live = connections_.size() - count(stage::closing);
+  // The loop counts the connections that it adds, because newer versions of libmicrohttpd notify us
+  // of a new connection only in the next iteration of the event loop.
+  const auto live = connections_.size() - count_in(stage::closing);
   const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
     sockaddr_storage storage{};
     auto* peer = reinterpret_cast<sockaddr*>(&storage);
     socklen_t size = sizeof storage;
-    const int socket = base::accept_socket(listener_.socket(), peer, &size, SOCK_NONBLOCK);
+    const int socket = base::accept_socket(socket_.socket(), peer, &size, SOCK_NONBLOCK);
     if (socket < 0) return errno == EAGAIN;
-    if (live + added >= connections_max_) close_idlest();
+    if (live + added >= connections_max_) close_longest_idle();
     if (MHD_add_connection(daemon_.get(), socket, peer, size) != MHD_YES) return false;
   }
   return true;
 }
 
-void server::wait_for_work(bool accepting, std::chrono::milliseconds longest) {
+void server::wait_for_work(bool accepting, std::chrono::milliseconds sleep_max) {
   constexpr std::chrono::milliseconds short_wait{50};
-  // A delayed request is resumed by the first turn after its time.
-  const bool may_sleep = accepting && count(stage::delayed) == 0;
+  // Nothing wakes the event loop when a delayed request is due, so the loop sleeps only briefly
+  // while there is one.
+  const bool may_sleep = accepting && count_in(stage::delayed) == 0;
   auto timeout = static_cast<MHD_UNSIGNED_LONG_LONG>(
-      std::min(longest, may_sleep ? heartbeat_interval : short_wait).count());
+      std::min(sleep_max, may_sleep ? heartbeat_interval : short_wait).count());
   if (auto due = timeout; MHD_get_timeout(daemon_.get(), &due) == MHD_YES)
     timeout = std::min(timeout, due);
   const int sockets = MHD_get_daemon_info(daemon_.get(), MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
   pollfd waits[] = {{sockets, POLLIN, 0},
                     {wakeup_.get(), POLLIN, 0},
-                    {accepting ? listener_.socket() : -1, POLLIN, 0}};
+                    {accepting ? socket_.socket() : -1, POLLIN, 0}};
   ::poll(waits, std::size(waits),
          accepting && connections_.empty() ? -1 : static_cast<int>(timeout));
   eventfd_t ignored = 0;
   ::eventfd_read(wakeup_.get(), &ignored);
 }
 
-void server::resume_ready() {
-  if (scrape_ && scrape_->is_done) scrape_.reset();
+void server::resume_ready_connections() {
+  if (metrics_job_ && metrics_job_->is_done) metrics_job_.reset();
   const auto now = std::chrono::steady_clock::now();
   for (auto& client : connections_) {
-    const bool awaits_job = client.at == stage::working || client.at == stage::scraping;
-    if (awaits_job && client.work->is_done) client.resume();
-    if (client.at == stage::delayed && to_base_time(now) >= client.access.not_before)
+    const bool awaits_job =
+        client.state == stage::awaiting_worker || client.state == stage::awaiting_metrics;
+    if (awaits_job && client.worker_job->is_done) client.resume();
+    if (client.state == stage::delayed && to_base_time(now) >= client.access.not_before)
       client.resume();
-    if (client.at == stage::downloading && now - client.used > download_time_max) client.close();
-    if (client.at != stage::streaming || !client.suspended) continue;
+    if (client.state == stage::downloading && now - client.last_active > download_time_max)
+      client.close();
+    if (client.state != stage::streaming || !client.suspended) continue;
     auto& pending = client.answer.body;
     pending = client.answer.more({});
-    if (pending.empty() && now - client.used >= heartbeat_interval) pending = ":\n\n";
+    if (pending.empty() && now - client.last_active >= heartbeat_interval) pending = ":\n\n";
     if (!pending.empty()) client.resume();
   }
 }
 
-/// Resumes followers that have a new table to get, or whose time is up. Returns how long the event
-/// loop may sleep before it calls this again.
+/// Resumes the followers for which there is a new table, or whose deadline has passed. Returns how
+/// long the event loop may sleep before it calls this again.
 std::chrono::milliseconds server::resume_followers() {
-  // A change wakes the loop by an event. Looking this often as well finds the changes whose events
-  // a slow listener of the application holds up.
-  constexpr std::chrono::milliseconds look_interval{250};
+  // A change of the ring normally wakes the event loop through an event. But a slow listener of the
+  // application can delay events, so we also poll at this interval.
+  constexpr std::chrono::milliseconds poll_interval{250};
   const auto now = std::chrono::steady_clock::now();
-  auto sleep = waiting_followers_.empty() ? heartbeat_interval : look_interval;
-  std::map<std::string, std::shared_ptr<const table_edition>> editions;
+  auto sleep = waiting_followers_.empty() ? heartbeat_interval : poll_interval;
+  std::map<std::string, std::shared_ptr<const encoded_table>> tables;
   std::size_t resumed = 0;
   for (auto next = waiting_followers_.begin();
-       next != waiting_followers_.end() && resumed < tables_per_turn;) {
+       next != waiting_followers_.end() && resumed < tables_per_iteration;) {
     connection& client = **next;
-    auto& edition = editions[client.wanted.ring];
-    if (!edition) edition = tables_.current(client.wanted.ring);
-    const auto left = std::chrono::ceil<std::chrono::milliseconds>(client.wanted.deadline - now);
-    if (edition->answer(client.wanted) == nullptr && left.count() > 0) {
-      sleep = std::min(sleep, left);
+    auto& table = tables[client.table_query.ring];
+    if (!table) table = tables_.current(client.table_query.ring);
+    const auto remaining =
+        std::chrono::ceil<std::chrono::milliseconds>(client.table_query.deadline - now);
+    if (table->response_to(client.table_query) == nullptr && remaining.count() > 0) {
+      sleep = std::min(sleep, remaining);
       ++next;
       continue;
     }
-    client.edition = edition;
+    client.table = table;
     client.resume();
     next = waiting_followers_.erase(next);
     ++resumed;
@@ -361,27 +374,29 @@ std::chrono::milliseconds server::resume_followers() {
 /// resumes every connection, because MHD_stop_daemon() requires that none is suspended.
 void server::finish_requests() {
   for (auto& client : connections_) {
-    if (client.work && client.work->worker.joinable()) client.work->worker.join();
+    if (client.worker_job && client.worker_job->worker.joinable()) client.worker_job->worker.join();
     if (const auto more = std::exchange(client.answer.more, nullptr))
       client.answer.body += more({});
     client.resume();
   }
-  constexpr int turns = 8;  // Each turn writes only the headers, one part of the body, or its end.
-  for (int turn = 0; turn < turns; ++turn)
+  // Each call of MHD_run() writes only the headers, one part of the body, or its end.
+  constexpr int iterations = 8;
+  for (int iteration = 0; iteration < iterations; ++iteration)
     MHD_run(daemon_.get());
   LIFERING_CHECK(std::ranges::none_of(connections_, &connection::suspended));
 }
 
 // --- Connections and requests ---
 
-void server::close_idlest() {
+void server::close_longest_idle() {
   const auto rank = [](const connection& each) {
-    const bool exempt = each.at == stage::working || each.at == stage::streaming ||
-                        each.at == stage::closing || each.at == stage::following ||
-                        each.at == stage::downloading;
-    // Otherwise a flood of connections would push out a right token before its delay is over.
-    const bool has_right_token = each.at == stage::delayed && !each.access.refusal;
-    return std::tuple(exempt, has_right_token, each.used);
+    const bool exempt = each.state == stage::awaiting_worker || each.state == stage::streaming ||
+                        each.state == stage::closing || each.state == stage::awaiting_table ||
+                        each.state == stage::downloading;
+    // A delayed request with the right bearer token is closed last. Otherwise a flood of
+    // connections would close it before its delay is over.
+    const bool is_authorized = each.state == stage::delayed && !each.access.refusal;
+    return std::tuple(exempt, is_authorized, each.last_active);
   };
   auto& oldest = *std::ranges::min_element(connections_, {}, rank);
   LIFERING_CHECK(!std::get<0>(rank(oldest)));
@@ -391,8 +406,8 @@ void server::close_idlest() {
 MHD_Result server::on_headers(connection& client, const char* method, const char* path) {
   const caller from = read_caller(client.handle);
   client.asked = read_request(client.handle, method, path, from);
-  client.used = std::chrono::steady_clock::now();
-  const auto now = to_base_time(client.used);
+  client.last_active = std::chrono::steady_clock::now();
+  const auto now = to_base_time(client.last_active);
   client.access = access_.decide(client.asked, from, now);
   if (now >= client.access.not_before) return apply_decision(client);
   if (stopping_) return MHD_NO;
@@ -401,25 +416,25 @@ MHD_Result server::on_headers(connection& client, const char* method, const char
 
 MHD_Result server::apply_decision(connection& client) {
   auto& refusal = client.access.refusal;
-  client.at = refusal ? stage::sending : stage::receiving;
+  client.state = refusal ? stage::sending : stage::receiving;
   return refusal ? send_response(client.handle, *refusal) : MHD_YES;
 }
 
 MHD_Result server::advance(connection& client, std::string_view body) {
-  if (client.at == stage::delayed) return apply_decision(client);
-  if (client.at == stage::working) return on_answer(client);
-  if (client.at == stage::scraping) return send_metrics(client);
-  if (client.at == stage::following) return send_table(client);
-  if (client.at != stage::receiving) return MHD_NO;
+  if (client.state == stage::delayed) return apply_decision(client);
+  if (client.state == stage::awaiting_worker) return on_answer(client);
+  if (client.state == stage::awaiting_metrics) return send_metrics(client);
+  if (client.state == stage::awaiting_table) return send_table(client);
+  if (client.state != stage::receiving) return MHD_NO;
   if (body.empty()) return on_request(client);
   if (client.asked.body.size() <= body_bytes_max) client.asked.body += body;
   return MHD_YES;
 }
 
 MHD_Result server::on_request(connection& client) {
-  client.at = stage::sending;
-  const auto refuse = [&](int status, const std::string& why) {
-    return send_response(client.handle, error_reply(status, why));
+  client.state = stage::sending;
+  const auto refuse = [&](int status, const std::string& explanation) {
+    return send_response(client.handle, error_reply(status, explanation));
   };
   if (client.asked.body.size() > body_bytes_max)
     return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
@@ -428,10 +443,10 @@ MHD_Result server::on_request(connection& client) {
   if (stopping_) return refuse(503, "this member is stopping");
   if (is_probe(client.asked)) return await_metrics(client);
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
-  if (count(stage::working) >= workers_max)
+  if (count_in(stage::awaiting_worker) >= workers_max)
     return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
-  client.work = start_job([this, asked = client.asked] { return handler_(asked); });
-  return client.wait_in(stage::working);
+  client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
+  return client.wait_in(stage::awaiting_worker);
 }
 
 std::shared_ptr<job> server::start_job(std::function<response()> make_answer) {
@@ -444,43 +459,42 @@ std::shared_ptr<job> server::start_job(std::function<response()> make_answer) {
   return made;
 }
 
-/// Collectors are the application's code, and may be slow. All clients that ask meanwhile share one
-/// answer, so that a flood of them, which needs no token, costs one thread.
+/// Collecting metrics runs the application's code, and may be slow. All clients that ask meanwhile
+/// share one answer, so that a flood of these requests, which need no bearer token, occupies only
+/// one thread.
 MHD_Result server::await_metrics(connection& client) {
-  if (!scrape_) {
-    const metric wrong_tokens{"control_wrong_tokens",
-                              "Control requests with a wrong token.",
-                              {},
-                              true,
-                              static_cast<double>(access_.wrong_tokens())};
-    scrape_ = start_job([this, wrong_tokens] {
+  if (!metrics_job_) {
+    const auto count = static_cast<double>(access_.wrong_bearer_tokens());
+    const metric wrong_bearer_tokens{
+        "control_wrong_tokens", "Control requests with a wrong bearer token.", {}, true, count};
+    metrics_job_ = start_job([this, wrong_bearer_tokens] {
       response answer = handler_({"GET", "/metrics", {{"wait", ""}}});
-      if (answer.status == 200) answer.body += to_prometheus({&wrong_tokens, 1});
+      if (answer.status == 200) answer.body += to_prometheus({&wrong_bearer_tokens, 1});
       return answer;
     });
   }
-  client.work = scrape_;
-  return client.wait_in(stage::scraping);
+  client.worker_job = metrics_job_;
+  return client.wait_in(stage::awaiting_metrics);
 }
 
 MHD_Result server::send_metrics(connection& client) {
-  LIFERING_CHECK(client.work->is_done);
-  client.at = stage::sending;
-  client.used = std::chrono::steady_clock::now();
-  return send_response(client.handle, client.work->answer, MHD_RESPMEM_PERSISTENT);
+  LIFERING_CHECK(client.worker_job->is_done);
+  client.state = stage::sending;
+  client.last_active = std::chrono::steady_clock::now();
+  return send_response(client.handle, client.worker_job->answer, MHD_RESPMEM_PERSISTENT);
 }
 
 MHD_Result server::on_answer(connection& client) {
-  LIFERING_CHECK(client.work->is_done);
-  client.answer = std::move(std::exchange(client.work, nullptr)->answer);
-  client.used = std::chrono::steady_clock::now();
-  if (client.answer.more && count(stage::streaming) >= streams_max)
+  LIFERING_CHECK(client.worker_job->is_done);
+  client.answer = std::move(std::exchange(client.worker_job, nullptr)->answer);
+  client.last_active = std::chrono::steady_clock::now();
+  if (client.answer.more && count_in(stage::streaming) >= streams_max)
     client.answer = error_reply(503, std::to_string(streams_max) + " streams are open; try again");
   if (!client.answer.more || client.asked.method == "HEAD") {
-    client.at = stage::sending;
+    client.state = stage::sending;
     return send_response(client.handle, std::exchange(client.answer, {}));
   }
-  client.at = stage::streaming;
+  client.state = stage::streaming;
   constexpr std::size_t block_bytes = 4096;
   return send_response(client.handle, client.answer,
                        MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, block_bytes, read_stream,
@@ -488,20 +502,21 @@ MHD_Result server::on_answer(connection& client) {
 }
 
 MHD_Result server::follow(connection& client) try {
-  client.wanted = tables_.read(client.asked);
-  if (count(stage::following) + count(stage::downloading) >= followers_max_) {
+  client.table_query = tables_.parse_request(client.asked);
+  if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= followers_max_) {
     release_departed_followers();
     throw http_error(503, std::to_string(followers_max_) +
                               " clients follow this member's table; ask another member");
   }
   waiting_followers_.push_back(&client);
-  return client.wait_in(stage::following);
+  return client.wait_in(stage::awaiting_table);
 } catch (const http_error& error) {
   return send_response(client.handle, error_reply(error.status, error.what()));
 }
 
-/// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This ends the
-/// wait of such followers, so that the next turn frees their places.
+/// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This function
+/// ends the wait of such followers, so that the next iteration of the event loop frees their
+/// places.
 void server::release_departed_followers() {
   std::vector<pollfd> sockets;
   for (const connection* client : waiting_followers_)
@@ -509,25 +524,25 @@ void server::release_departed_followers() {
   ::poll(sockets.data(), sockets.size(), 0);
   auto polled = sockets.begin();
   for (connection* client : waiting_followers_) {
-    if (polled++->revents != 0) client->wanted.deadline = {};
+    if (polled++->revents != 0) client->table_query.deadline = {};
   }
 }
 
 MHD_Result server::send_table(connection& client) {
-  client.at = stage::downloading;
-  client.used = std::chrono::steady_clock::now();
-  if (!client.edition)  // finish_requests() has resumed it.
+  client.state = stage::downloading;
+  client.last_active = std::chrono::steady_clock::now();
+  if (!client.table)  // Resumed by finish_requests(), without a table.
     return send_response(client.handle, error_reply(503, "this member is stopping"));
-  const auto* answer = client.edition->answer(client.wanted);
+  const auto* answer = client.table->response_to(client.table_query);
   return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)
                 : send_response(client.handle, {.status = 204});
 }
 
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
-  const auto failed = [&](errc code, const std::string& why) {
+  const auto failed = [&](errc code, const std::string& explanation) {
     return problem{code, "the control address " +
                              base::quoted(monitor(member).settings().control.text()) +
-                             " can't be opened: " + why};
+                             " can't be opened: " + explanation};
   };
   try {
     opened = std::make_shared<server>(member);

@@ -1,5 +1,6 @@
-// The one table of a member's flags and variables. If lifering::control is not built, the programs
-// compile this file themselves, with LIFERING_WITHOUT_CONTROL.
+// The table of the command-line flags and environment variables that configure a member. If
+// lifering::control is not built, the programs compile this file themselves, with
+// LIFERING_WITHOUT_CONTROL.
 #include <poll.h>
 #include <unistd.h>
 
@@ -17,50 +18,51 @@
 namespace lifering::detail {
 namespace {
 
-void read_profile(const flag_value& given, member_settings& to) {
+void read_profile(const flag_value& given, member_settings& settings) {
   if (given.text != "lan" && given.text != "wan" && given.text != "local")
     given.reject("lan, wan or local");
   const options preset = given.text == "lan"   ? options::lan()
                          : given.text == "wan" ? options::wan()
                                                : options::local();
-  to.options.protocol = preset.protocol;
-  to.options.limits.streams_per_source = preset.limits.streams_per_source;
+  settings.options.protocol = preset.protocol;
+  settings.options.limits.streams_per_source = preset.limits.streams_per_source;
 }
 
-void read_seed(const flag_value& given, member_settings& to) {
+void read_seed(const flag_value& given, member_settings& settings) {
   if (const auto found = validate_seed(given.text))
     throw usage_error(given.source + ": " + found->text);
-  to.seeds.push_back(given.text);
+  settings.seeds.push_back(given.text);
 }
 
-void read_control([[maybe_unused]] const flag_value& given, [[maybe_unused]] member_settings& to) {
+void read_control([[maybe_unused]] const flag_value& given,
+                  [[maybe_unused]] member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
-  to.options.control = given.text;
+  settings.options.control = given.text;
 #else
   throw usage_error(given.source +
                     " needs lifering::control, without which this program was built");
 #endif
 }
 
-/// Whether the file is missing or empty; that is then noted as the missing secret.
-bool note_if_missing(const std::string& path, member_settings& to) {
+/// Returns whether the file with a secret is missing or empty, and if so sets `missing_secret`.
+bool note_if_missing(const std::string& path, member_settings& settings) {
   std::error_code error;
   const auto size = std::filesystem::file_size(path, error);
   if (path.empty() || (size != 0 && error != std::errc::no_such_file_or_directory)) return false;
-  to.missing_secret =
+  settings.missing_secret =
       "the file \"" + without_keys(path) + "\" is missing or empty; try again when it is there";
   return true;
 }
 
-template <std::string options::*Token>
-void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& to) {
+template <std::string options::*Field>
+void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
-  if (note_if_missing(given.text, to)) return;
-  const auto token = control::read_token_file(given.text);
-  if (!token) throw usage_error(given.source + ": " + token.message);
-  to.options.*Token = token.value;
+  if (note_if_missing(given.text, settings)) return;
+  const auto secret = control::read_token_file(given.text);
+  if (!secret) throw usage_error(given.source + ": " + secret.message);
+  settings.options.*Field = secret.value;
 #else
-  read_control(given, to);  // Throws.
+  read_control(given, settings);  // Throws usage_error.
 #endif
 }
 
@@ -69,62 +71,62 @@ keyring& keyring_of(member_settings& settings) {
   return *settings.options.keys;
 }
 
-void read_key_file(const flag_value& given, member_settings& to) {
-  if (note_if_missing(given.text, to)) return;
-  if (const auto added = keyring_of(to).add_file(given.text); !added)
+void read_key_file(const flag_value& given, member_settings& settings) {
+  if (note_if_missing(given.text, settings)) return;
+  if (const auto added = keyring_of(settings).add_file(given.text); !added)
     throw usage_error(added.message);
 }
 
-void read_encryption(const flag_value& given, member_settings& to) {
-  to.encryption = parse_encryption_mode(given.text);
-  if (!to.encryption) given.reject("off, accept or require");
+void read_encryption(const flag_value& given, member_settings& settings) {
+  settings.encryption = parse_encryption_mode(given.text);
+  if (!settings.encryption) given.reject("off, accept or require");
 }
 
-void read_weight(const flag_value& given, member_settings& to) {
+void read_weight(const flag_value& given, member_settings& settings) {
   const auto weight = weight::parse(given.text);
   if (!weight) given.reject("0, or 0.01 to 1000000 with at most three decimals");
-  to.options.weight = *weight;
+  settings.options.weight = *weight;
 }
 
-void read_named_service(const flag_value& given, member_settings& to) {
+void read_named_service(const flag_value& given, member_settings& settings) {
   const auto equals = given.text.find('=');
   if (equals == std::string::npos) given.reject("NAME=ADDRESS");
-  to.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
+  settings.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
 }
 
-void read_named_pin(const flag_value& given, member_settings& to) {
+void read_named_pin(const flag_value& given, member_settings& settings) {
   const auto equals = given.text.find('=');
   if (equals == std::string::npos) given.reject("NAME=KEY");
-  to.options.pins.push_back({given.text.substr(equals + 1), given.text.substr(0, equals)});
+  settings.options.pins.push_back({given.text.substr(equals + 1), given.text.substr(0, equals)});
 }
 
-void read_warm_up(const flag_value& given, member_settings& to) {
-  to.options.warm_up = std::chrono::seconds(given.number(0, 86400));
+void read_warm_up(const flag_value& given, member_settings& settings) {
+  settings.options.warm_up = std::chrono::seconds(given.number(0, 86400));
 }
 
-flag_action store_milliseconds(std::chrono::milliseconds& to) {
-  return [&to](const flag_value& given) { to = std::chrono::milliseconds(given.number()); };
+flag_action store_milliseconds(std::chrono::milliseconds& option) {
+  return [&option](const flag_value& given) { option = std::chrono::milliseconds(given.number()); };
 }
 
-void read_log_level(const flag_value& given, member_settings& to) {
+void read_log_level(const flag_value& given, member_settings& settings) {
   using enum log_level;
   for (const auto level : {debug, info, warning, error, off}) {
-    to.options.level = level;
+    settings.options.level = level;
     if (given.text == to_string(level)) return;
   }
   given.reject("debug, info, warning, error or off");
 }
 
-void read_log_format(const flag_value& given, member_settings& to) {
-  to.logs_json = given.text == "json";
-  if (!to.logs_json && given.text != "text") given.reject("text or json");
+void read_log_format(const flag_value& given, member_settings& settings) {
+  settings.logs_json = given.text == "json";
+  if (!settings.logs_json && given.text != "text") given.reject("text or json");
 }
 
-void read_placement(const flag_value& given, placement_options& to,
+void read_placement(const flag_value& given, placement_options& placement,
                     foreign_placement_reader foreign) {
   if (const auto kind = parse_placement(given.text)) {
-    to.kind = *kind;
-    to.foreign = {};
+    placement.kind = *kind;
+    placement.foreign = {};
     return;
   }
   const std::string name = given.text.substr(0, given.text.find(':'));
@@ -133,8 +135,8 @@ void read_placement(const flag_value& given, placement_options& to,
                       " takes no options after a colon; use --vnodes, --label or --segments");
   }
   if (foreign == nullptr) given.reject("slots, mixed or classic");
-  to.foreign = foreign(given);
-  to.kind = placement_kind::foreign;
+  placement.foreign = foreign(given);
+  placement.kind = placement_kind::foreign;
 }
 
 /// The current time as RFC 3339 text in UTC, to the millisecond.
@@ -147,51 +149,52 @@ std::string utc_now() {
   return text.data() + std::to_string(1000 + now.tv_nsec / 1'000'000).substr(1) + 'Z';
 }
 
-/// A sink that writes one JSON object a line to stderr. It bypasses stdio, because exit() would
-/// wait for a thread that is blocked in there.
+/// A log sink that writes one JSON object per line to stderr. It bypasses stdio, because exit()
+/// would wait for a thread that is blocked inside stdio.
 log_sink json_log(std::string member_name) {
   return [name = std::move(member_name)](log_level level, std::string_view message) {
     using json = nlohmann::ordered_json;
     const json entry{
         {"time", utc_now()}, {"level", to_string(level)}, {"member", name}, {"message", message}};
     const std::string line = entry.dump(-1, ' ', false, json::error_handler_t::replace) + '\n';
-    pollfd room{STDERR_FILENO, POLLOUT, 0};
-    ::poll(&room, 1, -1);  // The descriptor may be non-blocking.
+    pollfd writable{STDERR_FILENO, POLLOUT, 0};
+    ::poll(&writable, 1, -1);  // The descriptor may be non-blocking.
     [[maybe_unused]] const auto written = ::write(STDERR_FILENO, line.data(), line.size());
   };
 }
 
-/// `lifering` and the proxies send these variables. Whoever sets one for a whole pod expects the
-/// member to ask for it. They have no flags, since everybody can read a command line.
-constexpr std::array token_variables{
+/// The environment variables that hold bearer tokens. `lifering` and the proxies send their values,
+/// so whoever sets one for a whole pod expects the member to require it. They have no flags, since
+/// every user can read a command line.
+constexpr std::array bearer_token_variables{
     std::pair("LIFERING_CONTROL_TOKEN", &options::control_token),
     std::pair("LIFERING_READ_TOKEN", &options::control_read_token)};
 
 }  // namespace
 
-std::vector<flag> placement_flags(placement_options& to, foreign_placement_reader foreign) {
+std::vector<flag> placement_flags(placement_options& placement, foreign_placement_reader foreign) {
   return {
       {"placement", "P",
        "slots (default), mixed, classic, or another system's: nginx, haproxy:key=addr-port, "
        "kafka:partitions=12, ... (see lifering ring --help)",
-       [&to, foreign](const flag_value& given) { read_placement(given, to, foreign); }},
+       [&, foreign](const flag_value& given) { read_placement(given, placement, foreign); }},
       {"vnodes", "N", "classic, mixed: points of a node of weight 1, 1 to 65536 (default 150)",
-       [&to](const flag_value& given) { to.vnodes = given.number(); }},
+       [&placement](const flag_value& given) { placement.vnodes = given.number(); }},
       {"label", "L", "classic, mixed: what is hashed for a point (default {node}#{i})",
-       store(to.label)},
+       store(placement.label)},
       {"segments", "K", "slots: 2^K segments, 1 to 22 (default 18)",
-       [&to](const flag_value& given) { to.segments = given.number(); }},
+       [&placement](const flag_value& given) { placement.segments = given.number(); }},
   };
 }
 
-std::vector<flag> member_flags(member_settings& to, foreign_placement_reader foreign) {
-  constexpr bool list = true;
-  const auto with = [&to](void (*read)(const flag_value&, member_settings&)) -> flag_action {
-    return [&to, read](const flag_value& given) { read(given, to); };
+std::vector<flag> member_flags(member_settings& settings, foreign_placement_reader foreign) {
+  constexpr bool is_list = true;
+  const auto with = [&settings](auto read) -> flag_action {
+    return [&settings, read](const flag_value& given) { read(given, settings); };
   };
-  lifering::options& options = to.options;
+  lifering::options& options = settings.options;
   std::vector<flag> flags{
-      // This row is first because later ones change single values of the profile.
+      // This flag is applied first, because later flags override single values of the profile.
       {"profile", "P", "lan (default), wan or local: the protocol's timing", with(read_profile)},
       {"name", "NAME", "this member's name; unique in the cluster, kept over restarts",
        store(options.name)},
@@ -202,18 +205,19 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
        store(options.bind)},
       {"join", "HOST:PORT",
        "a seed to join through; also HOST, [IPV6]:PORT, or a service: srv:_lifering._udp.DOMAIN",
-       with(read_seed), list},
+       with(read_seed), is_list},
       {"advertise", "A", "where others reach us, if not at --bind: IP[:PORT] or HOST[:PORT]",
        store(options.advertise)},
       {"peers-file", "F", "keep addresses of peers there, to try beside the seeds after a restart",
        store(options.peers_file)},
-      {"allow", "NETWORK", "hear only this network, as 10.0.0.0/8", store(options.allow), list},
+      {"allow", "NETWORK", "accept only this network, as 10.0.0.0/8", store(options.allow),
+       is_list},
       {"name-server", "IP", "ask this name server for names instead of the system's",
        store(options.name_server)},
       {"pin", "KEY", "pin this key to this member",
-       [&options](const flag_value& given) { options.pins.push_back({given.text}); }, list},
+       [&options](const flag_value& given) { options.pins.push_back({given.text}); }, is_list},
       {"named-pin", "NAME=KEY", "likewise on the ring of the service NAME", with(read_named_pin),
-       list},
+       is_list},
       {"dedicated", "", "take only the keys that are pinned to this member",
        store(options.dedicated)},
       {"pins-file", "F",
@@ -226,13 +230,13 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
        "/run/lifering/NAME.sock",
        with(read_control)},
       {"control-token-file", "F",
-       "a token of 16 or more characters, which TCP clients of --control then need for all but "
-       "/ready and /metrics, on loopback too; file modes as for --key-file",
+       "a bearer token of 16 or more characters, which TCP clients of --control then need for all "
+       "but /ready and /metrics, on loopback too; file modes as for --key-file",
        with(read_token_file<&options::control_token>)},
-      {"control-read-token-file", "F", "a second token, which may read but change nothing",
+      {"control-read-token-file", "F", "a second bearer token, which may read but change nothing",
        with(read_token_file<&options::control_read_token>)},
-      {"key-file", "F", "keys to encrypt with, one a line; mode 0600, or root's with mode 0440",
-       with(read_key_file), list},
+      {"key-file", "F", "encryption keys, one a line; mode 0600, or root's with mode 0440",
+       with(read_key_file), is_list},
       {"encryption", "MODE",
        "off, accept (send encrypted, take both) or require (default with a key)",
        with(read_encryption)},
@@ -241,7 +245,7 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
       {"meta", "TEXT", "metadata that others see", store(options.metadata)},
       {"service", "ADDRESS", "where the application's own traffic goes", store(options.service)},
       {"named-service", "NAME=ADDRESS", "a further service address", with(read_named_service),
-       list},
+       is_list},
       {"not-ready", "", "own no keys until the command ready",
        [&options](const flag_value&) { options.phase = member_phase::joining; }},
       {"no-serve-alone", "",
@@ -250,7 +254,7 @@ std::vector<flag> member_flags(member_settings& to, foreign_placement_reader for
       {"bootstrap-expect", "N", "in a new cluster, own no keys until N members are present",
        [&options](const flag_value& given) { options.bootstrap_expect = given.number(); }},
       {"missing-time", "MS",
-       "how long a lost member counts as a fault, unless it is replaced (default 60000)",
+       "how long a failed member counts as a fault, unless it is replaced (default 60000)",
        store_milliseconds(options.protocol.missing_time)},
       {"tolerated-outage", "MS",
        "a host that is silent for this long isn't declared failed (default: by profile)",
@@ -273,10 +277,10 @@ void complete(member_settings& settings) {
     }
   }
   lifering::options& options = settings.options;
-  for (const auto& [variable, token] : token_variables) {
+  for (const auto& [variable, field] : bearer_token_variables) {
     const char* value = std::getenv(variable);
-    if (value != nullptr && (options.*token).empty() && !options.control.text().empty())
-      options.*token = value;
+    if (value != nullptr && (options.*field).empty() && !options.control.text().empty())
+      options.*field = value;
   }
   for (pinned_key& pin : options.pins) {
     if (pin.ring.empty()) pin.ring = options.control_ring;
@@ -295,9 +299,10 @@ void complete(member_settings& settings) {
 lifering::options lifering::options_from_environment(options defaults) try {
   detail::member_settings given;
   given.options = defaults;
-  given.options.allow.clear();  // A list in a variable replaces the default.
-  for (const auto& [variable, token] : detail::token_variables)
-    if (const char* value = std::getenv(variable); value && *value) given.options.*token = value;
+  // A list in LIFERING_ALLOW replaces the default list, and does not extend it.
+  given.options.allow.clear();
+  for (const auto& [variable, field] : detail::bearer_token_variables)
+    if (const char* value = std::getenv(variable); value && *value) given.options.*field = value;
   for (const detail::flag& row : detail::member_flags(given, nullptr)) {
     for (const auto& value :
          row.values_in_environment().value_or(std::vector<detail::flag_value>()))

@@ -6,24 +6,25 @@
 namespace cli {
 namespace {
 
-json post_with_timeout(const invocation& call, const std::string& path, client::query with = {}) {
-  with.emplace("timeout_ms", std::to_string(call.timeout.count()));
-  return call.member.post(path, with);
+json post_with_timeout(const invocation& call, const std::string& path, client::query query = {}) {
+  query.emplace("timeout_ms", std::to_string(call.timeout.count()));
+  return call.member.post(path, query);
 }
 
-/// What the member's change of phase is still waiting for. Empty if it is complete. Other faults of
-/// the cluster don't count, since members are often drained during one.
-std::string unfinished_part(const invocation& call, const std::string& name,
-                            const std::string& phase) {
+/// Says what the named member's change of phase is still waiting for, or returns an empty string if
+/// it is complete. Other faults of the cluster are ignored, since members are often drained because
+/// of a fault.
+std::string reason_to_wait(const invocation& call, const std::string& name,
+                           const std::string& phase) {
   const json status = call.member.get("/status");
   const json member = member_in(status, name);
-  const std::string now = member.is_null() ? "gone" : member.value("phase", "");
-  if (now != phase) return name + " is " + now;
-  for (const char* list : {"silent", "unsettled"}) {
-    for (const auto& each : status.at(list))
+  const std::string current_phase = member.is_null() ? "gone" : member.value("phase", "");
+  if (current_phase != phase) return name + " is " + current_phase;
+  for (const char* field : {"silent", "unsettled"}) {
+    for (const auto& each : status.at(field))
       if (each == name) return problems_of(status);
   }
-  return unconfirmed_change(call, name, phase);
+  return await_confirmation(call, name, phase);
 }
 
 /// Changes the phase of the named member, through the member that we ask.
@@ -34,7 +35,7 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   if (!call.switches.contains("--wait"))
     return print(call, answer, name + " has been told to be " + phase + '.');
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
-    const auto reason = unfinished_part(call, name, phase);
+    const auto reason = reason_to_wait(call, name, phase);
     if (reason.empty())
       return print(call, answer, name + " is " + phase + ", and every member has the new ring.");
     if (std::chrono::steady_clock::now() >= deadline)
@@ -98,12 +99,12 @@ int run_dedicate(const invocation& call) {
 }
 
 int run_balancer(const invocation& call) {
-  const auto& order = call.words[0];
-  if (order != "pause" && order != "resume")
-    throw failure(exit_usage, "balancer takes pause or resume, not \"" + order + '"');
-  const auto answer = call.member.post("/balancer/" + order);
+  const auto& action = call.words[0];
+  if (action != "pause" && action != "resume")
+    throw failure(exit_usage, "balancer takes pause or resume, not \"" + action + '"');
+  const auto answer = call.member.post("/balancer/" + action);
   return print(call, answer,
-               "The balancer " + std::string(order == "pause" ? "is paused" : "has resumed") +
+               "The balancer " + std::string(action == "pause" ? "is paused" : "has resumed") +
                    " on all " + answer.at("members").dump() + " members that have one.");
 }
 

@@ -24,7 +24,7 @@ struct failure : std::runtime_error {
   failure(int code, const std::string& explanation, json answer = json::object())
       : runtime_error(explanation), exit_code(code), details(std::move(answer)) {}
   int exit_code;
-  json details;  ///< The member's whole answer, for --json.
+  json details;  ///< The member's whole answer, which --json prints.
 };
 
 /// An HTTP client for one member's control address. Anything but a successful answer is thrown as a
@@ -34,21 +34,23 @@ class client {
   using query = std::multimap<std::string, std::string>;
 
   /// `address` is a socket's path or HOST:PORT. A request fails if the member is silent for
-  /// `patience`.
-  client(std::string address, std::string token,
-         std::chrono::milliseconds patience = std::chrono::seconds(15))
-      : address_(std::move(address)), token_(std::move(token)), patience_(patience) {}
+  /// `timeout`.
+  client(std::string address, std::string bearer_token,
+         std::chrono::milliseconds timeout = std::chrono::seconds(15))
+      : address_(std::move(address)), bearer_token_(std::move(bearer_token)), timeout_(timeout) {}
 
-  json get(const std::string& path, const query& with = {}) const { return ask("GET", path, with); }
-  json post(const std::string& path, const query& with = {}) const {
-    return ask("POST", path, with);
+  json get(const std::string& path, const query& values = {}) const {
+    return request_json("GET", path, values);
+  }
+  json post(const std::string& path, const query& values = {}) const {
+    return request_json("POST", path, values);
   }
 
   /// Calls `on_event` with each new event of the member. Throws a failure when the member stops.
   [[noreturn]] void watch(const std::function<void(const json&)>& on_event) const;
 
  private:
-  json ask(const char* method, const std::string& path, const query& with) const;
+  json request_json(const char* method, const std::string& path, const query& values) const;
 
   /// Sends a request and returns the body of the answer. Whenever more of the body has arrived,
   /// `consume` is called with it, and may erase the part that it has handled.
@@ -56,17 +58,20 @@ class client {
                    const std::function<void(std::string&)>& consume) const;
 
   std::string address_;
-  std::string token_;
-  std::chrono::milliseconds patience_;
+  std::string bearer_token_;
+  std::chrono::milliseconds timeout_;
 };
 
-/// $LIFERING_CONTROL, or else the only socket in the runtime folders.
+/// The control address if --at is not given: $LIFERING_CONTROL, or else the only socket in the
+/// runtime folders.
 std::string default_address();
 
-/// What the command line says, and the client for the member that it names.
+/// The parsed command line, and the HTTP client for the member that the command is sent to.
 struct invocation {
-  std::vector<std::string> words;  ///< After the command, without options.
-  std::vector<std::string> rest;   ///< After `--`, for a command that runs another program.
+  /// The arguments after the command's name, without options.
+  std::vector<std::string> words;
+  /// The arguments after `--`, for a command that runs another program.
+  std::vector<std::string> after_dashes;
   std::set<std::string> switches;  ///< The command's switches that are on, such as --wait.
   std::string ring;                ///< The service that --ring names, or empty.
   bool as_json = false;
@@ -82,10 +87,10 @@ using text_table = std::vector<std::vector<std::string>>;
 /// is left out.
 void print_table(const text_table& rows);
 
-/// Prints the answer with --json, and otherwise the message. Returns 0.
+/// Prints `answer` if --json was given, and otherwise `explanation`. Returns the exit code 0.
 int print(const invocation& call, const json& answer, const std::string& explanation);
 
-/// The strings of an array, with the separator between.
+/// Joins the strings of a JSON array, with the separator between them.
 std::string joined(const json& names, const char* separator = ", ");
 
 /// The command `lifering why TARGET`, in a form that is safe to paste into a shell.
@@ -96,9 +101,10 @@ json member_in(const json& status, const std::string& name);
 
 /// The problems in an answer of /status, as one text.
 std::string problems_of(const json& status);
-/// Waits until the rings of all members have the last change of that one, in which it must have
-/// this phase. Returns why they don't, or an empty text.
-std::string unconfirmed_change(const invocation& call, const std::string& name,
+/// Waits until all members have applied the named member's latest change to their rings, and checks
+/// that the member is then in `phase`. Returns an empty string on success, and otherwise the
+/// reason.
+std::string await_confirmation(const invocation& call, const std::string& name,
                                const std::string& phase);
 
 // The commands. Each returns the exit code.

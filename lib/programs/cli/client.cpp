@@ -38,7 +38,7 @@ httplib::Client connect_to(std::string address) {
 }
 
 /// Whether a crashed process has left this socket file behind.
-bool is_stale(const std::string& path) {
+bool is_stale_socket(const std::string& path) {
   sockaddr_un address{AF_UNIX, {}};
   path.copy(address.sun_path, sizeof address.sun_path - 1);
   const int probe = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
@@ -60,8 +60,9 @@ json parse_answer(const std::string& body, const std::string& address) {
   throw failure(exit_failed, "what answers at " + address + " is no control address of a member");
 }
 
-/// Our targets are encoded already. Newer versions of cpp-httplib have renamed this setting.
-void leave_targets_as_they_are(auto& http) {
+/// Turns off cpp-httplib's percent-encoding, because our URLs are encoded already. Newer versions
+/// of cpp-httplib have renamed this setting.
+void disable_url_encoding(auto& http) {
   if constexpr (requires { http.set_path_encode(false); }) {
     http.set_path_encode(false);
   } else {
@@ -72,17 +73,17 @@ void leave_targets_as_they_are(auto& http) {
 }  // namespace
 
 std::string default_address() {
-  if (const char* set = std::getenv("LIFERING_CONTROL"); set && *set) return set;
+  if (const char* value = std::getenv("LIFERING_CONTROL"); value && *value) return value;
   std::set<std::string> folders{"/run/lifering"};
-  if (const char* own = std::getenv("XDG_RUNTIME_DIR"))
-    folders.insert(own + std::string("/lifering"));
+  if (const char* runtime_folder = std::getenv("XDG_RUNTIME_DIR"))
+    folders.insert(runtime_folder + std::string("/lifering"));
   std::set<std::string> sockets;
   std::error_code ignored;
   for (const auto& folder : folders) {
     for (const auto& file : std::filesystem::directory_iterator(folder, ignored))
       if (file.is_socket(ignored)) sockets.insert(file.path());
   }
-  if (sockets.size() > 1) std::erase_if(sockets, is_stale);
+  if (sockets.size() > 1) std::erase_if(sockets, is_stale_socket);
   if (sockets.size() == 1) return *sockets.begin();
   if (!sockets.empty()) throw failure(exit_usage, "choose a member with --at: " + joined(sockets));
   throw failure(exit_try_again, "no member has a socket in " + joined(folders) +
@@ -92,10 +93,10 @@ std::string default_address() {
 std::string client::send(const char* method, const std::string& target,
                          const std::function<void(std::string&)>& consume) const {
   auto http = connect_to(address_);
-  leave_targets_as_they_are(http);
-  http.set_connection_timeout(patience_);
-  http.set_read_timeout(patience_);
-  if (!token_.empty()) http.set_bearer_token_auth(token_.c_str());
+  disable_url_encoding(http);
+  http.set_connection_timeout(timeout_);
+  http.set_read_timeout(timeout_);
+  if (!bearer_token_.empty()) http.set_bearer_token_auth(bearer_token_.c_str());
   std::string body;
   httplib::Request request;
   request.method = method;
@@ -112,12 +113,15 @@ std::string client::send(const char* method, const std::string& target,
   if (!result)
     throw failure(exit_try_again, "nothing listens at " + address_ + "; is the member running?");
   if (result->status == 200) return body;
-  // Whatever answers there may repeat our request, and our message must not show the token.
-  for (std::size_t at = 0; !token_.empty() && (at = body.find(token_, at)) != body.npos; at += 7)
-    body.replace(at, token_.size(), "[token]");
+  // The server may repeat our request in its answer, and our error message must not show the bearer
+  // token.
+  for (std::size_t at = 0;
+       !bearer_token_.empty() && (at = body.find(bearer_token_, at)) != body.npos; at += 7)
+    body.replace(at, bearer_token_.size(), "[token]");
   if (result->status == 401) {
     throw failure(exit_failed, address_ +
-                                   (token_.empty() ? " wants a token" : " has another token") +
+                                   (bearer_token_.empty() ? " requires a bearer token"
+                                                          : " has another bearer token") +
                                    "; give it by --control-token-file or LIFERING_CONTROL_TOKEN");
   }
   const auto answer = parse_answer(body, address_);
@@ -127,8 +131,8 @@ std::string client::send(const char* method, const std::string& target,
                 answer.value("error", "status " + std::to_string(result->status)), answer);
 }
 
-json client::ask(const char* method, const std::string& path, const query& with) const {
-  const auto target = httplib::append_query_params(path.c_str(), {with.begin(), with.end()});
+json client::request_json(const char* method, const std::string& path, const query& values) const {
+  const auto target = httplib::append_query_params(path.c_str(), {values.begin(), values.end()});
   return parse_answer(send(method, target, [](std::string&) {}), address_);
 }
 

@@ -1,4 +1,4 @@
-// lifering: asks and steers a running member through its control address.
+// The `lifering` program, which inspects and controls a running member through its control address.
 #include <algorithm>
 #include <csignal>
 #include <cstdlib>
@@ -20,16 +20,16 @@ namespace {
 
 struct command {
   std::string_view name;
-  /// The arguments as --help shows them. The command accepts each switch that stands here as
-  /// `[--switch]`. If `-- ` stands here, the words after `--` are kept apart, in invocation::rest.
+  /// The arguments as --help shows them. The command accepts each switch that appears here as
+  /// `[--switch]`. If `-- ` appears here, the arguments after `--` go to invocation::after_dashes.
   std::string_view synopsis;
-  std::size_t words_min;
-  std::size_t words_max;
+  std::size_t arguments_min;
+  std::size_t arguments_max;
   int (*run)(const invocation&);
-  int default_timeout = 10;  ///< Seconds.
+  int default_timeout = 10;  ///< In seconds.
 };
 
-/// help.txt has a section for each.
+/// Every command also needs a section in help.txt.
 constexpr command commands[] = {
     {"members", "[--all]", 0, 0, run_members},
     {"status", "", 0, 0, run_status},
@@ -53,31 +53,34 @@ constexpr command commands[] = {
 };
 
 constexpr const char* help_after_flags = R"(
-$LIFERING_CONTROL_TOKEN may hold the token itself. $LIFERING_CONFIG is not read, because it names
-the member's file.
+$LIFERING_CONTROL_TOKEN may hold the bearer token itself. $LIFERING_CONFIG is not read, because it
+names the member's file.
 )";
 
 constexpr const char* exit_codes =
     "\nExit codes: 0 done; 75 try again (no answer, or not yet); 1 give up (refused); 2 wrong "
     "use.\n";
 
-std::string usage_of(const command& of) {
-  return std::string(of.name) + (of.synopsis.empty() ? "" : " ") + std::string(of.synopsis);
+std::string usage_of(const command& chosen) {
+  return std::string(chosen.name)
+      .append(chosen.synopsis.empty() ? "" : " ")
+      .append(chosen.synopsis);
 }
 
-std::string section_of(const command& of) {
-  const std::string heading = "\n== " + std::string(of.name) + '\n';
+std::string help_section_of(const command& chosen) {
+  const std::string heading = "\n== " + std::string(chosen.name) + '\n';
   const auto rest = help_text.substr(help_text.find(heading) + heading.size());
   return std::string(rest.substr(0, rest.find("\n== ")));
 }
 
-/// What --help prints: about the first command among the arguments, or else about all.
+/// The text for --help. It explains the first command among the arguments, or lists all commands if
+/// there is none.
 std::string help_for(std::span<const char* const> arguments,
                      std::span<const programs::flag> flags) {
   for (const std::string_view word : arguments) {
-    const auto* meant = std::ranges::find(commands, word, &command::name);
-    if (meant == std::end(commands)) continue;
-    return "Usage: lifering " + usage_of(*meant) + "\n\n" + section_of(*meant) + exit_codes +
+    const auto* named = std::ranges::find(commands, word, &command::name);
+    if (named == std::end(commands)) continue;
+    return "Usage: lifering " + usage_of(*named) + "\n\n" + help_section_of(*named) + exit_codes +
            "lifering --help lists the options that all commands take.\n";
   }
   std::ostringstream text;
@@ -85,9 +88,9 @@ std::string help_for(std::span<const char* const> arguments,
     text << "  " << std::left << std::setw(34) << usage << help.substr(0, help.find('\n')) << '\n';
   };
   text << "Usage: lifering COMMAND [option...]\n\n"
-          "Asks or steers a running member. lifering COMMAND --help explains a command.\n\n";
+          "Inspects or controls a running member. lifering COMMAND --help explains a command.\n\n";
   for (const auto& each : commands)
-    row(usage_of(each), section_of(each));
+    row(usage_of(each), help_section_of(each));
   row("ring owner|report|diff ...", "Compute rings without a member.");
   return text.str() + '\n' + programs::describe(flags) + help_after_flags + exit_codes;
 }
@@ -101,16 +104,17 @@ std::chrono::milliseconds parse_timeout(const programs::flag_value& given) {
 }
 
 /// The flags that `invocation` has no field for.
-struct other_flags {
+struct extra_flags {
   std::optional<std::string> address;
-  std::string token;
+  std::string bearer_token;
 
-  /// The switches on the command line, which must suit the command. Those from the environment or
-  /// a file apply to many commands, and are ignored by a command that doesn't have them.
+  /// The switches that were typed on the command line, which the command must accept. Switches from
+  /// the environment or a file apply to many commands, so a command ignores those that it doesn't
+  /// have.
   std::vector<std::string> typed_switches;
 };
 
-programs::syntax syntax_for(invocation& call, other_flags& other) {
+programs::syntax syntax_for(invocation& call, extra_flags& extra) {
   using programs::flag_value;
   programs::syntax syntax{
       .program = "lifering", .takes_words = true, .reads_config_variable = false};
@@ -119,32 +123,33 @@ programs::syntax syntax_for(invocation& call, other_flags& other) {
       {"at", "ADDRESS",
        "the member's control address: a socket's path or HOST:PORT. The default is "
        "$LIFERING_CONTROL, or the only socket in /run/lifering and $XDG_RUNTIME_DIR/lifering",
-       [&other](const flag_value& given) { other.address = given.text; }},
+       [&extra](const flag_value& given) { extra.address = given.text; }},
       {"control-token-file", "F", "the member's control token, or for questions its read token",
-       [&other](const flag_value& given) {
-         if (!(std::ifstream(given.text) >> std::setw(4096) >> other.token))
-           given.reject("a readable file with a token");
+       [&extra](const flag_value& given) {
+         if (!(std::ifstream(given.text) >> std::setw(4096) >> extra.bearer_token))
+           given.reject("a readable file with a bearer token");
        }},
       {"ring", "NAME", "the ring of that service instead of the cluster ring",
-       [&call, &other](const flag_value& given) {
+       [&call, &extra](const flag_value& given) {
          call.ring = given.text;
-         if (given.source == "--ring") other.typed_switches.emplace_back("--ring NAME");
+         if (given.source == "--ring") extra.typed_switches.emplace_back("--ring NAME");
        }},
       {"timeout", "S",
        "seconds to wait for the cluster (default 10; leave: 25; why, keys, a step of rolling: 60)",
        [&call](const flag_value& given) { call.timeout = parse_timeout(given); }},
   };
   for (const std::string_view name : {"all", "off", "wait", "without-left"}) {
-    const auto note = [&call, &other, dashed = "--" + std::string(name)](const flag_value& given) {
+    const auto set_on = [&, dashed = "--" + std::string(name)](const flag_value& given) {
       call.switches.insert(dashed);
-      if (given.source == dashed) other.typed_switches.push_back(dashed);
+      if (given.source == dashed) extra.typed_switches.push_back(dashed);
     };
-    syntax.flags.push_back({name, "", "", note});
+    syntax.flags.push_back({name, "", "", set_on});
   }
   return syntax;
 }
 
-/// Takes the command's name from the words, and checks the rest against its synopsis.
+/// Removes the command's name from `call.words`, and checks the remaining arguments against the
+/// command's synopsis.
 const command& take_command(invocation& call, const std::vector<std::string>& typed_switches) {
   const std::string hint = "; lifering --help lists them";
   if (call.words.empty()) throw failure(exit_usage, "a command is missing" + hint);
@@ -153,39 +158,45 @@ const command& take_command(invocation& call, const std::vector<std::string>& ty
   if (found == std::end(commands))
     throw failure(exit_usage, '"' + call.words[0] + "\" is no command" + hint);
   call.words.erase(call.words.begin());
-  const auto has = [&](const std::string& part) { return found->synopsis.find(part) != part.npos; };
-  if (!has("-- ")) call.words.insert(call.words.end(), call.rest.begin(), call.rest.end());
-  const auto right = "; write: lifering " + usage_of(*found);
+  const auto accepts = [&](const std::string& part) {
+    return found->synopsis.find(part) != part.npos;
+  };
+  if (!accepts("-- "))
+    call.words.insert(call.words.end(), call.after_dashes.begin(), call.after_dashes.end());
+  const auto usage = "; write: lifering " + usage_of(*found);
   for (const auto& each : typed_switches) {
-    if (!has('[' + each + ']')) throw failure(exit_usage, '"' + each + "\" is no option" + right);
+    if (!accepts('[' + each + ']'))
+      throw failure(exit_usage, '"' + each + "\" is no option" + usage);
   }
-  if (call.words.size() < found->words_min) throw failure(exit_usage, "a word is missing" + right);
-  if (call.words.size() > found->words_max)
-    throw failure(exit_usage, '"' + call.words[found->words_max] + "\" is a word too many" + right);
+  if (call.words.size() < found->arguments_min)
+    throw failure(exit_usage, "an argument is missing" + usage);
+  if (call.words.size() > found->arguments_max)
+    throw failure(exit_usage,
+                  '"' + call.words[found->arguments_max] + "\" is one argument too many" + usage);
   return *found;
 }
 
 int run(std::span<const char* const> arguments, invocation& call) {
-  other_flags other;
-  auto syntax = syntax_for(call, other);
+  extra_flags extra;
+  auto syntax = syntax_for(call, extra);
   syntax.help = help_for(arguments, syntax.flags);
   auto operands = programs::parse(syntax, arguments);
   if (!operands) return 0;
   call.words = std::move(operands->words);
-  call.rest = std::move(operands->rest);
+  call.after_dashes = std::move(operands->rest);
   if (std::ranges::count(call.words, "-h") > 0 ||
       (!call.words.empty() && call.words[0] == "help")) {
     std::cout << syntax.help;
     return 0;
   }
-  const auto& chosen = take_command(call, other.typed_switches);
+  const auto& chosen = take_command(call, extra.typed_switches);
   if (call.timeout.count() == 0) call.timeout = std::chrono::seconds(chosen.default_timeout);
   const char* variable = std::getenv("LIFERING_CONTROL_TOKEN");
-  if (other.token.empty() && variable != nullptr) other.token = variable;
+  if (extra.bearer_token.empty() && variable != nullptr) extra.bearer_token = variable;
   // We wait longer than the member does, so that we get its explanation of a timeout.
   constexpr std::chrono::seconds grace{5};
-  call.member =
-      client(other.address ? *other.address : default_address(), other.token, call.timeout + grace);
+  call.member = client(extra.address ? *extra.address : default_address(), extra.bearer_token,
+                       call.timeout + grace);
   const int exit_code = chosen.run(call);
   if (!std::cout.flush()) throw failure(exit_failed, "stdout can't be written");
   return exit_code;
@@ -204,7 +215,8 @@ int report(const invocation& call, failure error) {
 int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "ring")
     return ring_tool::run({argv + 2, argv + argc});
-  std::signal(SIGPIPE, SIG_IGN);  // A member that hangs up is an error to report.
+  // A closed connection must cause an error message, and not kill the program.
+  std::signal(SIGPIPE, SIG_IGN);
   cli::invocation call;
   try {
     return cli::run({argv + std::min(argc, 1), argv + argc}, call);

@@ -9,7 +9,6 @@
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
-#include <iostream>
 #include <thread>
 
 #include "cli.hpp"
@@ -17,19 +16,21 @@
 namespace cli {
 namespace {
 
-using words = std::vector<std::string>;
+using string_list = std::vector<std::string>;
 
-/// Views differ for as long as a cluster keeps changing, as it does under a balancer or while
-/// members warm up. That must not hold a restart up, so each step waits for its own change only.
+/// Whether the cluster is healthy enough for the next step. Views differ for as long as a cluster
+/// keeps changing, as it does under a balancer or while members warm up. That must not delay a
+/// restart, so differing views are tolerated then, and each step waits only for its own change.
 bool is_healthy(const json& status) {
-  // All members with another view make one problem together.
-  const bool is_excused = status.value("changing", false) && !status.at("differing").empty();
-  return status.at("problems").size() == (is_excused ? 1 : 0);
+  // /status reports all members with a differing view together, as one problem.
+  const bool tolerates_differing_views =
+      status.value("changing", false) && !status.at("differing").empty();
+  return status.at("problems").size() == (tolerates_differing_views ? 1 : 0);
 }
 
-/// Such a member, a front-end for example, owns no keys. It is restarted only if it is named, and
-/// otherwise may come and go during the restart.
-bool has_no_weight(const json& member) {
+/// An observer, such as a front-end, owns no keys. It is restarted only if the command names it,
+/// and otherwise may come and go during the rolling restart.
+bool is_observer(const json& member) {
   return member.at("weight") == 0;
 }
 
@@ -41,21 +42,21 @@ std::string host_of(const json& member) {
 }
 
 /// Whether the text is safe to put into a command. Members choose their own names, and the command
-/// may hand its words to a shell, as ssh does.
-bool is_plain_word(const std::string& text) {
+/// may pass its arguments to a Unix shell, as ssh does.
+bool is_safe_in_command(const std::string& text) {
   return !text.starts_with('-') && std::ranges::all_of(text, [](unsigned char c) {
     return std::isalnum(c) != 0 ||
            std::string_view("._-:@%").find(static_cast<char>(c)) != std::string_view::npos;
   });
 }
 
-words command_for(const json& member, words command) {
+string_list command_for(const json& member, string_list command) {
   const std::pair<std::string, std::string> placeholders[] = {{"{name}", member.value("name", "")},
                                                               {"{host}", host_of(member)}};
   for (auto& word : command) {
     for (const auto& [placeholder, value] : placeholders) {
       for (auto at = word.find(placeholder); at != word.npos; at = word.find(placeholder, at)) {
-        if (!is_plain_word(value))
+        if (!is_safe_in_command(value))
           throw failure(
               exit_failed,
               '"' + value +
@@ -83,7 +84,7 @@ int await_exit(pid_t child, std::chrono::milliseconds timeout) {
 }
 
 /// Runs the command to its end. Its output goes to stderr, so that stdout holds only our lines.
-void execute(words command, std::chrono::milliseconds timeout) {
+void execute(string_list command, std::chrono::milliseconds timeout) {
   std::vector<char*> arguments;
   for (auto& word : command)
     arguments.push_back(word.data());
@@ -109,99 +110,102 @@ void execute(words command, std::chrono::milliseconds timeout) {
 class rolling_restart {
  public:
   explicit rolling_restart(const invocation& call)
-      : call_(call), initial_(call.member.get("/status")), latest_(initial_) {}
+      : call_(call), initial_status_(call.member.get("/status")), latest_status_(initial_status_) {}
 
   void run() {
     const auto names = plan();
     for (auto next = names.begin(); next != names.end(); ++next) {
-      const auto old = member_in(latest_, *next);
+      const auto target = member_in(latest_status_, *next);
       try {
-        if (old.is_null()) throw failure(exit_failed, "it is gone");
-        restart(old);
+        if (target.is_null()) throw failure(exit_failed, "it is gone");
+        restart(target);
       } catch (const failure& error) {
-        const json remaining = words(next, names.end());
+        const json remaining = string_list(next, names.end());
         throw failure(exit_failed,
                       "stopped at " + *next + ": " + error.what() +
-                          (old.is_null() ? "" : undo_drain(old)) +
+                          (target.is_null() ? "" : undo_drain(target)) +
                           ". Still to do: " + joined(remaining),
                       {{"remaining", remaining}});
       }
     }
     print(call_, {{"restarted", names}},
           "Restarted " + std::to_string(names.size()) + " of " +
-              std::to_string(latest_.at("members").size()) + " members" +
-              (latest_.value("well", false) ? "; all agree." : "."));
+              std::to_string(latest_status_.at("members").size()) + " members" +
+              (latest_status_.value("well", false) ? "; all agree." : "."));
   }
 
  private:
   /// The members to restart, in order. Throws if the restart must not begin.
-  words plan() const {
-    if (!is_healthy(initial_))
-      throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_));
-    words names = call_.words;
+  string_list plan() const {
+    if (!is_healthy(initial_status_))
+      throw failure(exit_try_again, "nothing was restarted, since " + problems_of(initial_status_));
+    const json& members = initial_status_.at("members");
+    string_list names = call_.words;
     if (names.empty()) {
-      for (const auto& each : initial_.at("members")) {
-        if (has_no_weight(each)) continue;
+      for (const auto& each : members) {
+        if (is_observer(each)) continue;
         names.push_back(each.value("name", ""));
         if (each.at("phase") == "serving") continue;
         throw failure(exit_try_again, "nothing was restarted, since " + names.back() + " is " +
                                           each.value("phase", "") +
                                           "; make it ready, or name the members to restart");
       }
-      // The member that we ask comes last. If the new release is broken, we can still see the
-      // others.
+      // The member whose control address we use is restarted last. If the new release is broken, we
+      // can then still see the other members.
       std::stable_partition(names.begin(), names.end(),
-                            [&](const auto& name) { return initial_.at("self") != name; });
+                            [&](const auto& name) { return initial_status_.at("self") != name; });
     }
     for (const auto& name : names) {
-      const auto member = member_in(initial_, name);
+      const auto member = member_in(initial_status_, name);
       if (member.is_null())
         throw failure(exit_failed, "no present member is called \"" + name + '"');
-      command_for(member, call_.rest);
+      command_for(member, call_.after_dashes);
       const auto takes_over = [&name](const json& each) {
         return each.at("name") != name && each.at("phase") == "serving" && each.at("weight") > 0;
       };
-      if (std::none_of(initial_.at("members").begin(), initial_.at("members").end(), takes_over))
+      if (std::none_of(members.begin(), members.end(), takes_over))
         throw failure(exit_failed, "nothing was restarted, since only " + name + " owns keys");
     }
     return names;
   }
 
   /// The reason why the next step can't begin yet. Empty if it can.
-  std::string obstacle(const json& old, bool is_restarted) const {
-    if (!is_healthy(latest_)) return problems_of(latest_);
-    for (const auto& before : initial_.at("members")) {
+  std::string reason_to_wait(const json& target, bool is_restarted) const {
+    if (!is_healthy(latest_status_)) return problems_of(latest_status_);
+    for (const auto& before : initial_status_.at("members")) {
       const auto name = before.value("name", "");
-      const auto now = member_in(latest_, name);
-      const bool is_its_turn = old.at("name") == name;
-      if (has_no_weight(before) && !is_its_turn) continue;
-      if (now.is_null()) return name + " has left and is not back";
-      if (is_its_turn && is_restarted && now.at("epoch") == old.at("epoch"))
+      const auto current = member_in(latest_status_, name);
+      const bool is_target = target.at("name") == name;
+      if (is_observer(before) && !is_target) continue;
+      if (current.is_null()) return name + " has left and is not back";
+      if (is_target && is_restarted && current.at("epoch") == target.at("epoch"))
         return "the old process still runs";
-      const auto* wanted = is_its_turn && !is_restarted ? "draining" : "serving";
-      if ((is_its_turn || before.at("phase") == "serving") && now.at("phase") != wanted)
-        return name + " is " + now.value("phase", "");
+      const auto* wanted = is_target && !is_restarted ? "draining" : "serving";
+      if ((is_target || before.at("phase") == "serving") && current.at("phase") != wanted)
+        return name + " is " + current.value("phase", "");
     }
-    if (is_restarted && latest_.value("well", false)) return "";
-    return unconfirmed_change(call_, old.value("name", ""), is_restarted ? "serving" : "draining");
+    if (is_restarted && latest_status_.value("well", false)) return "";
+    return await_confirmation(call_, target.value("name", ""),
+                              is_restarted ? "serving" : "draining");
   }
 
-  void await(const json& old, bool is_restarted) {
+  void await_step(const json& target, bool is_restarted) {
     const auto deadline = std::chrono::steady_clock::now() + call_.timeout;
-    const auto before = latest_;
+    const auto before = latest_status_;
     for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
       std::string reason;
       try {
-        latest_ = call_.member.get("/status");
-        reason = obstacle(old, is_restarted);
+        latest_status_ = call_.member.get("/status");
+        reason = reason_to_wait(target, is_restarted);
       } catch (const failure& error) {
-        reason = error.what();  // The member that we ask may be the one that restarts.
+        reason = error.what();  // The member that we query may itself be restarting.
       }
-      for (const auto& now : latest_.at("members")) {  // A new release may crash after its start.
-        const auto then = member_in(before, now.value("name", ""));
-        if (now.at("name") != old.at("name") && !then.is_null() && !has_no_weight(now) &&
-            now.at("epoch") != then.at("epoch"))
-          throw failure(exit_failed, now.value("name", "") + " has restarted out of turn");
+      // Members that were restarted earlier may crash later.
+      for (const auto& current : latest_status_.at("members")) {
+        const auto earlier = member_in(before, current.value("name", ""));
+        if (current.at("name") != target.at("name") && !earlier.is_null() &&
+            !is_observer(current) && current.at("epoch") != earlier.at("epoch"))
+          throw failure(exit_failed, current.value("name", "") + " has restarted unexpectedly");
       }
       if (reason.empty()) return;
       if (std::chrono::steady_clock::now() >= deadline)
@@ -209,25 +213,26 @@ class rolling_restart {
     }
   }
 
-  void restart(const json& old) {
-    const auto name = old.value("name", "");
+  void restart(const json& target) {
+    const auto name = target.value("name", "");
     call_.member.post("/phase", {{"name", name}, {"phase", "draining"}});
-    await(old, false);
+    await_step(target, false);
     report(name, "drained");
     ::setenv("LIFERING_MEMBER", name.c_str(), 1);
-    ::setenv("LIFERING_MEMBER_HOST", host_of(old).c_str(), 1);
-    execute(command_for(old, call_.rest), call_.timeout);
-    await(old, true);
+    ::setenv("LIFERING_MEMBER_HOST", host_of(target).c_str(), 1);
+    execute(command_for(target, call_.after_dashes), call_.timeout);
+    await_step(target, true);
     report(name, "restarted");
   }
 
-  /// Gives the old process its keys back if it still runs, and returns the part of the error
-  /// message that says whether it did.
-  std::string undo_drain(const json& old) const try {
-    const auto name = old.value("name", "");
-    const auto now = member_in(call_.member.get("/status"), name);
-    if (now.is_null() || now.at("epoch") != old.at("epoch")) return "; see " + why_command(name);
-    if (old.at("phase") != "serving") return "";
+  /// If the member has not been restarted yet, lets it serve again. Returns the part of the error
+  /// message that says whether that has worked.
+  std::string undo_drain(const json& target) const try {
+    const auto name = target.value("name", "");
+    const auto current = member_in(call_.member.get("/status"), name);
+    if (current.is_null() || current.at("epoch") != target.at("epoch"))
+      return "; see " + why_command(name);
+    if (target.at("phase") != "serving") return "";
     call_.member.post("/phase", {{"name", name}, {"phase", "serving"}});
     return "; it serves again";
   } catch (const failure&) {
@@ -236,18 +241,17 @@ class rolling_restart {
 
   void report(const std::string& name, const std::string& step) const {
     print(call_, {{"name", name}, {"step", step}}, name + ": " + step);
-    std::cout.flush();
   }
 
   const invocation& call_;
-  const json initial_;  ///< The answer of /status before the first restart.
-  json latest_;         ///< The most recent answer of /status.
+  const json initial_status_;  ///< The answer of /status before the first restart.
+  json latest_status_;         ///< The most recent answer of /status.
 };
 
 }  // namespace
 
 int run_rolling(const invocation& call) {
-  if (call.rest.empty())
+  if (call.after_dashes.empty())
     throw failure(exit_usage,
                   "the command is missing; for example: lifering rolling -- ssh {host} systemctl "
                   "restart lifering");

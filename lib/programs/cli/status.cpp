@@ -9,21 +9,21 @@ namespace {
 int list_keys(const invocation& call) {
   const auto answer = call.member.get("/keys");
   text_table rows{{"NAME", "ENCRYPTION", "PRIMARY KEY", "OTHER KEYS", "PROBLEM"}};
-  bool all_answer = true;
+  bool has_no_problem = true;
   for (const auto& each : answer.at("members")) {
     auto others = each.at("keys");
     const std::string primary = others.empty() ? "" : others.front().get<std::string>();
     if (!others.empty()) others.erase(0);
     rows.push_back({each.value("name", ""), each.value("encryption", ""), primary, joined(others),
                     each.value("problem", "")});
-    all_answer = all_answer && rows.back().back().empty();
+    has_no_problem = has_no_problem && rows.back().back().empty();
   }
   if (call.as_json) {
     print(call, answer, "");
   } else {
     print_table(rows);
   }
-  return all_answer ? 0 : exit_try_again;
+  return has_no_problem ? 0 : exit_try_again;
 }
 
 int rotate_keys(const invocation& call) {
@@ -50,12 +50,12 @@ std::string problems_of(const json& status) {
   return joined(status.at("problems"), "; ");
 }
 
-std::string unconfirmed_change(const invocation& call, const std::string& name,
+std::string await_confirmation(const invocation& call, const std::string& name,
                                const std::string& phase) try {
   const auto timeout = std::min<std::chrono::milliseconds>(call.timeout, std::chrono::seconds(10));
   const json confirmed = call.member.get(
       "/confirmed", {{"name", name}, {"timeout_ms", std::to_string(timeout.count())}});
-  // The member may have restarted meanwhile, or have been told otherwise.
+  // The member may have restarted meanwhile, or somebody else may have changed its phase.
   return confirmed.at("phase") == phase ? "" : name + " is " + confirmed.value("phase", "");
 } catch (const failure& error) {
   return error.what();
@@ -67,7 +67,7 @@ int run_status(const invocation& call) {
   if (!status.at("suspect").is_null()) explanation += " Try: " + why_command(status.at("suspect"));
   print(call, status, explanation);
   if (!call.as_json && !status.value("services", json::array()).empty()) {
-    text_table rows{{"NAME", "SERVICES"}};
+    text_table rows{{"NAME", "COMPONENTS"}};
     for (const auto& each : status.at("services"))
       rows.push_back({each.value("name", ""), each.value("report", "")});
     print_table(rows);

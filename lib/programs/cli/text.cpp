@@ -1,4 +1,4 @@
-// Output for people.
+// Formats the output of the commands as text.
 #include <algorithm>
 #include <iostream>
 

@@ -93,8 +93,9 @@ int run_held(const invocation& call) {
   }
   if (total == 0) return print(call, answer, "This member holds no key.");
   print_table(rows);
-  const std::size_t rest = total - (rows.size() - 1);
-  return rest == 0 ? 0 : print(call, answer, std::to_string(rest) + " more; --all lists them.");
+  const std::size_t unlisted = total - (rows.size() - 1);
+  if (unlisted > 0) print(call, answer, std::to_string(unlisted) + " more; --all lists them.");
+  return 0;
 }
 
 int run_pins(const invocation& call) {
@@ -102,9 +103,9 @@ int run_pins(const invocation& call) {
       "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
   if (call.as_json) return print(call, answer, "");
   text_table rows{{"KEY", "MEMBER", "RING", "SEGMENT", "OWNER"}};
-  bool all_apply = true;
+  bool all_pins_apply = true;
   for (const auto& each : answer.at("pins")) {
-    all_apply = all_apply && each.at("owner") == each.at("member");
+    all_pins_apply = all_pins_apply && each.at("owner") == each.at("member");
     rows.push_back({each.value("key", ""), each.value("member", ""), each.value("ring", ""),
                     each.at("segment").dump(),
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
@@ -114,7 +115,7 @@ int run_pins(const invocation& call) {
   } else {
     print(call, answer, "No key is pinned.");
   }
-  if (!all_apply) {
+  if (!all_pins_apply) {
     print(call, answer,
           "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins.");
   }

@@ -1,5 +1,5 @@
--- Keeps a ring table current, by the rules in the guide's page "The ring table". It has all that
--- does not depend on the proxy. The proxy's own file passes a `host` with these functions:
+-- Keeps a ring table current, by the rules in the guide's page "The ring table". This file has the
+-- code that all proxies share. haproxy.lua and nginx.lua each pass a `host` with these functions:
 --
 --   addresses()                   the control addresses of members, as a list of HOST:PORT
 --   connect(host, port, seconds)  a socket with send() and close(); or nil and a message
@@ -16,11 +16,13 @@
 local Table = require("lifering.table")
 
 local HEARTBEAT = 5  -- How long a member may hold a request. All times are in seconds.
-local TIMEOUT = 2  -- For connecting, and for an answer that is due.
-local REQUEST_INTERVAL = 0.02  -- So that a faulty server can't make us spin.
+local TIMEOUT = 2  -- For connecting, and for an answer after its waiting time.
+-- The least time between two requests, so that a faulty server can't make us spin.
+local REQUEST_INTERVAL = 0.02
 local ROUND_INTERVAL = 0.5  -- The least time between two rounds through all members.
 local WARNING_INTERVAL = 60
-local MINORITY_ANSWERS = 16  -- After so many, we believe that no larger side can be reached.
+-- After this many answers from members in a minority, we conclude that no majority can be reached.
+local MINORITY_ANSWERS_MAX = 16
 local HEADER_BYTES_MAX, BODY_BYTES_MAX = 4096, 16 * 1024 * 1024
 local SMALL_BODY_BYTES = 8192
 
@@ -34,14 +36,16 @@ function Follower.split_address(address)
   if host and tonumber(port) >= 1 and tonumber(port) <= 65535 then return host, tonumber(port) end
 end
 
--- As split_address(), but only for an IP address. Neither proxy can look a name up for a request.
+-- As split_address(), but only for an IP address. Neither HAProxy nor nginx can resolve a host name
+-- while it routes a request.
 function Follower.split_ip_address(address)
   if address:find("^%[") or address:find("^%d+%.%d+%.%d+%.%d+:") then
     return Follower.split_address(address)
   end
 end
 
--- Makes a text from the network fit for one line of a log.
+-- Shortens a text from the network and replaces its control characters, so that it is safe as one
+-- line of a log.
 function Follower.printable(text)
   return (text:sub(1, 300):gsub("%s+$", ""):gsub("[^ -~]", "?"))
 end
@@ -50,24 +54,25 @@ local function percent_encoded(text)
   return (text:gsub("%W", function(each) return ("%%%02X"):format(each:byte()) end))
 end
 
--- `settings` may have `ring`, `cluster` and `token`, which mean what they do for lifering::ring_client.
--- The fields `table`, `confirmed_at`, `last_error` and `has_asked_all` of the result are for reading.
+-- `settings` may have `ring`, `cluster` and `token`, which mean the same as in
+-- lifering::ring_client_options. Callers may read the fields `table`, `confirmed_at`, `last_error`
+-- and `has_asked_all` of the result.
 function Follower.new(host, settings)
-  local token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
-  if token:find("[^!-~]") then error("the read token may have only visible ASCII characters", 0) end
+  local bearer_token = (settings.token or os.getenv("LIFERING_READ_TOKEN") or ""):match("^%s*(.-)%s*$")
+  if bearer_token:find("[^!-~]") then error("the read token may have only visible ASCII characters", 0) end
   return setmetatable({
     host = host,
     ring = settings.ring ~= "" and settings.ring or nil,
-    token = token,
+    bearer_token = bearer_token,
     query = "format=1&changes=1&ring=" .. percent_encoded(settings.ring or ""),
     cluster = percent_encoded(settings.cluster or ""),
     warned_at = {},
   }, Follower)
 end
 
--- Reads a response, and returns its status, its percent-encoded cluster id or "", and its body unless
--- that is for host.download().
--- A socket's own timeout starts anew with every byte, so we look at the deadline after each piece.
+-- Reads a response. Returns its status, its percent-encoded cluster id or "", and its body. The
+-- body is nil if it is so large that host.download() must fetch it. A socket's own timeout restarts
+-- with every byte, so we check the deadline before each read.
 local function read_response(host, socket, deadline)
   local function read(size)
     if host.now() >= deadline then error("the answer took too long", 0) end
@@ -84,26 +89,26 @@ local function read_response(host, socket, deadline)
   local cluster = (header:match("application/octet%-stream; cluster=([%w._~%%-]+)") or ""):sub(1, 192)
   local length = header:lower():match("\ncontent%-length: *(%d+)")
   if status == 200 and not length then error("the answer has no Content-Length", 0) end
-  local left, parts = tonumber(length or 0), {}
-  if left > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
-  if left > SMALL_BODY_BYTES and host.download then return status, cluster end
-  while left > 0 do
-    parts[#parts + 1] = read(math.min(left, 4096))
-    left = left - #parts[#parts]
+  local remaining, parts = tonumber(length or 0), {}
+  if remaining > BODY_BYTES_MAX then error("the answer is larger than 16 MiB", 0) end
+  if remaining > SMALL_BODY_BYTES and host.download then return status, cluster end
+  while remaining > 0 do
+    parts[#parts + 1] = read(math.min(remaining, 4096))
+    remaining = remaining - #parts[#parts]
   end
   return status, cluster, table.concat(parts)
 end
 
--- Returns the status, the body and the cluster id of the member's answer, which it may hold back for
--- `wait` seconds.
+-- Requests the table, and returns the status, the body and the cluster id of the answer. The member
+-- may hold the request open for `wait` seconds.
 function Follower:exchange(address, wait)
   local name, port = Follower.split_address(address)
   local socket, problem = self.host.connect(name, port, TIMEOUT)
   if not socket then error(problem, 0) end
   local target = ("/ring/table?%s&cluster=%s&after=%s&timeout_ms="):format(
-    self.query, self.cluster, self.latest and self.latest.tag or "")
-  local authorization = self.token ~= "" and "Bearer " .. self.token or nil
-  -- If sending fails, reading fails too.
+    self.query, self.cluster, self.last_received and self.last_received.tag or "")
+  local authorization = self.bearer_token ~= "" and "Bearer " .. self.bearer_token or nil
+  -- The result of send() is ignored, because if sending fails, reading fails too.
   socket:send(("GET %s%d HTTP/1.0\r\nHost: %s\r\n%s\r\n"):format(
     target, 1000 * wait, address, authorization and "Authorization: " .. authorization .. "\r\n" or ""))
   local has_answer, status, cluster, body = pcall(read_response, self.host, socket, self.host.now() + wait + TIMEOUT)
@@ -113,64 +118,68 @@ function Follower:exchange(address, wait)
   return status, body, cluster
 end
 
-function Follower:warn_at_times(subject, message)
+function Follower:warn_rate_limited(subject, message)
   if self.host.now() < (self.warned_at[subject] or -math.huge) + WARNING_INTERVAL then return end
   self.warned_at[subject] = self.host.now()
   self.host.warn(message)
 end
 
--- Returns the member's table, or nil after an error; and whether it has answered at all.
-function Follower:ask(address, wait)
+-- Returns the member's table, or nil after an error. The second result says whether the member has
+-- answered at all.
+function Follower:request_table(address, wait)
   local has_answer, status, body, cluster = pcall(self.exchange, self, address, wait)
-  local is_good, result = false, status
+  local has_table, result = false, status
   if status == 200 then
-    is_good, result = pcall(Table.parse, body, self.ring, self.latest, self.host.crc32)
-    if is_good then result.cluster = cluster end
-  elseif status == 204 and self.latest then
-    is_good, result = true, self.latest
+    has_table, result = pcall(Table.parse, body, self.ring, self.last_received, self.host.crc32)
+    if has_table then result.cluster = cluster end
+  elseif status == 204 and self.last_received then
+    has_table, result = true, self.last_received
   elseif has_answer then
     result = "status " .. status .. " " .. body:sub(1, 4096)
   end
-  if is_good then
-    self.latest = result
+  if has_table then
+    self.last_received = result
     return result, true
   end
-  -- A server may repeat our request in its answer.
+  -- A server may repeat our request in its answer, so the bearer token is removed from the message.
   local message = tostring(result)
-  if self.token ~= "" then message = message:gsub(self.token:gsub("%W", "%%%0"), "[token]") end
+  if self.bearer_token ~= "" then message = message:gsub(self.bearer_token:gsub("%W", "%%%0"), "[token]") end
   self.last_error = "no table from " .. address .. ": " .. Follower.printable(message)
   -- A member of another cluster is reported even if the next address works.
-  if status == 409 then self:warn_at_times("refusal", self.last_error) end
+  if status == 409 then self:warn_rate_limited("refusal", self.last_error) end
   return nil, has_answer
 end
 
 function Follower:accept(found, time)
-  -- An address may pass to another cluster, whose members will refuse this id.
+  -- From now on we send this cluster id, so that a member of another cluster that takes over an
+  -- address refuses our requests.
   if self.cluster == "" then self.cluster = found.cluster end
   if not self.table or found.tag ~= self.table.tag then self.host.use(found) end
-  self.table, self.latest, self.confirmed_at, self.last_error = found, found, time, nil
+  self.table, self.last_received, self.confirmed_at, self.last_error = found, found, time, nil
 end
 
--- Of two sides, the one with more members is the larger, or else the one with the first name.
-local function is_smaller(side, other)
+-- Compares the tables of two sides of a partition. The side with fewer members is smaller. If both
+-- have equally many, the side whose first member name sorts later is smaller.
+local function is_smaller_side(side, other)
   if #side.members ~= #other.members or #side.members == 0 then return #side.members < #other.members end
   return Table.is_before(other.members[1].name, side.members[1].name)
 end
 
 function Follower:end_round(round)
   self.has_asked_all = true
-  if round.best and not round.has_followed then
-    self:accept(round.best, round.best_at)
-  elseif not round.has_followed then
-    self:warn_at_times("round", self.last_error or "no control address of a member is known")
+  if round.best_minority and not round.has_majority_table then
+    self:accept(round.best_minority, round.best_minority_at)
+  elseif not round.has_majority_table then
+    self:warn_rate_limited("round", self.last_error or "no control address of a member is known")
   end
   return math.max(REQUEST_INTERVAL, math.min(round.began_at - self.host.now(), 0) + ROUND_INTERVAL)
 end
 
--- Makes at most one request, and returns the seconds that should pass before the next call. In a
--- round we go through the members once, and follow each for as long as it answers for the majority.
+-- Makes at most one request, and returns the seconds that should pass before the next call. A round
+-- is one pass through all addresses. Each address is polled for as long as it sends the table of a
+-- majority.
 function Follower:step()
-  self.round = self.round or { addresses = self.host.addresses(), index = 1, doubts = 0, began_at = self.host.now() }
+  self.round = self.round or { addresses = self.host.addresses(), index = 1, attempts = 0, began_at = self.host.now() }
   local round = self.round
   local address = round.addresses[round.index]
   if not address then
@@ -178,28 +187,30 @@ function Follower:step()
     return self:end_round(round)
   end
 
-  local is_current = self.table and self.latest == self.table and not round.best
-  -- A sidecar accepts connections for a dead member too, so only an address that has answered may hold a request.
-  local found, has_answered = self:ask(address, is_current and round.answering == address and HEARTBEAT or 0)
-  round.answering = has_answered and address
+  local is_current = self.table and self.last_received == self.table and not round.best_minority
+  -- A sidecar accepts connections even for a dead member. So we allow an address to hold a request
+  -- open only after it has answered once.
+  local found, has_answered = self:request_table(address, is_current and round.answered_address == address and HEARTBEAT or 0)
+  round.answered_address = has_answered and address
   if found and not found.minority then
     self:accept(found, self.host.now())
-    round.has_followed, round.best, round.doubts = true, nil, 0
+    round.has_majority_table, round.best_minority, round.attempts = true, nil, 0
     return REQUEST_INTERVAL
   end
-  if found and not (round.best and is_smaller(found, round.best)) then
-    round.best, round.best_at = found, self.host.now()
+  if found and not (round.best_minority and is_smaller_side(found, round.best_minority)) then
+    round.best_minority, round.best_minority_at = found, self.host.now()
   end
-  -- One address may lead to many members, so a minority's answer is a reason to ask there again.
-  local is_doubtful = found or (has_answered and round.doubts > 0)
-  round.doubts = round.doubts + 1
-  if not is_doubtful or round.doubts * #round.addresses >= MINORITY_ANSWERS then
-    round.index, round.doubts = round.index + 1, 0
+  -- The address may be a load balancer in front of many members, so after a minority table the same
+  -- address is asked again.
+  local should_retry = found or (has_answered and round.attempts > 0)
+  round.attempts = round.attempts + 1
+  if not should_retry or round.attempts * #round.addresses >= MINORITY_ANSWERS_MAX then
+    round.index, round.attempts = round.index + 1, 0
   end
   return REQUEST_INTERVAL
 end
 
--- The operator's view, in Prometheus' text format. `states` has, by the name of each backend, the
+-- Returns the metrics in Prometheus' text format. `states` maps the name of each backend to the
 -- fields `table`, `confirmed_at` and `last_error` of its follower, as far as they are known.
 function Follower.metrics(states, now)
   local lines = {}

@@ -3,8 +3,8 @@
 --
 -- For each backend "lifering.NAME", whose servers are control addresses of members, a task follows
 -- the ring table. It gives each member of the ring one of the servers of the backend NAME. The
--- converter `lua.lifering` then only names a server. So retries, idle connections and statistics
--- are HAProxy's own.
+-- converter `lua.lifering` then only returns the name of a server, so HAProxy itself handles
+-- retries, idle connections and statistics.
 
 package.path = debug.getinfo(1, "S").source:match("^@(.-)[^/]*$") .. "../?.lua;" .. package.path
 local Follower = require("lifering.follower")
@@ -14,7 +14,8 @@ local DOWNLOAD_TASKS = 3
 local SAMPLED_SEGMENTS = 4096
 
 local followers = {}  -- By the name of the backend.
-local routes = {}  -- Likewise: the table, and the name of the server for each of its members.
+-- By the name of the backend: the ring table, and the name of the server for each of its members.
+local routes = {}
 local started_at
 
 local function now()
@@ -54,11 +55,12 @@ local function receive(socket, _, seconds)
   return socket:receive(1)
 end
 
--- The sockets of HAProxy 2.6 stall after 16 kB, so a large table needs its HTTP client. That can't
--- serve for all requests, since it retries a dead member for seconds, and a silent one for longer.
--- It has no limits either, and can't be interrupted. So it runs in tasks that a follower can stop
--- waiting for, of which a server can hold only one. `tune.lua.maxmem` bounds its memory.
-local downloads = {}  -- By the server's address, until they have ended.
+-- The sockets of HAProxy 2.6 stall after 16 kB, so a large table is fetched with HAProxy's HTTP
+-- client. That client is not used for other requests, because it retries a dead member for seconds,
+-- has no size limit, and can't be interrupted. It runs in separate tasks, so that a follower can
+-- stop waiting for it, and each address may occupy only one task. `tune.lua.maxmem` bounds its
+-- memory.
+local downloads = {}  -- The unfinished downloads, by the server's address.
 
 local function run_downloads()
   while true do
@@ -66,9 +68,10 @@ local function run_downloads()
     while job and job.has_begun do address, job = next(downloads, address) end
     if job then
       job.has_begun = true
-      local has_worked, response = pcall(function() return core.httpclient():get(job.request) end)
-      job.response, downloads[address] = has_worked and response or {}, nil
-      if not has_worked then collectgarbage() end  -- That closes the connection, and frees the body.
+      local succeeded, response = pcall(function() return core.httpclient():get(job.request) end)
+      job.response, downloads[address] = succeeded and response or {}, nil
+      -- Closes the connection, and frees the body.
+      if not succeeded then collectgarbage() end
     else
       core.msleep(25)
     end
@@ -97,8 +100,8 @@ local function servers_of(backend)
   return servers
 end
 
--- The addresses that HAProxy has at the moment, so its resolvers apply. The order is random, to
--- spread many proxies over the members.
+-- The current addresses of the backend's servers, so HAProxy's DNS resolvers take effect. The order
+-- is random, to spread many proxies over the members.
 local function control_addresses(backend)
   local addresses = {}
   for _, server in pairs(backend.servers) do
@@ -111,23 +114,24 @@ local function control_addresses(backend)
   return addresses
 end
 
--- A weight from 0 to 256 for each address, by its part of the segments. Weights matter only for
--- retries and for requests without a key, which thus spare dedicated members.
+-- Returns a weight from 0 to 256 for each address, in proportion to its share of the segments.
+-- Weights matter only for retries and for requests without a key. They keep such requests away from
+-- dedicated members.
 local function weights_of(ring)
-  local counts, most, weights = {}, 1, {}
+  local counts, largest_count, weights = {}, 1, {}
   for segment = 0, math.min(SAMPLED_SEGMENTS, ring.segments) - 1 do
     local owner = ring.members[ring:owner(segment)]
     if owner then
       counts[owner.service] = (counts[owner.service] or 0) + 1
-      most = math.max(most, counts[owner.service])
+      largest_count = math.max(largest_count, counts[owner.service])
     end
   end
-  for address, count in pairs(counts) do weights[address] = 256 * count // most end
+  for address, count in pairs(counts) do weights[address] = 256 * count // largest_count end
   return weights
 end
 
 -- Returns the function that puts a table into effect in this backend.
-local function table_user(backend, warn)
+local function make_table_applier(backend, warn)
   -- The server that has been free for longest comes first. A connection to its former address may
   -- outlive a change of the address, and would then be reused for the wrong member.
   local free, used, last_problem = servers_of(backend), {}, nil
@@ -151,14 +155,15 @@ local function table_user(backend, warn)
         problem = Follower.printable(('the service of %s is "%s", but must be IP:PORT'):format(member.name, address))
       end
     end
-    -- Requests run in between. They stop waiting when a server has a weight, so the route comes first.
+    -- Requests may run between these statements. A waiting request continues as soon as a server
+    -- has a weight, so the route must be stored before the weights are set.
     routes[backend.name] = { ring = ring, names = names }
-    for address, slot in pairs(used) do
+    for address, assigned in pairs(used) do
       if wanted[address] then
-        slot.server:set_weight(tostring(weights[address] or 0))
+        assigned.server:set_weight(tostring(weights[address] or 0))
       else
-        slot.server:set_maint()
-        free[#free + 1], used[address] = slot, nil
+        assigned.server:set_maint()
+        free[#free + 1], used[address] = assigned, nil
       end
     end
     if #ring.members == 0 then problem = "the ring has no members; is its name right?" end
@@ -178,15 +183,15 @@ local function follow(name, members)
     download = download,
     now = now,
     crc32 = crc32,
-    use = table_user({ name = name, servers = backend.servers }, warn),
+    use = make_table_applier({ name = name, servers = backend.servers }, warn),
     warn = warn,
   }, { ring = setting("LIFERING_RING"), cluster = setting("LIFERING_CLUSTER"), token = setting("LIFERING_READ_TOKEN") })
   followers[name] = follower
   core.register_task(function()
     while true do
-      local has_worked, pause = pcall(follower.step, follower)
-      if not has_worked then warn(tostring(pause)) end
-      core.msleep(has_worked and math.floor(1000 * pause) or 1000)
+      local succeeded, pause = pcall(follower.step, follower)
+      if not succeeded then warn(tostring(pause)) end
+      core.msleep(succeeded and math.floor(1000 * pause) or 1000)
     end
   end)
 end
@@ -215,8 +220,8 @@ core.register_converters("lifering", function(x, backend)
   return route.names[ring:route((x ~ x >> 16) >> 32 - ring.bits)] or ""
 end)
 
--- A reload starts a new process, which has no table for its first milliseconds, or for two seconds
--- more with each member that hangs.
+-- Makes a request wait for the first table. A reload starts a new process, which has no table for
+-- its first milliseconds, and for two more seconds for each member that hangs.
 core.register_action("lifering_wait", { "http-req" }, function(_, backend)
   local follower = followers[backend]
   while follower and not follower.table do

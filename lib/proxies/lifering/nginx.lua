@@ -2,7 +2,7 @@
 -- "Put it behind your proxy" explains it.
 --
 -- The first worker follows the ring table, and stores it in the shared dictionary "lifering". All
--- workers read it from there. So they agree, and the table outlasts a reload.
+-- workers read it from there. So all workers use the same table, and it survives a reload.
 
 local balancer = require("ngx.balancer")
 local bit = require("bit")
@@ -12,11 +12,11 @@ local Table = require("lifering.table")
 local bxor, rshift, tobit = bit.bxor, bit.rshift, bit.tobit
 
 local RETRIES = 2
-local LOOK_INTERVAL = 0.01  -- How often a worker looks for a new table, in seconds.
+local POLL_INTERVAL = 0.01  -- How often a worker looks for a new table, in seconds.
 local NGX_BUSY = -3  -- Makes nginx log "no live upstreams", and answer 502.
 
 local shared = ngx.shared.lifering or error("lifering needs the line: lua_shared_dict lifering 8m;", 0)
-local upstreams = {}  -- By name.
+local upstreams = {}  -- By the name that was given to follow().
 local lifering = {}
 
 local function warn(name, message)
@@ -45,10 +45,10 @@ local function connect(host, port, seconds)
 end
 
 -- Returns the function that passes a table on to all workers.
-local function table_user(name, keys)
+local function make_table_applier(name, keys)
   local last_problem
   return function(ring)
-    -- After a reload, the worker that ends must not undo the work of its successor.
+    -- After a reload, the old worker must not overwrite a table that the new worker has stored.
     if ngx.worker.exiting() then return end
     local problem = #ring.members == 0 and "the ring has no members; is its name right?"
     for _, member in ipairs(ring.members) do
@@ -64,16 +64,16 @@ local function table_user(name, keys)
   end
 end
 
--- Each step has a timer of its own, because nginx frees a timer's memory only at its end.
-local function run(is_exiting, name, keys, follower)
+-- Each step runs in a new timer, because nginx frees a timer's memory only when the timer ends.
+local function run_step(is_exiting, name, keys, follower)
   if is_exiting then return end
-  local has_worked, pause = pcall(follower.step, follower)
-  if not has_worked then warn(name, pause) end
+  local succeeded, pause = pcall(follower.step, follower)
+  if not succeeded then warn(name, pause) end
   if ngx.worker.exiting() then return end
   if follower.confirmed_at then shared:safe_set(keys.confirmed_at, follower.confirmed_at) end
   shared:safe_set(keys.last_error, follower.last_error)
   -- nginx refuses a timer if the application has too many of its own.
-  while not ngx.timer.at(has_worked and pause or 1, run, name, keys, follower) and not ngx.worker.exiting() do
+  while not ngx.timer.at(succeeded and pause or 1, run_step, name, keys, follower) and not ngx.worker.exiting() do
     ngx.sleep(1)
   end
 end
@@ -99,7 +99,8 @@ function lifering.follow(name, settings)
   end
   if #members == 0 then error("members is empty; give the control address of a member", 0) end
 
-  -- A reload may give this name another ring, which must not inherit the table.
+  -- The keys in the shared dictionary include the cluster and the ring, because after a reload this
+  -- name may stand for another ring, which must not inherit the old table.
   local keys, prefix = {}, ("%q %q %q "):format(name, settings.cluster or "", settings.ring or "")
   for _, field in ipairs({ "table", "tag", "confirmed_at", "last_error" }) do keys[field] = prefix .. field end
   local follower = Follower.new({
@@ -108,18 +109,18 @@ function lifering.follow(name, settings)
     receive = receive,
     now = now,
     crc32 = ngx.crc32_long,
-    use = table_user(name, keys),
+    use = make_table_applier(name, keys),
     warn = function(message) warn(name, message) end,
   }, settings)
-  upstreams[name] = { keys = keys, ring_name = follower.ring, looked_at = 0 }
-  if (ngx.worker.id() or 0) == 0 then assert(ngx.timer.at(0, run, name, keys, follower)) end
+  upstreams[name] = { keys = keys, ring_name = follower.ring, polled_at = 0 }
+  if (ngx.worker.id() or 0) == 0 then assert(ngx.timer.at(0, run_step, name, keys, follower)) end
 end
 
 -- This worker's copy of the table, or nil. Members that can be reached have a `host` and a `port`.
 local function table_of(upstream)
   local time, ring = ngx.now(), upstream.table
-  if math.abs(time - upstream.looked_at) < LOOK_INTERVAL then return ring end
-  upstream.looked_at = time
+  if math.abs(time - upstream.polled_at) < POLL_INTERVAL then return ring end
+  upstream.polled_at = time
   local bytes = shared:get(upstream.keys.tag) ~= (ring and ring.tag) and shared:get(upstream.keys.table)
   if not bytes then return ring end
   ring = Table.decode(bytes, upstream.ring_name)
@@ -130,20 +131,22 @@ local function table_of(upstream)
   return ring
 end
 
--- The product modulo 2^32. It is made of two parts, each of which is exact in a double.
-local function times(x, high, low)
+-- Multiplies x by the 32-bit number with these two 16-bit halves, modulo 2^32. The halves keep each
+-- partial product exact in a double.
+local function multiply32(x, high, low)
   return tobit(bit.lshift(tobit(x * high), 16) + x * low)
 end
 
 local function segment_of(ring, key)
   local x = ngx.crc32_long(key)
-  x = times(bxor(x, rshift(x, 16)), 0x85EB, 0xCA6B)
-  x = times(bxor(x, rshift(x, 13)), 0xC2B2, 0xAE35)
+  x = multiply32(bxor(x, rshift(x, 16)), 0x85EB, 0xCA6B)
+  x = multiply32(bxor(x, rshift(x, 13)), 0xC2B2, 0xAE35)
   return rshift(bxor(x, rshift(x, 16)), 32 - ring.bits)
 end
 
--- A member that has not been tried yet: another sharer, or else the owner of a later segment. So a
--- failed member's keys spread over the others by their weights, and each key finds the same one.
+-- Returns a member that this request has not tried yet: another member that shares the segment, or
+-- else the owner of a later segment. A failed member's keys thus spread over the others by their
+-- weights, and the same key always gets the same substitute.
 local function substitute(ring, segment)
   local tried = " " .. (ngx.var.upstream_addr or ""):gsub(",", " ") .. " "
   local function untried(number)
@@ -151,7 +154,7 @@ local function substitute(ring, segment)
     return member and member.host and not tried:find(" " .. member.service .. " ", 1, true) and member
   end
   local found
-  for _, sharer in ipairs(ring.shared[segment] or {}) do found = found or untried(sharer) end
+  for _, claimant in ipairs(ring.shared[segment] or {}) do found = found or untried(claimant) end
   for step = 1, 256 do
     if found then break end
     found = untried(ring:owner((segment + step) % ring.segments))

@@ -7,13 +7,13 @@ local byte, char, floor = string.byte, string.char, math.floor
 
 local FLAG_MINORITY, FLAG_CHANGES = 1, 2
 local FLAGS_OFFSET = 20
-local SHARERS_MAX = 262144
+local CLAIMANTS_MAX = 262144
 
 local Table = {}
 Table.__index = Table
 
-local function expect(holds, otherwise)
-  if not holds then error("the table is refused: " .. otherwise, 0) end
+local function expect(condition, message)
+  if not condition then error("the table is refused: " .. message, 0) end
 end
 
 -- Takes fields from the front of a string.
@@ -44,12 +44,12 @@ function Reader:tag()
   return ("%02x"):rep(8):format(byte(self:take(8), 1, 8))
 end
 
--- The entry for a member in an array of owners.
+-- Encodes a member's number as an entry of the string of owners, in `size` bytes.
 local function owner_bytes(number, size)
   return size == 1 and char(number) or char(floor(number / 256), number % 256)
 end
 
--- Compares bytes. Lua's own < would follow the locale.
+-- Compares two strings byte by byte. Lua's own < would follow the locale.
 function Table.is_before(first, second)
   for i = 1, math.min(#first, #second) do
     if byte(first, i) ~= byte(second, i) then return byte(first, i) < byte(second, i) end
@@ -65,8 +65,8 @@ local function read_members(source, ring)
     source:text()  -- The gossip address.
     local service = source:text()
     for _ = 1, source:number(1) do
-      local of, address = source:text(), source:text()
-      if of == ring then service = address end
+      local service_name, address = source:text(), source:text()
+      if service_name == ring then service = address end
     end
     members[number], previous = { name = name, service = service }, name
   end
@@ -76,48 +76,49 @@ end
 local function read_shared(source, new)
   local shared, total = {}, 0
   for _ = 1, source:number(4) do
-    local segment, count, sharers = source:number(4), source:number(2), {}
+    local segment, count, claimants = source:number(4), source:number(2), {}
     total = total + count
     expect(segment < new.segments, "it names a segment that does not exist")
-    expect(count >= 2 and total <= SHARERS_MAX, "it has too few or too many sharers")
+    expect(count >= 2 and total <= CLAIMANTS_MAX, "it has too few or too many sharers")
     for i = 1, count do
-      sharers[i] = source:number(2)
-      expect(new.members[sharers[i]], "a segment is shared by a member that does not exist")
+      claimants[i] = source:number(2)
+      expect(new.members[claimants[i]], "a segment is shared by a member that does not exist")
     end
-    shared[segment] = sharers
+    shared[segment] = claimants
   end
   return shared
 end
 
--- The owners of `base`, by the numbers that they have in the new table.
+-- Returns the owners of the table `base`, with each member's number replaced by its number in the
+-- new table.
 local function renumbered(base, new)
   local numbers, replacements, differs = {}, {}, base.owner_size ~= new.owner_size
   for number, member in ipairs(new.members) do numbers[member.name] = number end
   for old = 0, #base.members do
-    local now = old > 0 and numbers[base.members[old].name] or 0
-    replacements[owner_bytes(old, base.owner_size)] = owner_bytes(now, new.owner_size)
-    differs = differs or now ~= old
+    local new_number = old > 0 and numbers[base.members[old].name] or 0
+    replacements[owner_bytes(old, base.owner_size)] = owner_bytes(new_number, new.owner_size)
+    differs = differs or new_number ~= old
   end
   return differs and base.owners:gsub(("."):rep(base.owner_size), replacements) or base.owners
 end
 
-local function read_changes(source, base, new)
+local function read_delta(source, base, new)
   expect(base and source:tag() == base.tag and base.bits == new.bits,
     "it holds the changes to another table than ours")
-  local kept, size, parts, next_segment = renumbered(base, new), new.owner_size, {}, 0
+  local old_owners, size, parts, next_segment = renumbered(base, new), new.owner_size, {}, 0
   for i = 1, source:number(4) do
     local segment, owner = source:number(4), source:number(2)
     expect(segment >= next_segment and segment < new.segments, "its moves are out of order or range")
     expect(owner <= #new.members, "a segment is owned by a member that does not exist")
-    parts[i] = kept:sub(next_segment * size + 1, segment * size) .. owner_bytes(owner, size)
+    parts[i] = old_owners:sub(next_segment * size + 1, segment * size) .. owner_bytes(owner, size)
     next_segment = segment + 1
   end
-  return table.concat(parts) .. kept:sub(next_segment * size + 1)
+  return table.concat(parts) .. old_owners:sub(next_segment * size + 1)
 end
 
--- Returns the table that these bytes describe, which lack the checksum. They may be the changes to
--- the table `base`. Each member's `service` is its address on the ring of that name. Raises an
--- error if the bytes are malformed.
+-- Decodes a table from its bytes without the checksum. The bytes may be a delta to the table
+-- `base`. Each member's `service` is its address for the service ring `ring`. Raises an error if
+-- the bytes are malformed.
 function Table.decode(bytes, ring, base)
   local source, new = reader(bytes), setmetatable({}, Table)
   expect(source:take(4) == "LRT1", 'it does not begin with "LRT1"')
@@ -131,9 +132,9 @@ function Table.decode(bytes, ring, base)
   new.members = read_members(source, ring)
   new.owner_size = #new.members > 255 and 2 or 1
   new.shared = read_shared(source, new)
-  new.head = bytes:sub(1, FLAGS_OFFSET) .. char(flags % 2) .. bytes:sub(FLAGS_OFFSET + 2, source.offset)
+  new.header_bytes = bytes:sub(1, FLAGS_OFFSET) .. char(flags % 2) .. bytes:sub(FLAGS_OFFSET + 2, source.offset)
   if flags >= FLAG_CHANGES then
-    new.owners = read_changes(source, base, new)
+    new.owners = read_delta(source, base, new)
   else
     new.owners = source:take(new.segments * new.owner_size)
     local highest = 0
@@ -152,9 +153,9 @@ function Table.parse(body, ring, base, crc32)
   return Table.decode(bytes, ring, base)
 end
 
--- The bytes from which decode() makes this table again, without a base.
+-- Returns bytes from which decode() makes this table again without needing a base table.
 function Table:encode()
-  return self.head .. self.owners
+  return self.header_bytes .. self.owners
 end
 
 -- The number of the segment's owner, or 0 if it has none.
@@ -164,10 +165,10 @@ function Table:owner(segment)
   return 256 * high + low
 end
 
--- As owner(), but if several members share the segment, it is any one of them.
+-- As owner(), but if several members share the segment, returns a random one of them.
 function Table:route(segment)
-  local sharers = self.shared[segment]
-  if sharers then return sharers[math.random(#sharers)] end
+  local claimants = self.shared[segment]
+  if claimants then return claimants[math.random(#claimants)] end
   return self:owner(segment)
 end
 

@@ -33,12 +33,12 @@ class subscription {
 /// All readers share one list of the latest `events_max` events, and each reader keeps only its
 /// position in it, so a slow reader costs no memory. A reader that falls too far behind misses
 /// events, and sees a gap in their numbers.
-class history {
+class event_history {
  public:
   using time_point = std::chrono::system_clock::time_point;
   static constexpr std::size_t events_max = 1024;
 
-  explicit history(cluster& member);
+  explicit event_history(cluster& member);
 
   /// The number of the newest event, or 0.
   std::uint64_t newest() const;
@@ -48,9 +48,10 @@ class history {
   std::string read(std::uint64_t& position, std::chrono::milliseconds wait) const;
 
   /// When that member last changed its state or restarted. Empty if no such event was recorded.
-  std::optional<time_point> since(const std::string& name) const;
+  std::optional<time_point> changed_at(const std::string& name) const;
 
-  time_point started() const noexcept { return started_; }
+  /// When the recording began.
+  const time_point started_at = std::chrono::system_clock::now();
 
  private:
   struct entry {
@@ -58,19 +59,20 @@ class history {
     std::string text;
   };
 
-  struct last_seen {
-    std::optional<time_point> since;
-    std::vector<std::size_t> field_hashes;  ///< They tell what the next `updated` has changed.
+  struct member_record {
+    std::optional<time_point> changed_at;  ///< The time of the last change of state or restart.
+    /// A hash of each changeable field, to find out which fields the next `updated` event has
+    /// changed.
+    std::vector<std::size_t> field_hashes;
   };
 
   void record(const event& change);
 
-  const time_point started_ = std::chrono::system_clock::now();
-  const std::size_t names_max_;
+  const std::size_t members_max_;
   mutable base::mutex mutex_;
   mutable std::condition_variable recorded_;
   std::deque<entry> events_ LIFERING_GUARDED_BY(mutex_);
-  std::map<std::string, last_seen> members_ LIFERING_GUARDED_BY(mutex_);
+  std::map<std::string, member_record> members_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that its listener runs only while the other fields exist.
   const subscription subscription_;
 };

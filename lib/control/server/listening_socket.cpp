@@ -1,4 +1,4 @@
-#include "control/server/listener.hpp"
+#include "control/server/listening_socket.hpp"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,12 +18,12 @@ using base::checked;
 constexpr int socket_type = SOCK_STREAM | SOCK_NONBLOCK;
 
 int open_tcp(const std::string& address) {
-  const auto at = endpoint::parse(address);
-  if (!at || at->port == 0) {
+  const auto parsed = endpoint::parse(address);
+  if (!parsed || parsed->port == 0) {
     throw std::runtime_error(
         "write IP:PORT or a socket's path, such as 127.0.0.1:7947 or /run/lifering/shop.sock");
   }
-  return base::open_port({*at, socket_type, "options.control (--control)", SOMAXCONN})
+  return base::open_port({*parsed, socket_type, "options.control (--control)", SOMAXCONN})
       .or_throw()
       .descriptor;
 }
@@ -47,8 +47,8 @@ void bind_unix(int socket, const std::string& path) {
   if (const auto slash = path.rfind('/'); slash != path.npos)
     ::mkdir(path.substr(0, slash).c_str(), 0755);
   remove_if_stale(path);
-  // Linux creates the file with the mode of the socket, so it is never open to others, as it would
-  // be between bind() and a later chmod().
+  // Linux creates the socket file with the mode of the socket. Setting the mode before bind() means
+  // that the file is never open to other users, as it would be until a later chmod().
   checked(::fchmod(socket, 0660));
   const base::socket_address address(path);
   checked(::bind(socket, address.get(), address.size()));
@@ -61,17 +61,17 @@ ino_t inode_of(const std::string& path) {
 
 }  // namespace
 
-listener::listener(const std::string& address)
+listening_socket::listening_socket(const std::string& address)
     : path_(base::is_socket_path(address) ? address : ""),
-      socket_(is_unix() ? base::open_socket(AF_UNIX, socket_type) : open_tcp(address)) {
-  if (!is_unix()) return;
+      socket_(path_.empty() ? open_tcp(address) : base::open_socket(AF_UNIX, socket_type)) {
+  if (path_.empty()) return;
   bind_unix(socket(), path_);
   inode_ = inode_of(path_);
   checked(::listen(socket(), SOMAXCONN));
 }
 
-listener::~listener() {
-  if (is_unix() && inode_of(path_) == inode_) ::unlink(path_.c_str());
+listening_socket::~listening_socket() {
+  if (!path_.empty() && inode_of(path_) == inode_) ::unlink(path_.c_str());
 }
 
 }  // namespace lifering::control

@@ -12,17 +12,16 @@ namespace lifering::control {
 
 /// A non-blocking TCP or Unix socket that listens. The destructor removes the file of a Unix
 /// socket.
-class listener {
+class listening_socket {
  public:
-  /// Takes the text of `options::control`. Throws std::runtime_error with the reason.
-  explicit listener(const std::string& address);
-  ~listener();
+  /// Takes the text of `options::control`. Throws std::runtime_error if the socket can't be opened.
+  explicit listening_socket(const std::string& address);
+  ~listening_socket();
 
   int socket() const noexcept { return socket_.get(); }
-  bool is_unix() const noexcept { return !path_.empty(); }
 
  private:
-  const std::string path_;
+  const std::string path_;  ///< Empty for a TCP socket.
   const base::descriptor socket_;
   /// The inode of our socket file. If another process has replaced the file, the destructor must
   /// not remove it.

@@ -1,0 +1,85 @@
+#include "control/event_history.hpp"
+
+#include <algorithm>
+#include <lifering/cluster/monitor.hpp>
+
+#include "control/json.hpp"
+
+namespace lifering::control {
+namespace {
+
+/// The JSON fields of a member that an `updated` event reports as changed. The address is not among
+/// them, because every event shows it anyway.
+constexpr const char* changeable_fields[] = {"phase",    "weight", "service",
+                                             "services", "meta",   "claims"};
+
+std::vector<std::size_t> hash_fields(const member& subject) {
+  json fields = subject;
+  for (const auto& [ring, claims] : subject.claims)
+    fields["claims"].push_back({ring, claims.pins, claims.segments, claims.dedicated});
+  std::vector<std::size_t> hashes;
+  for (const char* name : changeable_fields)
+    hashes.push_back(std::hash<std::string>()(serialize(fields[name])));
+  return hashes;
+}
+
+}  // namespace
+
+event_history::event_history(cluster& member)
+    : members_max_(monitor(member).settings().limits.members +
+                   monitor(member).settings().limits.tombstones),
+      subscription_(member, [this](const event& change) { record(change); }) {
+  const base::unique_lock lock(mutex_);
+  members_.try_emplace(member.name(), member_record{{}, hash_fields(member.self())});
+  for (const auto& each : member.members())
+    members_.try_emplace(each.name, member_record{{}, hash_fields(each)});
+}
+
+void event_history::record(const event& change) {
+  json object = change;
+  const base::unique_lock lock(mutex_);
+  if (const auto* about = std::get_if<member_event>(&change)) {
+    member_record& known = members_[about->subject.name];
+    const auto old_hashes = std::exchange(known.field_hashes, hash_fields(about->subject));
+    const bool is_update = about->kind == event_kind::updated;
+    if (!is_update || about->restarted) known.changed_at = about->time;
+    for (std::size_t i = 0; is_update && i < old_hashes.size(); ++i)
+      if (old_hashes[i] != known.field_hashes[i]) object["changed"].push_back(changeable_fields[i]);
+  }
+  if (members_.size() > members_max_) {
+    members_.erase(std::ranges::min_element(
+        members_, {}, [](const auto& each) { return each.second.changed_at; }));
+  }
+  events_.push_back({object["number"].get<std::uint64_t>(), "data: " + serialize(object) + "\n\n"});
+  if (events_.size() > events_max) events_.pop_front();
+  recorded_.notify_all();
+}
+
+std::uint64_t event_history::newest() const {
+  const base::unique_lock lock(mutex_);
+  return events_.empty() ? 0 : events_.back().number;
+}
+
+std::string event_history::read(std::uint64_t& position, std::chrono::milliseconds wait) const {
+  const auto first_unread = [&]() LIFERING_REQUIRES(mutex_) {
+    return std::ranges::upper_bound(events_, position, {}, &entry::number);
+  };
+  base::unique_lock lock(mutex_);
+  if (wait.count() > 0)
+    recorded_.wait_for(lock, wait,
+                       [&]() LIFERING_REQUIRES(mutex_) { return first_unread() != events_.end(); });
+  std::string text;
+  for (auto each = first_unread(); each != events_.end(); ++each) {
+    text += each->text;
+    position = each->number;
+  }
+  return text;
+}
+
+std::optional<event_history::time_point> event_history::changed_at(const std::string& name) const {
+  const base::unique_lock lock(mutex_);
+  const auto found = members_.find(name);
+  return found == members_.end() ? std::nullopt : found->second.changed_at;
+}
+
+}  // namespace lifering::control

@@ -1,0 +1,89 @@
+#include "control/server/microhttpd_adapter.hpp"
+
+#include <strings.h>
+
+#include <memory>
+
+#include "base/system/socket_address.hpp"
+#include "base/text.hpp"
+
+namespace lifering::control {
+namespace {
+
+const char* header_of(MHD_Connection* handle, const char* name) {
+  const char* value = MHD_lookup_connection_value(handle, MHD_HEADER_KIND, name);
+  return value != nullptr ? value : "";
+}
+
+std::string bearer_token_of(MHD_Connection* handle) {
+  constexpr std::string_view bearer = "Bearer ";
+  const char* value = header_of(handle, "Authorization");
+  if (::strncasecmp(value, bearer.data(), bearer.size()) == 0) return value + bearer.size();
+  char* password = nullptr;
+  MHD_free(MHD_basic_auth_get_username_password(handle, &password));
+  const std::unique_ptr<char, void (*)(void*)> owned(password, MHD_free);
+  return owned ? owned.get() : "";
+}
+
+/// Names the client for the log: by its address, or on a Unix socket by its user and process.
+std::string describe_client(MHD_Connection* handle, const caller& client) {
+  const int socket = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+  std::string name = client.address ? client.address->to_string() : "the Unix socket";
+  ucred peer{};
+  socklen_t size = sizeof peer;
+  if (!client.address && ::getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) == 0)
+    name = "user " + std::to_string(peer.uid) + ", process " + std::to_string(peer.pid);
+  if (!client.forwarded.empty()) name += ", forwarded for " + base::quoted(client.forwarded);
+  return name;
+}
+
+}  // namespace
+
+request read_request(MHD_Connection* handle, const char* method, const char* path,
+                     const caller& client) {
+  request result{.method = method, .path = path, .caller = describe_client(handle, client)};
+  const auto add = [](void* target, MHD_ValueKind, const char* name, std::size_t name_size,
+                      const char* value, std::size_t value_size) {
+    static_cast<request*>(target)->query.emplace(std::string_view(name, name_size),
+                                                 std::string_view(value, value_size));
+    return MHD_YES;
+  };
+  MHD_get_connection_values_n(handle, MHD_GET_ARGUMENT_KIND, add, &result);
+  return result;
+}
+
+caller read_caller(MHD_Connection* handle) {
+  std::string_view forwarded;
+  for (const char* name : {"X-Forwarded-For", "X-Real-IP", "Forwarded"})
+    if (forwarded.empty()) forwarded = header_of(handle, name);
+  const auto* peer = MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+  return {.address = base::socket_address::to_endpoint(peer->client_addr),
+          .forwarded = forwarded,
+          .host = header_of(handle, "Host"),
+          .origin = header_of(handle, "Origin"),
+          .fetch_site = header_of(handle, "Sec-Fetch-Site"),
+          .bearer_token = bearer_token_of(handle)};
+}
+
+MHD_Result send_response(MHD_Connection* handle, const response& answer, MHD_Response* content) {
+  if (content == nullptr) return MHD_NO;
+  MHD_add_response_header(content, "Content-Type", answer.content_type.c_str());
+  MHD_add_response_header(content, "Cache-Control", "no-store");
+  MHD_add_response_header(content, "X-Content-Type-Options", "nosniff");
+  MHD_add_response_header(content, "X-Frame-Options", "DENY");
+  // This header makes a browser prompt for a password, which we take as the bearer token.
+  if (answer.status == 401)
+    MHD_add_response_header(content, "WWW-Authenticate", "Basic realm=\"lifering\"");
+  const auto result = MHD_queue_response(handle, static_cast<unsigned>(answer.status), content);
+  MHD_destroy_response(content);
+  return result;
+}
+
+MHD_Result send_response(MHD_Connection* handle, const response& answer,
+                         MHD_ResponseMemoryMode mode) {
+  auto* const body = const_cast<char*>(answer.body.data());  // libmicrohttpd only reads the body.
+  return send_response(handle, answer,
+                       MHD_create_response_from_buffer(answer.body.size(), body, mode));
+}
+
+}  // namespace lifering::control
