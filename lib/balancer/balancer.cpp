@@ -168,7 +168,7 @@ class balancer::shell : part {
   /// Ownership then doesn't follow our claims. New claims would only misdirect clients, and we
   /// would back off because the accepted load doesn't arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
-    const auto reports = extension(cluster_).service_reports();
+    const auto reports = extension(cluster_).component_reports();
     const auto found = reports.find(ring_name_);
     machine_.set_paused(is_paused_by_application_ ||
                         (found != reports.end() && found->second.moves_are_slow));

@@ -24,8 +24,8 @@ void components::detach(const part& removed) {
   call_ended_.wait(lock, [&] { return std::ranges::all_of(old->callers, is_this_thread); });
 }
 
-bool components::report(const part& component, std::optional<service_report> report) {
-  const auto relevant_fields = [](const std::optional<service_report>& value) {
+bool components::report(const part& component, std::optional<component_report> report) {
+  const auto relevant_fields = [](const std::optional<component_report>& value) {
     return value
                ? std::optional(std::tuple(value->available, value->settled_in, value->holds_lease))
                : std::nullopt;
@@ -38,8 +38,8 @@ bool components::report(const part& component, std::optional<service_report> rep
   return has_changed;
 }
 
-std::map<std::string, service_report> components::reports() const {
-  std::map<std::string, service_report> all;
+std::map<std::string, component_report> components::reports() const {
+  std::map<std::string, component_report> all;
   const base::unique_lock lock(mutex_);
   for (const auto& each : entries_)
     if (each->report) all.emplace(each->name, *each->report);
@@ -80,7 +80,7 @@ void components::await_hand_over(base::time_point deadline, outcome result,
   waits_.push_back({deadline, std::move(result), std::move(then)});
 }
 
-void components::advance(const std::function<bool(const service_report&)>& is_done,
+void components::advance(const std::function<bool(const component_report&)>& is_done,
                          base::time_point now) {
   if (waits_.empty()) return;
   member_names busy;

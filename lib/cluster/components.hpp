@@ -28,8 +28,8 @@ class components {
   void attach(part& added, std::string name);
   void detach(const part& removed);
   /// Returns whether the report has changed in a way that readiness or a wait depends on.
-  bool report(const part& component, std::optional<service_report> report);
-  std::map<std::string, service_report> reports() const;
+  bool report(const part& component, std::optional<component_report> report);
+  std::map<std::string, component_report> reports() const;
 
   /// Fills in the fields that depend on the components' reports.
   void add_reports_to(readiness_inputs& inputs) const;
@@ -45,14 +45,14 @@ class components {
                        std::function<void(outcome)> then);
 
   /// `is_done` says whether a component with this report has nothing left to hand over.
-  void advance(const std::function<bool(const service_report&)>& is_done, base::time_point now);
+  void advance(const std::function<bool(const component_report&)>& is_done, base::time_point now);
   base::time_point next_deadline() const noexcept;
 
  private:
   struct entry {
     part* attached;
     std::string name;
-    std::optional<service_report> report{};
+    std::optional<component_report> report{};
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
   };
   struct wait {

@@ -46,8 +46,8 @@ result<> change_own_claims(engine& impl, std::string_view ring,
 
 }  // namespace
 
-bool extension::may_found() const noexcept {
-  return engine::of(*cluster_).role_rules().may_found();
+bool extension::may_bootstrap() const noexcept {
+  return engine::of(*cluster_).role_rules().may_bootstrap();
 }
 
 bool extension::warming_up() const noexcept {
@@ -100,7 +100,7 @@ std::vector<rejection> extension::rejections() const {
   return engine::of(*cluster_).observed().rejections();
 }
 
-void extension::tell(question asked, std::chrono::milliseconds timeout) const {
+void extension::notify(question asked, std::chrono::milliseconds timeout) const {
   query_request(engine::of(*cluster_), std::move(asked), timeout).begin(nullptr);
 }
 
@@ -113,9 +113,10 @@ pending_call extension::confirmed(std::chrono::milliseconds timeout,
   return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).then(done);
 }
 
-std::string extension::reason_out_of_touch() const {
+std::string extension::reason_to_distrust_ring() const {
   const engine& impl = engine::of(*cluster_);
-  return cluster_detail::reason_out_of_touch(impl.current_readiness_inputs(), impl.options(), true);
+  return cluster_detail::reason_to_distrust_ring(impl.current_readiness_inputs(), impl.options(),
+                                                 true);
 }
 
 void extension::attach(part& added, std::string name) const {
@@ -128,17 +129,17 @@ void extension::detach(const part& removed) const {
   impl.post([](engine&) {});  // Makes the engine re-evaluate readiness and hand-overs.
 }
 
-void extension::report(const part& component, std::optional<service_report> condition) const {
+void extension::report(const part& component, std::optional<component_report> condition) const {
   engine& impl = engine::of(*cluster_);
   // An empty task is enough: after every task the engine re-evaluates readiness and hand-overs.
   if (impl.components().report(component, std::move(condition))) impl.post([](engine&) {});
 }
 
-std::map<std::string, service_report> extension::service_reports() const {
+std::map<std::string, component_report> extension::component_reports() const {
   return engine::of(*cluster_).components().reports();
 }
 
-std::vector<metric> extension::service_metrics() const {
+std::vector<metric> extension::component_metrics() const {
   std::vector<metric> all;
   engine::of(*cluster_).components().for_each([&](part& each) { each.add_metrics(all); });
   for (const member& each : cluster_->members())

@@ -119,7 +119,7 @@ std::string to_string(const query_result& replies) {
   return fields("answers", replies.answers, "declined", replies.declined, "silent", replies.silent);
 }
 
-std::string to_string(const service_report& report) {
+std::string to_string(const component_report& report) {
   return fields("available", report.available, "settled_in", report.settled_in, "waiting_for",
                 report.waiting_for, "summary", report.summary);
 }

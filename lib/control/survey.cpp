@@ -156,7 +156,7 @@ std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
 }
 
 bool components_are_stable(const cluster& member) {
-  return std::ranges::all_of(extension(member).service_reports(), [&member](const auto& each) {
+  return std::ranges::all_of(extension(member).component_reports(), [&member](const auto& each) {
     return each.second.available && each.second.settled_in == member.self().phase;
   });
 }
@@ -166,7 +166,7 @@ survey_answer own_condition(const cluster& member) {
   if (!components_are_stable(member)) condition.flags += survey_answer::rebalancing_flag;
   if (is_out_of_descriptors()) condition.flags += survey_answer::no_descriptors_flag;
   std::string& text = condition.component_reports;
-  for (const auto& [name, report] : extension(member).service_reports()) {
+  for (const auto& [name, report] : extension(member).component_reports()) {
     if (report.degraded) condition.flags += survey_answer::degraded_flag;
     if (report.summary.empty()) continue;
     text += (text.empty() ? "" : "; ") + name + ": " + report.summary;

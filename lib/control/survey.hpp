@@ -32,7 +32,7 @@ struct survey_answer {
   std::string component_reports;  ///< The status texts of its components.
 
   static constexpr char rebalancing_flag = '!';     ///< components_are_stable() is false.
-  static constexpr char degraded_flag = '?';        ///< See service_report::degraded.
+  static constexpr char degraded_flag = '?';        ///< See component_report::degraded.
   static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
 };
 

@@ -133,7 +133,7 @@ table_request table_feed::parse_request(const request& asked) const {
 }
 
 std::shared_ptr<const encoded_table> table_feed::current(const std::string& name) try {
-  if (const auto reason = extension(cluster_).reason_out_of_touch(); !reason.empty())
+  if (const auto reason = extension(cluster_).reason_to_distrust_ring(); !reason.empty())
     return error_table(503, "this member is " + reason + "; ask another one");
   const base::unique_lock lock(mutex_);
   // All services that nobody offers share one empty table, so that requests for wrong names don't

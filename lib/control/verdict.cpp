@@ -173,7 +173,7 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   health.fingerprint = fingerprint_text(ring.fingerprint());
   health.advice = advise_on_rings(settings.placement, members);
 
-  const std::string isolation = extension(local).reason_out_of_touch();
+  const std::string isolation = extension(local).reason_to_distrust_ring();
   const bool is_out_of_touch = !isolation.empty() && isolation != "alone";
   const std::string join_problem = base::in_one_line(responses.join_problem);
   if (is_out_of_touch)

@@ -381,8 +381,8 @@ void shell::report() {
   lock.unlock();
   if (!trouble.empty()) {
     extension(cluster_).report(
-        *this,
-        service_report{.settled_in = cluster_.self().phase, .summary = trouble, .degraded = true});
+        *this, component_report{
+                   .settled_in = cluster_.self().phase, .summary = trouble, .degraded = true});
   } else if (has_report_) {
     extension(cluster_).report(*this, std::nullopt);
   }

@@ -174,7 +174,7 @@ class memory_transport final : public transport {
     const base::unique_lock lock(network_->mutex);
     if (is_extra_port_) address_.port = bind.port;
     // Port 0 gets the ephemeral ports from 49152 (0xc000) on in turn, as in an operating system.
-    if (address_.port == 0) address_.port = 0xc000 | network_->ports_used++;
+    if (address_.port == 0) address_.port = std::uint16_t(0xc000 | network_->ports_used++);
     auto& host = network_->hosts[address_];
     if (host.listener) return {{errc::address_in_use, address_.to_string() + " is taken"}};
     host.listener = listener_ = std::move(receiver);

@@ -30,7 +30,7 @@ options with_few_segments(options given) {
 
 std::optional<double> value_of(cluster& member, const std::string& name,
                                const std::string& label = "") {
-  for (const metric& each : extension(member).service_metrics()) {
+  for (const metric& each : extension(member).component_metrics()) {
     if (each.name == name && (label.empty() || each.labels[0].second == label)) return each.value;
   }
   return std::nullopt;
@@ -188,7 +188,7 @@ TEST_CASE("the ten hottest tenants are named, even after a stop or without a sta
     for (std::uint32_t letter = 'a'; letter <= 'k'; ++letter)
       load_balancer.count(std::string(101, static_cast<char>(letter)), letter);
     std::string shown;
-    for (const metric& each : extension(member).service_metrics()) {
+    for (const metric& each : extension(member).component_metrics()) {
       if (each.name == "balancer_tenant_load" && each.labels[0].second.size() == 100)
         shown += each.labels[0].second[0];
     }

@@ -132,7 +132,7 @@ struct cache_world {
   double metric(const std::string& name) {
     double sum = 0;
     for (auto& each : members) {
-      for (const auto& row : lifering::extension(each.member).service_metrics())
+      for (const auto& row : lifering::extension(each.member).component_metrics())
         sum += row.name == name ? row.value : 0;
     }
     return sum;
@@ -163,7 +163,7 @@ TEST_CASE("a member whose node doesn't answer is named, and its keys are loaded 
       3, [](const std::string& key) { return key; }, {}, settings);
   const std::string key = world.key_of(0);
   const auto report = [&] {
-    return lifering::extension(world.members[1].member).service_reports()["cache"];
+    return lifering::extension(world.members[1].member).component_reports()["cache"];
   };
   {
     const frozen_node starved(world.node(0));
@@ -346,7 +346,7 @@ TEST_CASE("a member with other shard_bits only loads, and says why, until the ot
   CHECK_THAT(cache.remove("key").message, names_the_setting);
   CHECK(cache.get("key").or_throw() == "1");
   CHECK(cache.get("key").or_throw() == "2");
-  const auto report = [&] { return lifering::extension(odd.member).service_reports()["cache"]; };
+  const auto report = [&] { return lifering::extension(odd.member).component_reports()["cache"]; };
   REQUIRE(
       holds_eventually([&] { return report().summary.find("shard_bits") != std::string::npos; }));
   CHECK(report().available);

@@ -37,7 +37,7 @@ TEST_CASE("a component is notified of a leave, and may detach itself then", "[ex
   host.attach(component);
   CHECK(member.leave(patience));
   CHECK(calls == 1);
-  CHECK(host.service_metrics().empty());
+  CHECK(host.component_metrics().empty());
 }
 
 TEST_CASE("a component that has thrown can still be detached", "[extension]") {
@@ -46,9 +46,9 @@ TEST_CASE("a component that has thrown can still be detached", "[extension]") {
   cluster member(member_options("a"));
   const extension host(member);
   host.attach(component);
-  CHECK_THROWS_WITH(host.service_metrics(), "broken");
+  CHECK_THROWS_WITH(host.component_metrics(), "broken");
   std::async(std::launch::async, [&] { host.detach(component); }).get();
-  CHECK(host.service_metrics().empty());
+  CHECK(host.component_metrics().empty());
 }
 
 TEST_CASE("a slow component holds up only its caller and its own removal", "[extension]") {
@@ -71,7 +71,7 @@ TEST_CASE("a slow component holds up only its caller and its own removal", "[ext
   released.set_value();
   removed.get();
   CHECK(std::ranges::count(collected.get(), "scripted", &metric::name) == 1);
-  CHECK(host.service_metrics().empty());
+  CHECK(host.component_metrics().empty());
 }
 
 TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[extension]") {
@@ -85,18 +85,18 @@ TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[e
     options.protocol.stream_timeout = 1min;
     network.partition({"seed"});
     cluster member(options);
-    CHECK_FALSE(extension(member).may_found());
+    CHECK_FALSE(extension(member).may_bootstrap());
     member.start();
     member.update({.metadata = "the protocol's thread has run"});
-    CHECK_FALSE(extension(member).may_found());
+    CHECK_FALSE(extension(member).may_bootstrap());
     member.stop();
-    CHECK_FALSE(extension(member).may_found());
+    CHECK_FALSE(extension(member).may_bootstrap());
   }
   SECTION("a seed that answers") {
     options.seeds = seeds_of(seed);
     cluster member(options);
     member.start();
-    REQUIRE(eventually([&] { return extension(member).may_found(); }));
+    REQUIRE(eventually([&] { return extension(member).may_bootstrap(); }));
     CHECK(member.members().size() == 2);
   }
   SECTION("too few members") {
@@ -104,7 +104,7 @@ TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[e
     seed.stop();
     cluster member(options);
     member.start().join().or_throw();
-    CHECK_FALSE(extension(member).may_found());
+    CHECK_FALSE(extension(member).may_bootstrap());
   }
 }
 

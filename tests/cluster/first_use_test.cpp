@@ -95,7 +95,7 @@ TEST_CASE("every value can be written to a stream", "[first use]") {
   CHECK(printed(options{.control_token = "secret"}).find("secret") == std::string::npos);
   CHECK(all_print_something<member, member_list, member_state, member_update, connectivity,
                             event_kind, member_event, ring_event, lifering::message, message_kind,
-                            question, incoming_query, query_result, service_report, metric,
+                            question, incoming_query, query_result, component_report, metric,
                             peer_status, ring_agreement, log_level, protocol_options, limit_options,
                             health_options, errc, result<>, std::optional<member>,
                             std::vector<member>>());

@@ -187,7 +187,7 @@ TEST_CASE("only a leave with a shorter timeout changes the components' timeout",
   options.log = [&](lifering::log_level, std::string_view line) { last_line = line; };
   cluster member(options);
   extension(member).attach(queue, "queue");
-  extension(member).report(queue, lifering::service_report{});
+  extension(member).report(queue, lifering::component_report{});
   member.start().begin_leave(400s);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   member.leave(800s, ignore_result);
@@ -207,7 +207,7 @@ TEST_CASE("a component that gives up at its timeout still has its error reported
     pair_of_members both(never_failing_options("b"));
     cluster& member = both.second;
     extension(member).attach(queue, "queue");
-    extension(member).report(queue, lifering::service_report{});
+    extension(member).report(queue, lifering::component_report{});
     std::optional<freezer> frozen;
     if (has_silent_peer) frozen.emplace(both.first);
     member.begin_leave(480ms);
@@ -245,7 +245,7 @@ TEST_CASE("a member that flap damping keeps out hands over and ends like any oth
   }
   REQUIRE(is_damped());
   extension(i).attach(queue, "queue");
-  extension(i).report(queue, lifering::service_report{});
+  extension(i).report(queue, lifering::component_report{});
   i.begin_leave(10min);
   REQUIRE(eventually([&] { return queue.calls == 1; }));
   i.update({.metadata = "the protocol's thread has run"});

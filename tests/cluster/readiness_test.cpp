@@ -41,7 +41,7 @@ TEST_CASE("each change of readiness is an event, with its reason", "[readiness]"
   member.serve();
   becomes("ready");
   host.attach(queue, "queue");
-  host.report(queue, lifering::service_report{.available = false});
+  host.report(queue, lifering::component_report{.available = false});
   becomes(R"(this member is not able to serve requests: it waits for "queue")");
   host.detach(queue);
   becomes("ready");
@@ -70,7 +70,7 @@ TEST_CASE("a component's report and its end take effect at once, on an idle memb
     for (int round = 0; round < 5; ++round) {
       REQUIRE(eventually([&] { return is_ready.load(); }));
       host.attach(queue, "queue");
-      host.report(queue, lifering::service_report{.available = false});
+      host.report(queue, lifering::component_report{.available = false});
       REQUIRE(eventually([&] { return !is_ready; }));
       host.detach(queue);
     }
@@ -92,7 +92,7 @@ TEST_CASE("a component that becomes available for its hand-over doesn't make the
   cluster member(member_options("a"));
   queue.member = &member;
   lifering::extension(member).attach(queue, "queue");
-  lifering::extension(member).report(queue, lifering::service_report{.available = false});
+  lifering::extension(member).report(queue, lifering::component_report{.available = false});
   member.start().leave().or_throw();
   CHECK_FALSE(queue.was_ready);
 }

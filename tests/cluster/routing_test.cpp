@@ -94,7 +94,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     CHECK((pins[0].key == "big" && pins[0].member == target && pins[0].owner == target));
     CHECK(pins[0].segment == a.ring().segment("big"));
   }
-  CHECK(std::ranges::count(extension(b).service_metrics(), "routing_pin", &metric::name) == 1);
+  CHECK(std::ranges::count(extension(b).component_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
   CHECK(routing(b).pin("big", "nobody").error == errc::unknown_member);
   CHECK(routing(b).pin("", "a").error == lifering::errc::empty_key);
@@ -352,7 +352,7 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   canary.drain();
   REQUIRE(canary.agreed(long_enough));
   CHECK(routing(a).pins().at(0).owner == "a");
-  CHECK(extension(canary).service_metrics().at(0).value == 0);  // The pin has no effect.
+  CHECK(extension(canary).component_metrics().at(0).value == 0);  // The pin has no effect.
 
   config.placement = placement_options::classic();
   CHECK(config.validate().value().code == errc::invalid_placement);
@@ -364,7 +364,7 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   cluster& b = all.add(all.options_of("b"));
   b.update({.metadata = std::string(512, 'm')});
   REQUIRE(extension(b).claim("", {9, 3, 9}));
-  CHECK(std::ranges::count(extension(b).service_metrics(), "routing_claim", &metric::name) == 2);
+  CHECK(std::ranges::count(extension(b).component_metrics(), "routing_claim", &metric::name) == 2);
   CHECK(b.ring().claim_of(3) != nullptr);
   CHECK_THROWS(extension(b).claim("", {1024}));
   result<> pinned;

@@ -302,10 +302,10 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK(handle({"POST", "/ready"}).status == 503);
   member.join({}).or_throw();
   CHECK(readiness().status == 200);
-  lifering::extension(member).report(store, lifering::service_report{.available = false});
+  lifering::extension(member).report(store, lifering::component_report{.available = false});
   CHECK(readiness().status == 503);
   lifering::extension(member).report(
-      store, lifering::service_report{true, lifering::member_phase::serving});
+      store, lifering::component_report{true, lifering::member_phase::serving});
   CHECK(readiness().status == 200);
   const auto drain = [&] {
     return handle({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "50"}}});
@@ -313,7 +313,7 @@ TEST_CASE("a mounted handler says when the member is ready") {
   CHECK_THAT(drain().body, ContainsSubstring("has not all moved"));
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("unsettled":["a"])"));
   lifering::extension(member).report(
-      store, lifering::service_report{true, lifering::member_phase::draining});
+      store, lifering::component_report{true, lifering::member_phase::draining});
   CHECK(drain().status == 200);
   CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"("degraded":[])"));
   lifering::extension(member).report(

@@ -80,7 +80,7 @@ TEST_CASE("a member is ready once it may take shards, and releases its keys howe
     CHECK(eventually([&] { return a.keys->status().released == 1; }));
     lifering::ownership late(a.member, here.store, {}, {.name = "late"});  // It has left at once.
     CHECK(late.enter("key", patience).error == errc::stopped);
-    CHECK(lifering::extension(a.member).service_reports().at("late").available);
+    CHECK(lifering::extension(a.member).component_reports().at("late").available);
   }
   SECTION("by the destructor") {
     a.keys.reset();

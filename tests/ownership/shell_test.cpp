@@ -109,7 +109,7 @@ TEST_CASE("a member is degraded while a job doesn't start") {
   test_member a(here, "a", {.start = start, .stop = [](const tenure&) {}});
   CHECK(a.keys->keep_active("job"));
   CHECK(eventually([&] {
-    const lifering::service_report report = a.report();
+    const lifering::component_report report = a.report();
     return report.degraded && report.summary.ends_with("doesn't start for \"job\": no queue");
   }));
   fails = false;
@@ -197,7 +197,7 @@ TEST_CASE("a handler that misses handler_timeout is named, and told to stop") {
   CHECK(a.keys->keep_active("key"));
   CHECK(eventually([&] { return here.log.says("\"key\" is stuck"); }, 20s));
   CHECK(eventually([&] {
-    const lifering::service_report report = a.report();
+    const lifering::component_report report = a.report();
     return !report.settled_in && a.metric("stuck_keys") == 1 &&
            report.summary.starts_with("1 active keys, 0 shards moving, the key \"key\" is stuck");
   }));
@@ -261,7 +261,7 @@ TEST_CASE("a member that can't reach a holder by gossip is degraded, and names i
   test_member a(here, "a", {});
   std::optional<test_member> b(std::in_place, there, "b", lifering::ownership_handlers{});
   CHECK(eventually([&] {
-    const lifering::service_report report = a.report();
+    const lifering::component_report report = a.report();
     return report.degraded && report.summary.find("\"b\" has a lease") != std::string::npos;
   }));
   b.reset();
@@ -287,7 +287,7 @@ TEST_CASE("a key whose release fails in a drain is named, and so is the member t
            b.report().waiting_for == lifering::member_names{"a"};
   }));
   CHECK(eventually([&] {
-    return std::ranges::any_of(lifering::extension(b.member).service_metrics(), [](auto& each) {
+    return std::ranges::any_of(lifering::extension(b.member).component_metrics(), [](auto& each) {
       return each.name == "ownership_waiting_for" && each.label("member") == "a";
     });
   }));
@@ -349,7 +349,7 @@ TEST_CASE("an object that is destroyed or can't be announced leaves nothing in i
   test_member a(here, "a", {});
   a.keys.reset();
   const lifering::extension host(a.member);
-  CHECK(host.service_metrics().empty());
+  CHECK(host.component_metrics().empty());
   a.keys.emplace(a.member, here.store, lifering::ownership_handlers{});
   a.keys.reset();
   int name = 0;
@@ -359,7 +359,7 @@ TEST_CASE("an object that is destroyed or can't be announced leaves nothing in i
       REQUIRE(name < 1000);
   }
   CHECK(thrown_by([&] { return lifering::ownership(a.member, here.store, {}).status(); }));
-  CHECK(host.service_reports().empty());
+  CHECK(host.component_reports().empty());
 }
 
 TEST_CASE("the metrics are the counters of the status") {

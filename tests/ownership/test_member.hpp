@@ -57,13 +57,13 @@ struct test_member {
     keys.emplace(member, in.store_of_next, std::move(handlers), settings);
   }
 
-  lifering::service_report report() const {
-    return lifering::extension(member).service_reports().at("ownership");
+  lifering::component_report report() const {
+    return lifering::extension(member).component_reports().at("ownership");
   }
 
   /// The metric "ownership_NAME". The name of a counter ends in "_total".
   std::uint64_t metric(const std::string& name) const {
-    for (const lifering::metric& each : lifering::extension(member).service_metrics()) {
+    for (const lifering::metric& each : lifering::extension(member).component_metrics()) {
       if (each.name + (each.counter ? "_total" : "") == "ownership_" + name)
         return static_cast<std::uint64_t>(each.value);
     }

@@ -98,7 +98,7 @@ struct group {
 };
 
 bool is_degraded(const cluster& member) {
-  const auto reports = extension(member).service_reports();
+  const auto reports = extension(member).component_reports();
   return reports.contains("tenants store") && reports.at("tenants store").degraded;
 }
 

@@ -24,7 +24,7 @@ class callback_thread;
 }  // namespace base
 
 /// The condition of a component that keeps data on this member, such as a cache_node.
-struct service_report {
+struct component_report {
   /// Whether the component can answer requests.
   bool available = true;
 
@@ -72,7 +72,7 @@ struct held_keys {
 /// Names that begin with "lifering." are reserved, and are not offered as rings.
 inline constexpr std::string_view default_ring_service = "lifering.default-ring";
 
-LIFERING_API std::string to_string(const service_report& report);
+LIFERING_API std::string to_string(const component_report& report);
 
 /// The base class of a component; see extension::attach(). Its functions are called under no lock,
 /// on any thread, also concurrently.
@@ -113,10 +113,10 @@ class LIFERING_API extension {
   ///
   /// Call it before you read members(). It is false before start(), after stop() and during a later
   /// join. No event reports a change, so poll it. Takes no lock.
-  bool may_found() const noexcept;
+  bool may_bootstrap() const noexcept;
 
   /// Why nobody should follow this member's ring, such as "isolated". Empty if it can be trusted.
-  std::string reason_out_of_touch() const;
+  std::string reason_to_distrust_ring() const;
 
   /// Whether `options::warm_up` is still raising this member's weight. Takes no lock.
   bool warming_up() const noexcept;
@@ -157,7 +157,7 @@ class LIFERING_API extension {
   std::vector<rejection> rejections() const;
 
   /// Like messenger::query(), but doesn't wait, and ignores the replies.
-  void tell(question asked, std::chrono::milliseconds timeout) const;
+  void notify(question asked, std::chrono::milliseconds timeout) const;
 
   /// Like cluster::agreed(), but waits only until all peers have this member's own changes, so it
   /// succeeds while others keep changing.
@@ -177,13 +177,13 @@ class LIFERING_API extension {
   /// Replaces or withdraws a component's report, without waiting. The member is ready only while
   /// all components are available. cluster::leave(), and cluster::agreed() during a drain, wait
   /// until the available ones have finished rebalancing.
-  void report(const part& component, std::optional<service_report> condition) const;
+  void report(const part& component, std::optional<component_report> condition) const;
 
   /// The current reports, by the component's name.
-  std::map<std::string, service_report> service_reports() const;
+  std::map<std::string, component_report> component_reports() const;
 
   /// The metrics of all components, and those of pins and claims, sorted by name.
-  std::vector<metric> service_metrics() const;
+  std::vector<metric> component_metrics() const;
 
   /// The keys of all components, for GET /held.
   std::vector<held_keys> list_held_keys(std::size_t limit) const;

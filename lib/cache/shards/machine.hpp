@@ -23,7 +23,7 @@ struct rejoin_state {
   bool leaving = false;
 };
 
-/// The cache node's health, for its member's readiness and status; see service_report.
+/// The cache node's health, for its member's readiness and status; see component_report.
 struct node_condition {
   bool available = false;
   bool settled = false;

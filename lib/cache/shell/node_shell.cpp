@@ -148,7 +148,7 @@ void node_shell::on_leave(std::chrono::milliseconds /*timeout*/) {
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;
   // Reset the report at once, so that cluster::leave() doesn't rely on an earlier one.
-  extension(cluster_).report(*this, service_report{});
+  extension(cluster_).report(*this, component_report{});
   schedule_iteration();
 }
 
@@ -533,7 +533,7 @@ void node_shell::maintain() {
 void node_shell::observe_cluster() {
   // Ask whether we may bootstrap before reading members(). Once a seed's answer is no longer
   // awaited, members() shows the members that it brought.
-  gossip_view gossip{.may_bootstrap = extension(cluster_).may_found(),
+  gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
                      .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
                      .own_address = own_address()};
   const lifering::member self = cluster_.self();
@@ -578,11 +578,12 @@ void node_shell::report_to_cluster() {
   }
   if (clock_now() < turned_away_until_) condition->summary += ", " + turned_away_;
   extension(cluster_).report(
-      *this, service_report{.available = condition->available,
-                            .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
-                            .waiting_for = std::move(condition->waiting_for),
-                            .summary = std::move(condition->summary),
-                            .degraded = condition->degraded});
+      *this,
+      component_report{.available = condition->available,
+                       .settled_in = condition->settled ? std::optional(phase_) : std::nullopt,
+                       .waiting_for = std::move(condition->waiting_for),
+                       .summary = std::move(condition->summary),
+                       .degraded = condition->degraded});
 }
 
 void node_shell::rejoin() {

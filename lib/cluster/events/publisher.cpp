@@ -60,8 +60,8 @@ member_list publisher::members() const {
 std::shared_ptr<const published_ring> publisher::ring_of(std::string_view service) const {
   const published_ring* const kept = service.empty() ? &ring_ : service_rings_.find(service);
   if (kept == nullptr) return service_rings_.build(service, records());
-  return {std::shared_ptr<void>(),
-          kept};  // Owns nothing: a kept ring lives as long as this object.
+  // This pointer owns nothing, because a kept ring lives as long as the publisher.
+  return {std::shared_ptr<void>(), kept};
 }
 
 publisher::counts publisher::count() const {

@@ -46,7 +46,7 @@ std::uint64_t monitor::times_declared_failed() const noexcept {
 std::vector<metric> monitor::stats() const {
   std::vector<metric> all =
       to_metrics(engine::of(*cluster_).measure(), cluster_->ring(), agreement());
-  for (metric& each : extension(*cluster_).service_metrics())
+  for (metric& each : extension(*cluster_).component_metrics())
     all.push_back(std::move(each));
   return all;
 }

@@ -75,7 +75,7 @@ class own_role {
   /// Returns any other member's record unchanged.
   swim::record_ptr applied_to(swim::record_ptr record) const;
 
-  /// Re-evaluates may_found(). A change to false applies at once. A change to true has to wait
+  /// Re-evaluates may_bootstrap(). A change to false applies at once. A change to true has to wait
   /// until the members that the seeds have named are published, so that a component sees them
   /// before it bootstraps. In that case this function returns true, and the caller must call
   /// confirm_bootstrap() after the publication.
@@ -83,7 +83,8 @@ class own_role {
   void confirm_bootstrap() { may_bootstrap_ = may_bootstrap_once_published_; }
   void stop() { may_bootstrap_ = may_bootstrap_once_published_ = false; }
 
-  bool may_found() const noexcept { return may_bootstrap_; }  ///< See extension::may_found().
+  /// See extension::may_bootstrap().
+  bool may_bootstrap() const noexcept { return may_bootstrap_; }
   bool is_leaving() const noexcept { return is_leaving_; }
   bool is_warming_up() const noexcept { return is_warming_up_; }
   /// Whether the first join is still waiting for a seed's answer, which delays readiness.

@@ -25,14 +25,14 @@ struct readiness_inputs {
   std::error_code refusal{};  ///< See own_role::note_refusal().
   bool has_recently_failed_peers = false;
   member_names unavailable_components{};
-  bool holds_lease = false;  ///< See service_report::holds_lease.
+  bool holds_lease = false;  ///< See component_report::holds_lease.
 };
 
 /// Returns why this member's ring can't be trusted, as words that follow "this member is ...", or
 /// an empty string. Isolation is such a reason if the member must not serve alone, or if
 /// `distrusts_isolation` is set.
-inline std::string reason_out_of_touch(const readiness_inputs& inputs, const options& config,
-                                       bool distrusts_isolation) {
+inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const options& config,
+                                           bool distrusts_isolation) {
   const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
   if (inputs.is_stuck) return "stuck: its protocol makes no progress";
   if (!inputs.is_running) return "not running";
@@ -51,7 +51,7 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   const auto not_ready = [](const std::string& reason) {
     return readiness{false, "this member is " + reason};
   };
-  if (const auto reason = reason_out_of_touch(inputs, config, false); !reason.empty())
+  if (const auto reason = reason_to_distrust_ring(inputs, config, false); !reason.empty())
     return not_ready(reason);
   if (inputs.awaits_seeds && inputs.connectivity == connectivity::alone)
     return not_ready("joining: no seed has answered yet");

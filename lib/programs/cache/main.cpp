@@ -72,7 +72,7 @@ int run(const memcache::arguments& given) {
   lifering::cluster cluster(given.member.options);
   lifering::extension(cluster).attach(client_port_readiness, "clients");
   lifering::extension(cluster).report(client_port_readiness,
-                                      lifering::service_report{.available = false});
+                                      lifering::component_report{.available = false});
   cluster.start();
   const programs::watchdog liveness(cluster);
   memcache::item_store items(given.node.memory);

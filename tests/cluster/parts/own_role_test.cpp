@@ -67,11 +67,11 @@ TEST_CASE("a member that must not serve alone is joining, then serves, then drai
   CHECK(rules.advance(began).role);
   CHECK(rules.current().phase == member_phase::serving);
   CHECK(rules.evaluate_bootstrap(false));
-  CHECK_FALSE(rules.may_found());
+  CHECK_FALSE(rules.may_bootstrap());
   rules.confirm_bootstrap();
-  CHECK(rules.may_found());
+  CHECK(rules.may_bootstrap());
   CHECK_FALSE(rules.evaluate_bootstrap(true));
-  CHECK_FALSE(rules.may_found());
+  CHECK_FALSE(rules.may_bootstrap());
   rules.begin_leave();
   rules.advance(began);
   CHECK(rules.current().phase == member_phase::draining);
@@ -88,16 +88,16 @@ TEST_CASE("without its peers a member is ready only if it may serve alone, or ho
   CHECK(compute_readiness(now, config).ready == config.serve_alone);
   now.holds_lease = true;
   CHECK(compute_readiness(now, config));
-  CHECK(reason_out_of_touch(now, config, true) == "isolated");
+  CHECK(reason_to_distrust_ring(now, config, true) == "isolated");
   now.connectivity = connectivity::alone;  // Proxies need the table of the last survivor.
-  CHECK(reason_out_of_touch(now, config, true).empty());
+  CHECK(reason_to_distrust_ring(now, config, true).empty());
   now.connectivity = connectivity::refused;
   CHECK_FALSE(compute_readiness(now, config));
 }
 
 TEST_CASE("a hand-over is awaited until a report for our phase comes, or the deadline",
           "[own_role]") {
-  const auto is_done = [](const lifering::service_report& report) {
+  const auto is_done = [](const lifering::component_report& report) {
     return report.settled_in == member_phase::draining;
   };
   components attached;
