@@ -41,8 +41,8 @@ TEST_CASE("the cache's recorded records are read, and written again in the same 
         "1d 0700000000000000 "
         "18fcffffffffffff d007000000000000 b80b000000000000 "  // The times.
         "0800000000000000 0900000000000000 a00f000000000000 "  // The load lock.
-        "0a00000000000000 0200000000000000 1b00000000000000 0400000000000000 736c6f77 "  // The
-                                                                                         // failure.
+        // The failure.
+        "0a00000000000000 0200000000000000 1b00000000000000 0400000000000000 736c6f77 "
         "76");
 }
 

@@ -114,17 +114,16 @@ class simulated_cache {
           machine(all.settings, all.world.settings.requests_max, all.world.random.next() >> 1,
                   *this) {}
 
-    void submit(detail::shard_request request, std::optional<milliseconds> timeout,
-                single_flight::continuation then) override {
-      request.timeout_ms =
-          static_cast<std::uint32_t>(timeout.value_or(all.world.settings.request_timeout).count());
+    void submit(detail::shard_request request, detail::reply then) override {
+      if (request.timeout_ms == 0)
+        request.timeout_ms = detail::timeout_ms_of(all.world.settings.request_timeout);
       all.world.submit_with(
           index, std::move(request), [this, then](detail::outcome ended, std::string body) {
             after({}, [then, response = result_of(ended, std::move(body))] { then(response); });
           });
     }
 
-    void submit_many(detail::read_list reads, single_flight::multi_continuation then) override {
+    void submit_many(detail::read_list reads, detail::multi_reply then) override {
       all.world.submit_with(index, std::move(reads),
                             [this, then](std::vector<detail::response> ended) {
                               std::vector<outcome> responses;
@@ -220,7 +219,7 @@ class simulated_cache {
     request.kind = detail::operation::clear;
     request.waits_for_deadline = true;
     member& at = member_at(index);
-    at.submit(std::move(request), {}, [this, &at, changed](const outcome& response) {
+    at.submit(std::move(request), [this, &at, changed](const outcome& response) {
       if (!response) return;
       at.after(settings.near_time + detail::duration{1}, [this, changed] {
         for (const auto& [key, number] : changed)

@@ -39,6 +39,7 @@ class admission {
   void advance();
 
  private:
+  /// A new node that has asked for admission.
   struct applicant {
     instant admitted_from;
     bool was_deferred = false;

@@ -12,7 +12,7 @@ constexpr duration address_wait_time = std::chrono::seconds{2};
 }  // namespace
 
 void bootstrapper::observe(const gossip_view& gossip) {
-  gossip_allows_ = gossip.may_bootstrap;
+  may_bootstrap_ = gossip.may_bootstrap;
   all_have_address_ = gossip.all_have_address;
   if (view_.current().group_id != 0) return;
   // New nodes that keep appearing and vanishing must not postpone the bootstrap for ever.
@@ -36,15 +36,17 @@ std::string_view bootstrapper::incompatibility() const {
 bool bootstrapper::advance() {
   const view& own_view = view_.current();
   const instant now = context_.now;
+  if (own_view.group_id != 0) {
+    unheard_.clear();
+    return false;
+  }
   std::erase_if(unheard_, [&](const auto& each) {
-    return own_view.group_id != 0 || now >= each.second || own_view.has_address(each.first);
+    return now >= each.second || own_view.has_address(each.first);
   });
-  std::erase_if(nodes_with_group_,
-                [&](node_id id) { return own_view.group_id != 0 || !routes_.reaches(id); });
+  std::erase_if(nodes_with_group_, [&](node_id id) { return !routes_.reaches(id); });
   if (!nodes_with_group_.empty()) forbid_until(now + context_.settings.lease);
 
-  if (own_view.group_id != 0 || !used_since_ || !gossip_allows_ || now < forbidden_until_)
-    return false;
+  if (!used_since_ || !may_bootstrap_ || now < forbidden_until_) return false;
   if (!all_have_address_ && now < *used_since_ + address_wait_time) return false;
   return view_.agreed() && unheard_.empty() &&
          gossip_.has_only_members_since(now - context_.settings.partition_timeout, own_view) &&

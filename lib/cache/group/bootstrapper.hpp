@@ -54,10 +54,12 @@ class bootstrapper {
   const discovery& gossip_;
   const route_table& routes_;
   const group_view& view_;
-  bool gossip_allows_ = false;
+  /// Gossip has no seed left to wait for.
+  bool may_bootstrap_ = false;
   bool all_have_address_ = false;
   std::optional<instant> used_since_;
   std::map<std::string, instant> unheard_;
+  /// The reachable nodes that belong to a group which we haven't joined.
   std::set<node_id> nodes_with_group_;
   instant forbidden_until_{};
   std::string incompatibility_;

@@ -251,8 +251,7 @@ instant cache_group::report_to_all_at() const {
       std::min<duration>(quiet_time_per_node * std::ssize(peers_), context_.ping_interval());
   if (!view_.has_quorum_sets()) quiet_time *= 2;
   const bool delegate_agrees = peers_.at(lease_.delegate()).agreement.agrees;
-  return *unreported_change_at_ +
-         (delegate_agrees ? quiet_time : duration(context_.settings.lease));
+  return *unreported_change_at_ + (delegate_agrees ? quiet_time : context_.settings.lease);
 }
 
 void cache_group::flush(const assignment_source& source) {
@@ -294,8 +293,7 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
     outgoing.assignments = assignments.always;
     // A relay may drop one message and pass on the next, so each relayed report must be complete.
     if (!std::exchange(member->route.has_assignments, true) || member->route.relay != 0)
-      outgoing.assignments.insert(outgoing.assignments.end(), assignments.once.begin(),
-                                  assignments.once.end());
+      std::ranges::copy(assignments.once, std::back_inserter(outgoing.assignments));
   }
   routes_.transmit(to, {0, std::move(outgoing)});
 }

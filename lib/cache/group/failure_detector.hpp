@@ -52,6 +52,7 @@ class failure_detector {
   const discovery& gossip_;
   const group_view& view_;
   lease& lease_;
+  /// Since when we have needed a lease without getting one.
   std::optional<instant> leaseless_since_;
   instant no_removal_until_{};
   /// The last time at which we, as a new node, still lacked a report for our first view.

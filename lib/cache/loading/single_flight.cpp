@@ -32,6 +32,10 @@ constexpr std::size_t windowed_size_min = 16 << 10;
 /// its fallback time.
 constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
 
+shard_request as_fill(const std::string& key, std::string body) {
+  return {.kind = operation::fill, .key = key, .body = std::move(body)};
+}
+
 result<std::string> error_of(std::error_code code, std::string_view message) {
   return {{code, std::string(message)}, {}};
 }
@@ -64,8 +68,8 @@ void single_flight::get(const std::string& key, instant began, instant deadline,
 
 void single_flight::cancel(const std::string& key, caller_id caller) {
   key_fetch* fetch = find_or_null(fetches_, key);
-  if (fetch && std::erase_if(fetch->callers,
-                             [caller](const waiting_caller& each) { return each.id == caller; }))
+  const auto is_canceled = [caller](const waiting_caller& each) { return each.id == caller; };
+  if (fetch != nullptr && std::erase_if(fetch->callers, is_canceled) != 0)
     output_.answer(caller, error_of(errc::canceled, "the call was canceled"), false);
 }
 
@@ -77,16 +81,16 @@ void single_flight::check_stale(key_fetch& fetch) {
       std::exchange(fetch.stale->is_being_checked, true)) {
     return;
   }
-  output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, {},
-                 [this, key = *fetch.key, asked_at = now_](const result<std::string>& response) {
-                   key_fetch* waiting = find_or_null(fetches_, key);
-                   if (waiting == nullptr || !waiting->stale) return;
-                   if (record::decode(response.value, asked_at).version != waiting->seen_version)
-                     return waiting->stale.reset();
-                   waiting->stale->current_at = std::max(waiting->stale->current_at, asked_at);
-                   waiting->stale->is_being_checked = false;
-                   check_stale(*waiting);
-                 });
+  const auto then = [this, key = *fetch.key, asked_at = now_](const result<std::string>& response) {
+    key_fetch* waiting = find_or_null(fetches_, key);
+    if (waiting == nullptr || !waiting->stale) return;
+    if (record::decode(response.value, asked_at).version != waiting->seen_version)
+      return waiting->stale.reset();
+    waiting->stale->current_at = std::max(waiting->stale->current_at, asked_at);
+    waiting->stale->is_being_checked = false;
+    check_stale(*waiting);
+  };
+  output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, then);
 }
 
 // Whether a caller may get an answer that was current at that time. A caller that began much later
@@ -116,10 +120,9 @@ void single_flight::release_batch(batch_id id) {
 // must be loaded, or when a caller can't wait any longer.
 void single_flight::call_for_batches() {
   for (const batch_id id : std::exchange(due_batches_, {})) {
-    const auto found = batches_.find(id);
-    if (found == batches_.end()) continue;
-    if (!found->second.loads.empty()) loads_.call_for(std::exchange(found->second.loads, {}));
-    if (found->second.pending_requests == 0) batches_.erase(found);
+    load_batch& due = batches_[id];
+    if (!due.loads.empty()) loads_.call_for(std::exchange(due.loads, {}));
+    if (due.pending_requests == 0) batches_.erase(id);
   }
 }
 
@@ -137,7 +140,7 @@ void single_flight::send_lookups() {
   };
   if (unsent_lookups_.size() <= 1 || output_.own_id() == 0) {
     for (const std::string& key : unsent_lookups_) {
-      output_.submit({.key = key, .body = request_for(key)}, {},
+      output_.submit({.key = key, .body = request_for(key)},
                      [this, key, asked_at = now_](const result<std::string>& response) {
                        on_looked_up(key, response, asked_at);
                      });
@@ -173,10 +176,9 @@ void single_flight::on_looked_up(const std::string& key, const result<std::strin
 // `asked_at`.
 void single_flight::on_record(key_fetch& fetch, const record& seen, instant asked_at) {
   const std::string& key = *fetch.key;
-  const bool has_new_version =
-      fetch.missed && seen.version != 0 && seen.version != fetch.seen_version;
-  const bool has_new_failure =
-      fetch.missed && seen.failure && seen.failure->id != fetch.seen_failure;
+  const bool missed = fetch.missed;
+  const bool has_new_version = missed && seen.version != 0 && seen.version != fetch.seen_version;
+  const bool has_new_failure = missed && seen.failure && seen.failure->id != fetch.seen_failure;
   if (seen.is_servable(asked_at) || (has_new_version && seen.has_answer())) {
     std::optional<result<std::string>> outcome = answer_from(seen, fetch);
     if (!outcome) {  // Our near cache entry has been evicted meanwhile.
@@ -188,8 +190,7 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     if (seen.is_servable(asked_at) && (self == 0 || output_.owner_of(key) != self))
       store_near_entry(key, *outcome, seen.version, asked_at + settings_.near_time);
     if (seen.wants_refresh(asked_at)) refresh(key, fetch.batch);
-    return end_attempt(key, asked_at, *std::move(outcome),
-                       !fetch.missed && fetch.fallback_load == 0);
+    return end_attempt(key, asked_at, *std::move(outcome), !missed && fetch.fallback_load == 0);
   }
   if (has_new_version) return fall_back(fetch);  // The value is too large to be stored.
   // If the database is down for all, the members must not wait for each other's failures in turn.
@@ -262,14 +263,11 @@ void single_flight::refresh(const std::string& key, batch_id batch) {
 
 void single_flight::acquire(const std::string& key, load_id known_version, load_id replaced,
                             bool is_refresh, batch_id batch) {
-  const load_lock lock{++last_id_, output_.own_id(), settings_.load_timeout};
+  const load next{++last_id_, key, {}, true, is_refresh};
+  const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
   hold_batch(batch);
-  output_.submit({.kind = operation::fill,
-                  .key = key,
-                  .body = cache_store::acquire(known_version, replaced, lock)},
-                 {},
-                 [this, next = load{lock.id, key, {}, true, is_refresh}, batch,
-                  asked_at = now_](const result<std::string>& response) {
+  output_.submit(as_fill(key, cache_store::acquire(known_version, replaced, lock)),
+                 [this, next, batch, asked_at = now_](const result<std::string>& response) {
                    on_acquired(next, batch, response, asked_at);
                    release_batch(batch);
                  });
@@ -372,10 +370,9 @@ void single_flight::on_fallback_loaded(const load& ended, instant current_at,
 
 std::string single_flight::fill_request(const finished_load& finished) const {
   const auto& [ended, outcome, expiry, is_late] = finished;
-  if (!is_failure(outcome))
-    return cache_store::fill(ended.id, record::of(outcome, ended.id, expiry, settings_));
-  return cache_store::fill(ended.id,
-                           {.failure = load_failure{ended.id, outcome.error, outcome.message}});
+  const record failure{.failure = load_failure{ended.id, outcome.error, outcome.message}};
+  return cache_store::fill(
+      ended.id, is_failure(outcome) ? failure : record::of(outcome, ended.id, expiry, settings_));
 }
 
 void single_flight::fill(finished_load finished) {
@@ -410,12 +407,11 @@ void single_flight::fill(finished_load finished) {
 void single_flight::send_fill(const finished_ptr& finished) {
   const std::size_t size = finished->outcome.value.size();
   filling_bytes_ += size;
-  output_.submit(
-      {.kind = operation::fill, .key = finished->ended.key, .body = fill_request(*finished)}, {},
-      [this, finished, size, asked_at = now_](const result<std::string>& response) {
-        filling_bytes_ -= size;
-        on_filled(*finished, asked_at, response);
-      });
+  output_.submit(as_fill(finished->ended.key, fill_request(*finished)),
+                 [this, finished, size, asked_at = now_](const result<std::string>& response) {
+                   filling_bytes_ -= size;
+                   on_filled(*finished, asked_at, response);
+                 });
 }
 
 // Callers that began during the load get its value only if the owner still had our lock when the
@@ -442,19 +438,16 @@ void single_flight::retry_fill(const load& locked, std::string body) {
   const instant overdue_at = locked.began + settings_.load_timeout;
   if (now_ >= overdue_at) return;
   if (body.empty()) body = cache_store::fill(locked.id, {});
-  const std::size_t size = body.size();
+  shard_request request = as_fill(locked.key, std::move(body));
+  request.timeout_ms = timeout_ms_of(overdue_at - now_);
+  request.waits_for_deadline = true;
+  const std::size_t size = request.body.size();
   retrying_bytes_ += size;
-  output_.submit({.kind = operation::fill,
-                  .key = locked.key,
-                  .body = std::move(body),
-                  .waits_for_deadline = true},
-                 std::chrono::ceil<milliseconds>(overdue_at - now_),
-                 [=, this](const result<std::string>& response) {
-                   retrying_bytes_ -= size;
-                   if (!response && response.error != errc::stopped)
-                     delayed_.emplace(now_ + release_retry_pause,
-                                      [=, this] { retry_fill(locked); });
-                 });
+  output_.submit(std::move(request), [this, locked, size](const result<std::string>& response) {
+    retrying_bytes_ -= size;
+    if (!response && response.error != errc::stopped)
+      delayed_.emplace(now_ + release_retry_pause, [this, locked] { retry_fill(locked); });
+  });
 }
 
 // Abandons a load, and begins the fetch again for the callers that still wait. Unless we are
@@ -491,10 +484,10 @@ void single_flight::end_attempt(const std::string& key, instant current_at,
 void single_flight::answer_callers(key_fetch& fetch, instant current_at,
                                    result<std::string> outcome, bool is_hit) {
   const bool failed = is_failure(outcome);
-  const auto shares = [&](const waiting_caller& each) { return is_recent_for(current_at, each); };
-  auto left = std::ranges::count_if(fetch.callers, shares);
+  const auto may_use = [&](const waiting_caller& each) { return is_recent_for(current_at, each); };
+  auto left = std::ranges::count_if(fetch.callers, may_use);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
-    if (!shares(each)) return false;
+    if (!may_use(each)) return false;
     const bool is_last = --left == 0;
     if (failed && may_get_stale(fetch, each)) {
       output_.answer(each.id, fetch.stale->outcome, false);
@@ -526,11 +519,8 @@ void single_flight::check_callers(key_fetch& fetch) {
     answer_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
   std::erase_if(fetch.callers, [&](const waiting_caller& each) {
     if (now_ < each.deadline) return false;
-    output_.answer(each.id,
-                   may_get_stale(fetch, each)
-                       ? fetch.stale->outcome
-                       : error_of(errc::timed_out, "the key was not loaded before the timeout"),
-                   false);
+    const auto timed_out = error_of(errc::timed_out, "the key was not loaded before the timeout");
+    output_.answer(each.id, may_get_stale(fetch, each) ? fetch.stale->outcome : timed_out, false);
     return true;
   });
 

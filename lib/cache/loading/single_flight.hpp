@@ -40,8 +40,6 @@ class single_flight {
  public:
   /// Identifies a waiting caller, and is chosen by the caller of get(). 0 means that nobody waits.
   using caller_id = std::uint64_t;
-  using continuation = std::function<void(result<std::string>)>;
-  using multi_continuation = std::function<void(std::vector<result<std::string>>)>;
   /// Identifies the loads of one get_many(), which share one call of the loader. 0 means no batch.
   using batch_id = std::uint64_t;
 
@@ -49,11 +47,11 @@ class single_flight {
   /// machine.
   class effects {
    public:
-    /// Sends the request to its key's owner, and later calls `then` like any other input.
-    virtual void submit(shard_request request, std::optional<milliseconds> timeout,
-                        continuation then) = 0;
+    /// Sends the request to its key's owner, and later calls `then` like any other input. A
+    /// `timeout_ms` of 0 stands for `request_timeout`.
+    virtual void submit(shard_request request, reply then) = 0;
     /// Like submit(), for many reads. Their responses arrive together, in the order of the reads.
-    virtual void submit_many(read_list reads, multi_continuation then) = 0;
+    virtual void submit_many(read_list reads, multi_reply then) = 0;
     virtual void call_loader(loader_call next) = 0;
     virtual void answer(caller_id to, result<std::string> outcome, bool is_hit) = 0;
     virtual void count_failed_load() = 0;
@@ -141,6 +139,7 @@ class single_flight {
   /// The state of a fetch that is reset when the fetch begins again.
   struct attempt {
     step awaited = step::owner;
+    /// A lookup has found no value that may be served.
     bool missed = false;
     bool has_waited = false;  ///< The fetch has waited for another member's load.
     /// The number of other members' loads that failed while it waited.
@@ -151,6 +150,7 @@ class single_flight {
     load_id seen_version = 0;
     load_id seen_failure = 0;
     std::optional<stale_answer> stale{};
+    /// The load whose outcome is being stored at the owner.
     finished_ptr filled{};
     duration poll_interval = milliseconds{1};
   };
@@ -218,6 +218,7 @@ class single_flight {
   void store_near_entry(const std::string& key, const result<std::string>& outcome, load_id version,
                         instant until);
   void back_off_after(const load& failed);
+  /// Delays the batch's call of the loader until the matching release_batch().
   void hold_batch(batch_id id);
   void release_batch(batch_id id);
   void call_for_batches();

@@ -17,8 +17,8 @@ void forwarder::submit(shard_request request) {
 
 void forwarder::ask_next(call& pending) {
   const bool is_repeatable = pending.request.kind != operation::write;
-  const auto next = std::ranges::find_if(
-      members_, [&](node_id id) { return std::ranges::count(pending.tried, id) == 0; });
+  const auto next =
+      std::ranges::find_if(members_, [&](node_id id) { return !contains(pending.tried, id); });
   pending.ask_next_at = pending.deadline;
   if (next == members_.end() || now_ >= pending.deadline ||
       (pending.may_have_run && !is_repeatable)) {
@@ -29,8 +29,7 @@ void forwarder::ask_next(call& pending) {
   pending.awaited.push_back(*next);
   if (is_repeatable)
     pending.ask_next_at = std::min<instant>(pending.deadline, now_ + settings_.peer_timeout);
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(pending.deadline - now_);
-  pending.request.timeout_ms = static_cast<std::uint32_t>(left.count());
+  pending.request.timeout_ms = timeout_ms_of(pending.deadline - now_);
   output_.send(*next, {0, pending.request});
 }
 
@@ -58,9 +57,8 @@ void forwarder::advance() {
   for (auto each = calls_.begin(); each != calls_.end();) {
     call& pending = each++->second;
     if (now_ >= pending.deadline) {
-      std::stable_partition(members_.begin(), members_.end(), [&](node_id id) {
-        return std::ranges::count(pending.awaited, id) == 0;
-      });
+      const auto has_answered = [&](node_id id) { return !contains(pending.awaited, id); };
+      std::stable_partition(members_.begin(), members_.end(), has_answered);
       if (pending.request.kind == operation::read) accepts_reads_ = false;
       fail(pending);
     } else if (now_ >= pending.ask_next_at) {

@@ -150,8 +150,7 @@ bool machine::others_replicate_all() const {
     return replica != nullptr && !replica->leaving && gossip_.addresses.contains(replica->address);
   };
   return !gossip_.isolated && std::ranges::all_of(assignments(), [&](const assignment& each) {
-    return std::ranges::count(each.replicas, group_.self()) == 0 ||
-           std::ranges::any_of(each.replicas, stays);
+    return !contains(each.replicas, group_.self()) || std::ranges::any_of(each.replicas, stays);
   });
 }
 

@@ -21,35 +21,30 @@ void multi_reads::add(call_id id, read_list reads, const node_list& owners) {
       id, multi_read{std::move(reads), deadline, std::vector<response>(count), count});
   LIFERING_CHECK(is_new && count != 0);
 
-  struct open_request {
-    std::vector<std::size_t> positions;
-    std::size_t bytes = 0;
-  };
-  std::map<node_id, open_request> by_owner;
+  std::map<node_id, sub_request> by_owner;
   for (std::size_t position = 0; position < count; ++position) {
     const auto& [key, body] = created->second.reads[position];
-    open_request& open = by_owner[owners[shard_of(key, context_.settings)]];
+    sub_request& open = by_owner[owners[shard_of(key, context_.settings)]];
     const std::size_t size = key.size() + body.size();
     const bool is_full = open.positions.size() > shard_request::batched_reads_max ||
                          open.bytes + size > shared_request_bytes_max;
-    if (is_full && !open.positions.empty()) make_request({id, std::exchange(open, {}).positions});
+    if (is_full && !open.positions.empty()) make_request(std::exchange(open, {}));
+    open.parent = id;
     open.positions.push_back(position);
     open.bytes += size;
   }
   for (auto& [owner, open] : by_owner)
-    make_request({id, std::move(open.positions)});
+    make_request(std::move(open));
 }
 
 void multi_reads::make_request(sub_request sub) {
   const multi_read& parent = multi_reads_.at(sub.parent);
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(parent.deadline - context_.now);
   const auto& [key, body] = parent.reads[sub.positions.front()];
-  shard_request created{
-      .id = next_request_id_++,
-      .shard = shard_of(key, context_.settings),
-      .timeout_ms = static_cast<std::uint32_t>(std::max<std::int64_t>(left.count(), 0)),
-      .key = key,
-      .body = body};
+  shard_request created{.id = next_request_id_++,
+                        .shard = shard_of(key, context_.settings),
+                        .timeout_ms = timeout_ms_of(parent.deadline - context_.now),
+                        .key = key,
+                        .body = body};
   for (const std::size_t position : std::span(sub.positions).subspan(1))
     created.batched_reads.add({parent.reads[position].first, parent.reads[position].second});
   sub_requests_.emplace(created.id, std::move(sub));
@@ -59,21 +54,19 @@ void multi_reads::make_request(sub_request sub) {
 void multi_reads::on_response(response answer) {
   const sub_request ended = std::move(sub_requests_.extract(answer.id).mapped());
   multi_read& parent = multi_reads_.at(ended.parent);
-  parent.responses[ended.positions.front()] = {.result = answer.result,
-                                               .body = std::move(answer.body)};
-  --parent.unanswered;
+  parent.responses[ended.positions.front()] = {0, answer.result, std::move(answer.body)};
+  parent.unanswered -= ended.positions.size();
 
   const std::vector<entry_batch::entry> answers = answer.batched_responses.unpack();
   for (std::size_t index = 0; index + 1 < ended.positions.size(); ++index) {
     const std::size_t position = ended.positions[index + 1];
     if (index < answers.size() && answers[index].value) {
       parent.responses[position].body = *answers[index].value;
-      --parent.unanswered;
     } else if (answer.result == outcome::busy) {  // More requests would only add to the overload.
       parent.responses[position].result = outcome::busy;
-      --parent.unanswered;
     } else {
-      make_request({ended.parent, {position}});
+      ++parent.unanswered;
+      make_request({.parent = ended.parent, .positions = {position}});
     }
   }
   if (parent.unanswered != 0) return;

@@ -38,9 +38,10 @@ class multi_reads {
   };
   /// The reads of a multi_read that one request carries.
   struct sub_request {
-    call_id parent;
+    call_id parent = 0;
+    std::size_t bytes = 0;  ///< The size of its keys and bodies.
     /// Indexes into `reads`: the request's own key, and then its batched keys.
-    std::vector<std::size_t> positions;
+    std::vector<std::size_t> positions{};
   };
 
   void make_request(sub_request sub);

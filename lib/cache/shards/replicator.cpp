@@ -20,10 +20,6 @@ std::size_t copy_window(duration round_trip) {
   return static_cast<std::size_t>(std::clamp<std::int64_t>(on_the_way, 128 << 10, 1 << 20));
 }
 
-bool contains_node(const node_list& ids, node_id id) {
-  return std::ranges::find(ids, id) != ids.end();
-}
-
 }  // namespace
 
 replicator::replicator(machine_context& context, cache_group& group)
@@ -50,10 +46,9 @@ void replicator::install(const assignment& next) {
   const shard_id id = next.shard;
   context_.output.reassigned(id);
   shard_state& state = shards_[id];
-  const bool has_entries =
-      state.receiving || contains_node(assignments_[id].replicas, group_.self());
-  if (has_entries && !contains_node(next.replicas, group_.self())) context_.entries.clear(id);
-  state.was_held = state.was_held || contains_node(next.replicas, group_.self());
+  const bool has_entries = state.receiving || contains(assignments_[id].replicas, group_.self());
+  if (has_entries && !contains(next.replicas, group_.self())) context_.entries.clear(id);
+  state.was_held = state.was_held || contains(next.replicas, group_.self());
   if (!is_intact(assignments_[id])) state.repaired_in = group_.current().round;
   assignments_[id] = next;
   owners_[id] = next.owner();
@@ -66,13 +61,13 @@ void replicator::install(const assignment& next) {
 
 void replicator::publish(const assignment& next) {
   LIFERING_CHECK(next.term > assignments_[next.shard].term &&
-                 contains_node(next.replicas, group_.self()));
+                 contains(next.replicas, group_.self()));
   const node_list before = assignments_[next.shard].replicas;
   install(next);
   for (const node_record& each : group_.current().members) {
     if (each.id == group_.self()) continue;
     const pending_ack sent{each.id, group_.send(each.id, next)};
-    if (contains_node(before, each.id) || contains_node(next.replicas, each.id)) {
+    if (contains(before, each.id) || contains(next.replicas, each.id)) {
       shards_[next.shard].announcement.push_back(sent);
     }
   }
@@ -147,13 +142,13 @@ void replicator::commit_writes(shard_id id) {
 void replicator::compute_targets() {
   // If a node leaves and all others have weight 0, they take its shards nevertheless.
   const auto& members = group_.current().members;
-  const bool has_no_weights = std::ranges::any_of(members, &node_record::leaving) &&
-                              std::ranges::none_of(members, &node_record::weight);
+  const bool ignores_weights = std::ranges::any_of(members, &node_record::leaving) &&
+                               std::ranges::none_of(members, &node_record::weight);
   // Of two nodes with one name, the newer counts.
   std::map<std::string_view, ring_node> by_name;
   for (const node_record* each : group_.current().oldest_first()) {
     const weight share =
-        has_no_weights && !each->leaving ? weight{} : *weight::from_thousandths(each->weight);
+        ignores_weights && !each->leaving ? weight{} : *weight::from_thousandths(each->weight);
     by_name[each->name] = {each->name, share, each->zone, each->id, each->claims};
   }
   std::vector<ring_node> nodes;
@@ -181,7 +176,7 @@ void replicator::on_settled() {
     const node_list& targets = shards_[id].targets;
     const node_list alive = survivors(assignments_[id].replicas);
     const node_id successor = !alive.empty() ? alive[0] : !targets.empty() ? targets[0] : 0;
-    if (!std::ranges::all_of(targets, [&](auto each) { return contains_node(alive, each); })) {
+    if (!std::ranges::all_of(targets, [&](auto each) { return contains(alive, each); })) {
       senders.insert(successor);
     }
     if (successor != group_.self()) continue;
@@ -219,7 +214,7 @@ void replicator::refresh_backups() {
     const assignment& current = assignments_.at(id);
     if (current.owner() != group_.self()) continue;
     update change{.shard = id, .term = current.term, .refresh = true};
-    save(key, change);
+    change.entries.add({key, context_.entries.save(id, key)});
     for (const node_id replica : current.replicas) {
       const channel* link = group_.channel_to(replica);
       if (link != nullptr && link->backlog() < channel::backlog_max / 2)
@@ -259,7 +254,7 @@ bool replicator::advance_shard(shard_id id) {
 // Whether a copy should be abandoned. It survives a pause of its receiver, unless so much is
 // unacknowledged that writes have to wait.
 bool replicator::should_abandon(shard_id id, const shard_copy& copy) const {
-  return !contains_node(shards_[id].targets, copy.to) || !group_.contains(copy.to) ||
+  return !contains(shards_[id].targets, copy.to) || !group_.contains(copy.to) ||
          (group_.unresponsive(copy.to) && group_.congested(copy.to));
 }
 
@@ -271,7 +266,7 @@ std::optional<node_list> replicator::next_replicas(shard_id id) {
   if (targets.empty() || next != assignments_[id].replicas) return next;
 
   const auto missing =
-      std::ranges::find_if(targets, [&](auto each) { return !contains_node(next, each); });
+      std::ranges::find_if(targets, [&](auto each) { return !contains(next, each); });
   if (missing != targets.end()) {
     const node_id to = shards_[id].outgoing ? shards_[id].outgoing->to : *missing;
     if (!copy_to(id, to)) return std::nullopt;
@@ -309,10 +304,9 @@ void replicator::send_batch(shard_id id, shard_copy& copy) {
   const std::string& bytes = batch.entries.bytes;
   while (!copy.keys.empty() && bytes.size() < batch_bytes && rate_allows_copy()) {
     const auto size_before = std::ssize(bytes);
-    save(copy.keys.back(), batch);
+    batch.entries.add({copy.keys.back(), context_.entries.save(id, copy.keys.back())});
     copy.keys.pop_back();
-    if (is_rate_limited())
-      copy_budget_ -= std::int64_t{1'000'000} * (std::ssize(bytes) - size_before);
+    if (is_rate_limited()) copy_budget_ -= 1'000'000LL * (std::ssize(bytes) - size_before);
     ++context_.counters.entries_sent;
   }
   copy.last_batch = group_.send(copy.to, std::move(batch));
@@ -321,10 +315,6 @@ void replicator::send_batch(shard_id id, shard_copy& copy) {
 void replicator::end_copy(shard_id id) {
   if (shards_[id].outgoing) --copy_count_;
   shards_[id].outgoing.reset();
-}
-
-void replicator::save(std::string_view key, update& into) {
-  into.entries.add({key, context_.entries.save(into.shard, key)});
 }
 
 progress replicator::write_progress(shard_id id) {
@@ -348,7 +338,7 @@ pending_acks replicator::replicate(const shard_request& executed) {
   if (current.replicas.size() == 1 && !state.outgoing) return {};
 
   update change{id, current.term, key.empty()};
-  if (!key.empty()) save(key, change);
+  if (!key.empty()) change.entries.add({key, context_.entries.save(id, key)});
   if (key.empty() && !executed.body.empty()) change.entries.add({executed.body, std::nullopt});
   if (state.outgoing) state.outgoing->last_update = group_.send(state.outgoing->to, change);
   pending_acks acks;
@@ -404,7 +394,7 @@ std::vector<std::string> replicator::waiting_for() const {
     if (state.targets.empty() || each.replicas == state.targets) continue;
     if (each.owner() == group_.self()) {
       ids.insert(state.targets[0]);
-    } else if (contains_node(state.targets, group_.self())) {
+    } else if (contains(state.targets, group_.self())) {
       ids.insert(each.owner());
     }
   }
@@ -418,10 +408,10 @@ std::vector<std::string> replicator::waiting_for() const {
 void replicator::add_to_stats(cache_node_stats& out) const {
   for (const assignment& each : assignments_) {
     const node_list& targets = shards_[each.shard].targets;
-    const bool held = contains_node(each.replicas, group_.self());
+    const bool held = contains(each.replicas, group_.self());
     if (held) ++out.shards_held;
     if (each.owner() == group_.self()) ++out.shards_owned;
-    if ((held || contains_node(targets, group_.self())) && !targets.empty() &&
+    if ((held || contains(targets, group_.self())) && !targets.empty() &&
         each.replicas != targets) {
       ++out.shards_moving;
     }

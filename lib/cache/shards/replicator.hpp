@@ -71,6 +71,7 @@ class replicator {
   std::vector<std::string> waiting_for() const;
 
  private:
+  /// A copy of a shard to a new replica that is in progress.
   struct shard_copy {
     node_id to = 0;
     std::vector<std::string> keys{};  ///< The keys that have not been sent yet.
@@ -99,7 +100,9 @@ class replicator {
   };
 
   void compute_targets();
+  /// Replaces our assignment of a shard, and resets the shard's state for the new term.
   void install(const assignment& next);
+  /// Installs an assignment that we have made, and sends it to all members.
   void publish(const assignment& next);
   void commit_writes(shard_id id);
   void refresh_backups();
@@ -109,10 +112,11 @@ class replicator {
   bool copy_to(shard_id id, node_id to);
   void send_batch(shard_id id, shard_copy& copy);
   void end_copy(shard_id id);
-  void save(std::string_view key, update& into);
   bool is_rate_limited() const { return context_.settings.move_bytes_per_second != 0; }
   bool rate_allows_copy() const { return !is_rate_limited() || copy_budget_ > 0; }
+  /// The replicas that are still members of the view.
   node_list survivors(node_list replicas) const;
+  /// Whether all replicas of the assignment are still members of the view.
   bool is_intact(const assignment& current) const;
   progress progress_of(const pending_ack& sent);
 
@@ -126,6 +130,7 @@ class replicator {
   std::set<shard_id> active_;
   /// The greatest `replicas` of any member of the last settled view.
   unsigned replica_count_ = 1;
+  /// Writes are paused until the view has settled.
   bool awaits_settling_ = false;
   std::size_t copy_count_ = 0;
   /// The number of nodes that have shards to copy. They share the rate limit.

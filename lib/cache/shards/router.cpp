@@ -24,7 +24,7 @@ void router::start_erasures() {
     add({.id = next_own_id_++,
          .kind = operation::clear,
          .shard = shard,
-         .timeout_ms = static_cast<std::uint32_t>(context_.settings.lease.count()),
+         .timeout_ms = timeout_ms_of(context_.settings.lease),
          .key = std::move(key),
          .waits_for_deadline = true});
   }
@@ -60,10 +60,9 @@ void router::start(call& next) {
       next.request.batched_reads.bytes.empty()) {
     call& leader = *leaders_.emplace(next.request.key, &next).first->second;
     next.is_leader = &leader == &next;
-    if (!next.is_leader && leader.request.body == next.request.body) {
-      return (leader.hops == 0 ? leader.followers : leader.late_followers)
-          .push_back(next.request.id);
-    }
+    auto& followers = leader.hops == 0 ? leader.followers : leader.late_followers;
+    if (!next.is_leader && leader.request.body == next.request.body)
+      return followers.push_back(next.request.id);
   }
   unsent_.push_back(next.request.id);
 }
@@ -96,8 +95,7 @@ void router::dispatch(call& next) {
   ++next.hops;
   next.sent_to = to;
   next.request.term = current.term;
-  const auto left = std::chrono::ceil<std::chrono::milliseconds>(next.deadline - context_.now);
-  next.request.timeout_ms = static_cast<std::uint32_t>(left.count());
+  next.request.timeout_ms = timeout_ms_of(next.deadline - context_.now);
   if (to == group_.self()) return local_.on_request(to, next.request);
   ++context_.counters.forwarded;
   group_.send(to, next.request);
@@ -137,16 +135,16 @@ void router::check_call(call& pending) {
   if (context_.now >= pending.deadline) return give_up(pending);
   if (receiver == 0 || receiver == group_.self()) return;
   group_.ping_if_quiet(receiver);
-  const bool is_receiver_lost =
-      !group_.contains(receiver) ||
-      (!pending.request.waits_for_deadline && group_.unresponsive(receiver));
-  const bool is_read = pending.request.kind == operation::read;
+  const shard_request& request = pending.request;
+  const bool is_lost =
+      !group_.contains(receiver) || (!request.waits_for_deadline && group_.unresponsive(receiver));
+  const bool is_read = request.kind == operation::read;
   // A repeated erasure can only cause a miss, and with a loader a miss changes no answer.
-  const bool is_repeatable = is_read || (pending.request.kind == operation::clear &&
-                                         context_.source == entry_source::loader);
-  if (is_receiver_lost && !is_repeatable) return finish(pending, {.result = outcome::unknown});
-  if (is_receiver_lost ||
-      (is_read && !group_.channel_to(receiver)->is_open() && destination(pending.request) != 0)) {
+  const bool is_repeatable =
+      is_read || (request.kind == operation::clear && context_.source == entry_source::loader);
+  if (is_lost && !is_repeatable) return finish(pending, {.result = outcome::unknown});
+  if (is_lost ||
+      (is_read && !group_.channel_to(receiver)->is_open() && destination(request) != 0)) {
     pending.sent_to = 0;
     unsent_.push_back(pending.request.id);
   }

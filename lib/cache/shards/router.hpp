@@ -15,6 +15,7 @@ namespace lifering::cache_detail {
 
 class router {
  public:
+  /// A request fails when it has been sent this many times, because its shard kept moving.
   static constexpr unsigned hops_max = 3;
 
   router(machine_context& context, cache_group& group, const replicator& shards, server& local)

@@ -78,11 +78,8 @@ bool server::serve(const queued_request& next) {
   if (!reads && replicated_bytes_[next.from] >= replication_window) return false;
 
   ++executed_;
-  pending_response pending{next.from,
-                           next.deadline,
-                           request.waits_for_deadline,
-                           {},
-                           execute(request.kind, request.shard, request.key, request.body)};
+  pending_response pending{next.from, next.deadline, request.waits_for_deadline};
+  pending.answer = execute(request.kind, request.shard, request.key, request.body);
   pending.answer.id = request.id;
   if (!reads) {
     group_.note_write();

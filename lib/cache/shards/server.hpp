@@ -53,8 +53,8 @@ class server {
     node_id to;
     instant deadline;
     bool waits_for_deadline;
-    pending_acks acks;
-    response answer;
+    pending_acks acks{};
+    response answer{};
     std::size_t replicated_bytes = 0;
   };
 

@@ -15,10 +15,9 @@ namespace {
 result<std::string> outcome_of(std::optional<std::string> value) {
   if (!value) return record{}.to_result();
   if (value->size() <= cached_size_max) return {{}, *std::move(value)};
-  return {{std::make_error_code(std::errc::value_too_large),
-           "the value has " + std::to_string(value->size()) + " bytes; give at most " +
-               std::to_string(cached_size_max)},
-          {}};
+  const std::string explanation = "the value has " + std::to_string(value->size()) +
+                                  " bytes; give at most " + std::to_string(cached_size_max);
+  return {{std::make_error_code(std::errc::value_too_large), explanation}, {}};
 }
 
 /// Passes the only result of a get_many() on to a get().

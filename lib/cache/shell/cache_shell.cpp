@@ -16,6 +16,8 @@ namespace {
 /// unchanged value again.
 constexpr duration revalidation_time = std::chrono::minutes{10};
 
+/// malloc_trim() is called when values of at least this size have added up to `trim_after_bytes`,
+/// and no further one has come for `trim_delay`.
 [[maybe_unused]] constexpr std::size_t large_value_size = 128 << 10;
 [[maybe_unused]] constexpr std::size_t trim_after_bytes = std::size_t{32} << 20;
 [[maybe_unused]] constexpr duration trim_delay = milliseconds{300};
@@ -235,7 +237,7 @@ void cache_shell::submit_change(shard_request request, completion_ptr<result<>> 
     timer->async_wait([self, timer, done](std::error_code) { self->end_change(done, {}); });
   };
   request.waits_for_deadline = true;
-  request.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(request), {}, then);
+  request.key.empty() ? node().clear(prefix_, then) : node().submit(std::move(request), then);
 }
 
 void cache_shell::end_change(const completion_ptr<result<>>& done, const result<>& outcome) {
@@ -259,12 +261,11 @@ std::function<void(Response)> cache_shell::as_input(std::function<void(Response)
   };
 }
 
-void cache_shell::submit(shard_request request, std::optional<milliseconds> timeout,
-                         single_flight::continuation then) {
-  node().submit(std::move(request), timeout, as_input(std::move(then)));
+void cache_shell::submit(shard_request request, reply then) {
+  node().submit(std::move(request), as_input(std::move(then)));
 }
 
-void cache_shell::submit_many(read_list reads, single_flight::multi_continuation then) {
+void cache_shell::submit_many(read_list reads, multi_reply then) {
   node().submit_many(std::move(reads), as_input(std::move(then)));
 }
 

@@ -132,9 +132,8 @@ class cache_shell final : single_flight::effects,
  private:
   struct waiting_call;
 
-  void submit(shard_request request, std::optional<milliseconds> timeout,
-              single_flight::continuation then) override;
-  void submit_many(read_list reads, single_flight::multi_continuation then) override;
+  void submit(shard_request request, reply then) override;
+  void submit_many(read_list reads, multi_reply then) override;
   void call_loader(loader_call next) override;
   void answer(single_flight::caller_id to, result<std::string> outcome, bool is_hit) override;
   void count_failed_load() override { ++load_failures_; }

@@ -130,30 +130,22 @@ network::network(asio::io_context& io, const lifering::options& member, const en
   const auto accept_failed = [this](std::error_code error) {
     events_.on_error("can't accept connections from other nodes: " + error.message());
   };
-  const net::carrier::settings carrier{strand_,
-                                       pending_,
-                                       unused_counters_,
-                                       nullptr,
-                                       std::bind_front(&network::on_accepted, this),
-                                       accept_failed,
-                                       0};
+  const auto accepted = std::bind_front(&network::on_accepted, this);
+  const net::carrier::settings carrier{strand_,       pending_, unused_counters_, nullptr, accepted,
+                                       accept_failed, 0};
   const auto custom = member.transport ? member.transport->another_port() : nullptr;
-  throw_if(
-      custom ? net::open_transport(custom, bind, carrier, port_)
-             : net::open_sockets(bind,
-                                 "cache_node_options::bind (--peers), whose default is the gossip "
-                                 "port plus 1000",
-                                 carrier, port_));
+  const char* option =
+      "cache_node_options::bind (--peers), whose default is the gossip port plus 1000";
+  throw_if(custom ? net::open_transport(custom, bind, carrier, port_)
+                  : net::open_sockets(bind, option, carrier, port_));
 }
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;
   if (!allow_.allows(from)) return events_.on_turned_away(from);
-  const auto is_unauthenticated = [](auto& each) {
-    return !each->dialed && !each->frames.is_authenticated();
-  };
-  if (std::ranges::count_if(links_, is_unauthenticated) == handshakes_max)
-    close(*std::ranges::find_if(links_, is_unauthenticated));
+  const auto is_unproven = [](auto& at) { return !at->dialed && !at->frames.is_authenticated(); };
+  if (std::ranges::count_if(links_, is_unproven) == handshakes_max)
+    close(*std::ranges::find_if(links_, is_unproven));
   if (links_.size() >= connections_max) return;
   links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
   links_.back()->read();
@@ -293,12 +285,11 @@ void network::authenticate_waiting() {
 
 void network::send(node_id to, const message& outgoing) {
   const auto& links = outgoing.is_heartbeat() && incoming_.contains(to) ? incoming_ : outgoing_;
-  if (const auto found = links.find(to); found != links.end()) found->second->send(outgoing);
+  if (const link_ptr* found = find_or_null(links, to)) (*found)->send(outgoing);
 }
 
 void network::send_back(node_id to, const message& outgoing) {
-  if (const auto found = incoming_.find(to); found != incoming_.end())
-    found->second->send(outgoing);
+  if (const link_ptr* found = find_or_null(incoming_, to)) (*found)->send(outgoing);
 }
 
 void network::flush() {

@@ -94,7 +94,7 @@ class clear_job {
                          .shard = shard,
                          .body = self->prefix_,
                          .waits_for_deadline = true},
-                        {}, [self](const result<>& ended) { proceed(self, ended); });
+                        [self](const result<>& ended) { proceed(self, ended); });
   }
 
  private:
@@ -119,9 +119,8 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
       network_(io_, monitor(members).settings(), bound_, identity_, *this) {
   bound_ = network_.address();
   gossip_.own_address = own_address();
-  const auto declared =
-      extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
-  if (declared.error == errc::too_many_claims) declared.or_throw();
+  const auto bits = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
+  if (bits.error == errc::too_many_claims) bits.or_throw();
   cluster_.update({.services = {{settings().name, gossip_.own_address}}});
   const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                           : base::signal_mask::of_library();
@@ -223,11 +222,9 @@ void node_shell::note_use() {
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
-void node_shell::submit(shard_request request, std::optional<std::chrono::milliseconds> timeout,
-                        reply done) {
+void node_shell::submit(shard_request request, reply done) {
   if (!request.key.empty()) request.shard = shard_of(request.key, settings());
-  const auto allowed = std::clamp(timeout.value_or(settings().request_timeout), 1ms, 3'600'000ms);
-  request.timeout_ms = static_cast<std::uint32_t>(allowed.count());
+  if (request.timeout_ms == 0) request.timeout_ms = timeout_ms_of(settings().request_timeout);
 
   base::unique_lock lock(mutex_);
   if (auto refused = refusal(request.kind)) {
@@ -324,8 +321,7 @@ void node_shell::call_when_reached(goal wanted, std::chrono::milliseconds timeou
 
 result<> node_shell::wait_until(goal wanted, std::chrono::milliseconds timeout) {
   const auto ended = std::make_shared<std::promise<result<>>>();
-  call_when_reached(wanted, timeout,
-                    [ended](const result<>& outcome) { ended->set_value(outcome); });
+  call_when_reached(wanted, timeout, [ended](const result<>& got) { ended->set_value(got); });
   return ended->get_future().get();
 }
 
@@ -544,9 +540,8 @@ void node_shell::observe_cluster() {
   // This field is not sent, because all nodes have the same `shard_bits`.
   gossip.claims.segment_bits = 0;
   // The service ring also ignores claims beyond its segments.
-  if (!gossip.claims.segments.empty() &&
-      gossip.claims.segments.back() >> settings().shard_bits != 0)
-    gossip.claims.segments.clear();
+  auto& segments = gossip.claims.segments;
+  if (!segments.empty() && segments.back() >> settings().shard_bits != 0) segments.clear();
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
 
   for (const lifering::member& each : cluster_.members()) {

@@ -30,10 +30,6 @@
 
 namespace lifering::cache_detail {
 
-using reply = std::function<void(result<std::string>)>;
-using read_results = std::vector<result<std::string>>;
-using multi_reply = std::function<void(read_results)>;
-
 /// The error of a request tells whether it was executed:
 ///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
 ///   - Perhaps executed, possibly even later: errc::timed_out.
@@ -48,9 +44,9 @@ class node_shell final : effects, part, network::listener {
   // These functions may be called from any thread. A reply is called without the lock, either on
   // our thread or within the call.
 
-  /// Fills in the request's id, its timeout and, if it has a key, its shard. The key and the body
-  /// must not exceed `key_size_max` and `value_size_max`.
-  void submit(shard_request request, std::optional<std::chrono::milliseconds> timeout, reply done);
+  /// Fills in the request's id and, if it has a key, its shard. A `timeout_ms` of 0 stands for
+  /// `request_timeout`. The key and the body must not exceed `key_size_max` and `value_size_max`.
+  void submit(shard_request request, reply done);
   void submit_many(read_list reads, multi_reply done);
   /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards
   /// may still have theirs.
@@ -86,6 +82,7 @@ class node_shell final : effects, part, network::listener {
   const cache_node_options& settings() const { return identity_.settings; }
 
  private:
+  /// The state that a caller of when_balanced() or leave() waits for.
   enum class goal : std::uint8_t { balanced, left };
   struct waiter {
     goal wanted;
@@ -120,6 +117,7 @@ class node_shell final : effects, part, network::listener {
   void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void on_leave(std::chrono::milliseconds timeout) override;
+  /// Calls `input` with the state machine under the lock, and schedules an iteration.
   void feed(auto input);
   void run_iteration();
   bool must_observe(instant now);
@@ -135,6 +133,7 @@ class node_shell final : effects, part, network::listener {
   void schedule_iteration() LIFERING_REQUIRES(mutex_);
   std::optional<result<std::string>> refusal(operation kind) const LIFERING_REQUIRES(mutex_);
   void note_use() LIFERING_REQUIRES(mutex_);
+  /// Ends lock-free reading no later than the lease ends.
   void limit_readers() LIFERING_REQUIRES(mutex_);
   void start_machine(rejoin_state carried_over) LIFERING_REQUIRES(mutex_);
   void rejoin() LIFERING_REQUIRES(mutex_);

@@ -15,20 +15,20 @@ namespace lifering::cache_detail {
 /// A key with its hash, as a ring with the placement `slots` computes it. The key may be given in
 /// two parts, so that a cache need not copy each key behind the cache's name.
 struct hashed_key {
-  explicit hashed_key(std::string_view key) noexcept : rest(key), hash(mix32(crc32(key))) {}
+  explicit hashed_key(std::string_view key) noexcept : suffix(key), hash(mix32(crc32(key))) {}
   hashed_key(std::string_view first, std::uint32_t crc_of_first, std::string_view second) noexcept
-      : prefix(first), rest(second), hash(mix32(crc32_append(crc_of_first, second))) {}
+      : prefix(first), suffix(second), hash(mix32(crc32_append(crc_of_first, second))) {}
 
   /// The key's shard, which is given by the leading bits of its hash.
   std::uint32_t shard(unsigned shard_bits) const noexcept { return hash >> (32 - shard_bits); }
   bool operator==(std::string_view key) const noexcept {
-    return key.size() == prefix.size() + rest.size() &&
+    return key.size() == prefix.size() + suffix.size() &&
            std::ranges::equal(prefix, key.substr(0, prefix.size())) &&
-           std::ranges::equal(rest, key.substr(prefix.size()));
+           std::ranges::equal(suffix, key.substr(prefix.size()));
   }
 
   std::string_view prefix{};
-  std::string_view rest;
+  std::string_view suffix;
   std::uint32_t hash;
 };
 

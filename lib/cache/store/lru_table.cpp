@@ -29,8 +29,8 @@ lru_table::~lru_table() {
 std::uint32_t lru_table::bucket_hash(const shard_index& index, const hashed_key& key) const {
   if (!index.uses_secret_hash) [[likely]]
     return key.hash;
-  if (key.prefix.empty()) return static_cast<std::uint32_t>(secret_hash_(key.rest));
-  return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.rest)));
+  if (key.prefix.empty()) return static_cast<std::uint32_t>(secret_hash_(key.suffix));
+  return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.suffix)));
 }
 
 lru_table::item* lru_table::find(shard_id shard, const hashed_key& key) {

@@ -78,10 +78,8 @@ void framing::send_greeting() {
 }
 
 void framing::on_greeting(std::string_view peer_greeting) {
-  if (!peer_greeting.starts_with(protocol_name) || peer_greeting.size() < greeting_size) {
-    error_ = "it speaks another protocol";
-    return;
-  }
+  if (!peer_greeting.starts_with(protocol_name) || peer_greeting.size() < greeting_size)
+    return fail("it speaks another protocol");
   greeted_ = true;
   if (!dials_) {
     encryption_key_id_ = peer_greeting.substr(greeting_size);
@@ -91,11 +89,10 @@ void framing::on_greeting(std::string_view peer_greeting) {
   const auto peer_oldest_reader =
       static_cast<std::uint8_t>(peer_greeting[protocol_name.size() + 1]);
   if (peer_version_ < oldest_version || peer_oldest_reader > protocol_version) {
-    error_ = "it speaks version " + std::to_string(peer_version_) +
-             " of the nodes' protocol, and we speak version " + std::to_string(protocol_version) +
-             "; upgrade through each release in between";
     met_incompatible_group_ = true;
-    return;
+    return fail("it speaks version " + std::to_string(peer_version_) +
+                " of the nodes' protocol, and we speak version " +
+                std::to_string(protocol_version) + "; upgrade through each release in between");
   }
   const auto derive = [&](std::string_view sender, std::string_view receiver, bool from_dialer,
                           direction& into) {
@@ -106,9 +103,8 @@ void framing::on_greeting(std::string_view peer_greeting) {
   if (!encryption_is_current() ||
       (encrypted_ && !(derive(greeting_, peer_greeting, dials_, sending_) &&
                        derive(peer_greeting, greeting_, !dials_, receiving_)))) {
-    error_ = encrypted_ ? "it encrypts with a key that we don't hold"
-                        : "it doesn't encrypt, as we require";
-    return;
+    return fail(encrypted_ ? "it encrypts with a key that we don't hold"
+                           : "it doesn't encrypt, as we require");
   }
   send_hello();
 }
@@ -131,13 +127,13 @@ void framing::on_hello(std::string_view hello) {
   const std::uint64_t shard_bits = take_number(hello);
   const auto name_size = static_cast<std::size_t>(take_number(hello));
   if (const std::string_view name = hello.substr(0, name_size); name != service_name()) {
-    error_ = "it runs " + base::quoted(name) + ", but we run " + base::quoted(service_name());
+    fail("it runs " + base::quoted(name) + ", but we run " + base::quoted(service_name()));
   } else if (shard_bits != identity_.settings.shard_bits) {
-    error_ = "its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
-             std::to_string(identity_.settings.shard_bits) + "; give all nodes the same";
+    fail("its shard_bits is " + std::to_string(shard_bits) + ", and ours is " +
+         std::to_string(identity_.settings.shard_bits) + "; give all nodes the same");
     met_incompatible_group_ = peer_has_group_;
   } else if (id == 0 || id == identity_.id) {
-    error_ = "it is this node itself";
+    fail("it is this node itself");
   } else {
     peer_ = id;
     commitment_ = dials_ ? proof : commitment_to(proof);
@@ -152,8 +148,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     if (crypto_aead_chacha20poly1305_ietf_decrypt(bytes, nullptr, nullptr, bytes, frame.size(),
                                                   nullptr, 0, receiving_.next_nonce().data(),
                                                   receiving_.key.data()) != 0) {
-      error_ = "a frame failed authentication";
-      return;
+      return fail("a frame failed authentication");
     }
     body.remove_suffix(tag_size);
   }
@@ -163,10 +158,7 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
     // A sender ends a frame at `frame_target`. Enforcing that bounds the messages in one frame.
     const bool overlong = size - body.size() >= frame_target;
     auto next = decode(body, identity_.settings);
-    if (!next || overlong) {
-      error_ = "it sent a malformed frame";
-      return;
-    }
+    if (!next || overlong) return fail("it sent a malformed frame");
     messages.push_back(std::move(*next));
   }
 }
@@ -177,9 +169,7 @@ std::size_t framing::consume(std::span<char> input, std::vector<message>& messag
          input.size() - used >= length_size) {
     std::string_view rest(input.data() + used, input.size() - used);
     const std::uint64_t length = take_number(rest);
-    if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) {
-      error_ = "it speaks another protocol";
-    }
+    if (length > (peer_ == 0 ? handshake_frame_max : frame_max)) fail("it speaks another protocol");
     if (!error_.empty() || length > rest.size()) break;
     const auto frame = input.subspan(used + length_size, static_cast<std::size_t>(length));
     on_frame(frame, messages);

@@ -100,6 +100,8 @@ class framing {
     std::array<std::uint8_t, 12> next_nonce();
   };
 
+  /// Records the error for which the connection must be closed.
+  void fail(std::string reason) { error_ = std::move(reason); }
   void send_greeting();
   void on_greeting(std::string_view peer_greeting);
   void send_hello();

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <functional>
 #include <lifering/cache/options.hpp>
 #include <lifering/ring/claims.hpp>
 #include <optional>
@@ -29,8 +30,24 @@ using key_set = std::set<std::pair<shard_id, std::string>>;
 /// Keys, each with its request for memory_store::read().
 using read_list = std::vector<std::pair<std::string, std::string>>;
 
+/// Receives the store's response to a request, or an error.
+using reply = std::function<void(result<std::string>)>;
+using read_results = std::vector<result<std::string>>;
+/// Receives the results of many reads, in the order of the reads.
+using multi_reply = std::function<void(read_results)>;
+
 inline constexpr std::size_t nodes_max = 1024;
 inline constexpr std::size_t tombstones_max = 1024;
+
+inline bool contains(const node_list& ids, node_id id) {
+  return std::ranges::find(ids, id) != ids.end();
+}
+
+/// The `timeout_ms` for a request that has this much time left.
+inline std::uint32_t timeout_ms_of(duration left) {
+  const auto rounded = std::chrono::ceil<std::chrono::milliseconds>(std::max(left, duration{}));
+  return static_cast<std::uint32_t>(rounded.count());
+}
 
 /// A cache node's pins and claims on the cache's service ring.
 struct node_claims : ring_claims {

@@ -250,7 +250,7 @@ void connection::submit(operation& current, std::string body) {
                          .key = current.request.key,
                          .body = std::move(body),
                          .waits_for_deadline = true},
-                        {}, posted_to(socket_.get_executor(), std::move(done)));
+                        posted_to(socket_.get_executor(), std::move(done)));
 }
 
 void connection::send_reads() {

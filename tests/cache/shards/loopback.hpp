@@ -29,17 +29,21 @@ Result wait_for(auto begin) {
 }
 
 inline auto read_key(detail::node_shell& node, const std::string& key, const std::string& body,
-                     std::optional<std::chrono::milliseconds> timeout = {}) {
-  return wait_for<lifering::result<std::string>>(
-      [&](auto done) { node.submit({.key = key, .body = body}, timeout, done); });
+                     std::chrono::milliseconds timeout = {}) {
+  return wait_for<lifering::result<std::string>>([&](auto done) {
+    node.submit({.timeout_ms = detail::timeout_ms_of(timeout), .key = key, .body = body}, done);
+  });
 }
 
 inline auto write_key(detail::node_shell& node, const std::string& key, const std::string& body,
-                      std::optional<std::chrono::milliseconds> timeout = {}) {
+                      std::chrono::milliseconds timeout = {}) {
   return wait_for<lifering::result<std::string>>([&](auto done) {
-    node.submit(
-        {.kind = detail::operation::write, .key = key, .body = body, .waits_for_deadline = true},
-        timeout, done);
+    node.submit({.kind = detail::operation::write,
+                 .timeout_ms = detail::timeout_ms_of(timeout),
+                 .key = key,
+                 .body = body,
+                 .waits_for_deadline = true},
+                done);
   });
 }
 
