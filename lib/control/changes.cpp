@@ -20,25 +20,24 @@ response post_drain_or_ready(context& shared, const request& asked) {
   const auto lagging = confirmed.error == errc::timed_out ? confirmed.value : confirmed.or_throw();
   json answer{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) answer["lagging"] = lagging;
-  if (phase == member_phase::serving && local.self().phase != phase) {
-    answer["error"] =
-        "this member takes its keys only when it has joined, is healthy and isn't leaving";
-    return reply(answer, 503);
+  if (phase == member_phase::serving && local.self().phase != phase)
+    return error_reply(
+        503, "this member takes its keys only when it has joined, is healthy and isn't leaving",
+        answer);
+  const std::string made_but = "the change is made, but ";
+  if (!lagging.empty()) {
+    const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());
+    return error_reply(503, made_but + base::name_list(lagging) + within + " ms", answer);
   }
-  while (wait && lagging.empty() && !components_are_stable(local)) {
+  while (wait && !components_are_stable(local)) {
     if (std::chrono::steady_clock::now() >= deadline || !monitor(local).running()) {
-      answer["error"] = "the change is made, but this member's data has not all moved yet (" +
-                        own_condition(local).component_reports + ')';
-      return reply(answer, 503);
+      const auto reports = " (" + own_condition(local).component_reports + ')';
+      return error_reply(503, made_but + "this member's data has not all moved yet" + reports,
+                         answer);
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(20));
   }
-  if (lagging.empty()) return reply(answer);
-  auto names = base::quoted(lagging.front());
-  if (lagging.size() > 1) names += " and " + std::to_string(lagging.size() - 1) + " more";
-  answer["error"] = "the change is made, but " + names + " did not confirm the new ring within " +
-                    std::to_string(timeout.count()) + " ms";
-  return reply(answer, 503);
+  return reply(answer);
 }
 
 response post_leave(context& shared, const request& asked) {

@@ -71,25 +71,15 @@ std::string describe_change(const request& asked) {
          ": POST " + target;
 }
 
+/// The HTTP status for an error. With 503 a later attempt may succeed.
 int status_of(const std::error_code& error) {
-  if (error.category() != error_category()) return 500;
-  switch (static_cast<errc>(error.value())) {
-    case errc::invalid_seed:
-    case errc::empty_key:
-    case errc::invalid_claim:
-      return 400;
-    case errc::unknown_member:
-      return 404;
-    case errc::not_started:
-    case errc::busy:
-    case errc::no_seed_answered:
-    case errc::timed_out:
-    case errc::canceled:
-    case errc::unreachable:
-      return 503;
-    default:
-      return 409;
-  }
+  using enum errc;
+  if (error == unknown_member) return 404;
+  for (const errc code : {invalid_seed, empty_key, invalid_claim})
+    if (error == code) return 400;
+  for (const errc code : {not_started, busy, no_seed_answered, timed_out, canceled, unreachable})
+    if (error == code) return 503;
+  return error.category() == error_category() ? 409 : 500;
 }
 
 response route_request(context& shared, const request& asked) try {

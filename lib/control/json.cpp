@@ -20,8 +20,9 @@ response reply(const json& body, int status) {
   return {.status = status, .body = serialize(body) + '\n'};
 }
 
-response error_reply(int status, const std::string& explanation) {
-  return reply({{"error", explanation}}, status);
+response error_reply(int status, const std::string& explanation, json fields) {
+  fields["error"] = explanation;
+  return reply(fields, status);
 }
 
 }  // namespace lifering::control

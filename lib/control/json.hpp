@@ -20,7 +20,7 @@ std::string serialize(const json& value);
 
 response reply(const json& body, int status = 200);
 
-/// A response with the body {"error": explanation}.
-response error_reply(int status, const std::string& explanation);
+/// A response whose body is `fields` with the further field "error".
+response error_reply(int status, const std::string& explanation, json fields = {});
 
 }  // namespace lifering::control

@@ -18,8 +18,7 @@ response reply_when_confirmed(cluster& local, const request& asked, const member
     answer["owner"] = owner ? json(owner->name) : json();
   }
   if (problem.empty()) return reply(answer);
-  answer["error"] = "the change is made, but " + problem;
-  return reply(answer, 503);
+  return error_reply(503, "the change is made, but " + problem, answer);
 }
 
 /// JSON has no form for bytes that are not UTF-8, so a key with such bytes is escaped as \xHH.

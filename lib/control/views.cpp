@@ -36,21 +36,14 @@ std::vector<member> listed_members(const context& shared, bool all) {
 }
 
 /// Writes the rows of /members.
-class member_row_writer {
- public:
-  explicit member_row_writer(const context& shared)
-      : shared_(shared),
-        peers_(monitor(shared.cluster).agreement().peers),
-        recently_gone_(extension(shared.cluster).missing()) {}
-
+struct member_row_writer {
   json row(const member& subject) const {
     json fields = subject;
-    fields["missing"] = std::ranges::binary_search(recently_gone_, subject.name, {}, &member::name);
-    const bool is_self = subject.name == shared_.cluster.name();
-    const auto since =
-        is_self ? shared_.events.started_at : shared_.events.changed_at(subject.name);
-    const auto next = std::ranges::lower_bound(peers_, subject.name, {}, &peer_status::name);
-    const auto peer = next != peers_.end() && next->name == subject.name ? *next : peer_status{};
+    fields["missing"] = std::ranges::binary_search(recently_gone, subject.name, {}, &member::name);
+    const bool is_self = subject.name == shared.cluster.name();
+    const auto since = is_self ? shared.events.started_at : shared.events.changed_at(subject.name);
+    const auto next = std::ranges::lower_bound(peers, subject.name, {}, &peer_status::name);
+    const auto peer = next != peers.end() && next->name == subject.name ? *next : peer_status{};
     fields["since"] = since ? json(unix_seconds(*since)) : json();
     fields["heard"] =
         peer.heard_ago ? json(std::chrono::duration<double>(*peer.heard_ago).count()) : json();
@@ -60,7 +53,7 @@ class member_row_writer {
   }
 
   json listing(json rows) const {
-    const monitor local(shared_.cluster);
+    const monitor local(shared.cluster);
     return {{"cluster", local.settings().cluster},
             {"self", local.settings().name},
             {"connectivity", to_string(local.connectivity())},
@@ -69,10 +62,9 @@ class member_row_writer {
             {"members", std::move(rows)}};
   }
 
- private:
-  const context& shared_;
-  const std::vector<peer_status> peers_;
-  const std::vector<member> recently_gone_;
+  const context& shared;
+  const std::vector<peer_status> peers = monitor(shared.cluster).agreement().peers;
+  const std::vector<member> recently_gone = extension(shared.cluster).missing();
 };
 
 /// The fraction of all keys that each node of a ring owns, by the node's name.
@@ -132,7 +124,7 @@ response get_page(context&, const request&) {
 }
 
 response get_members(context& shared, const request& asked) {
-  const member_row_writer writer(shared);
+  const member_row_writer writer{shared};
   auto rows = json::array();
   for (const auto& each : listed_members(shared, bool_parameter(asked, "all")))
     rows.push_back(writer.row(each));
@@ -166,7 +158,7 @@ response get_overview(context& shared, const request& asked) {
     return cause == health.unhealthy.end() ? "" : cause->second;
   };
   ring_shares shares = shares_of(shared, ring);
-  const member_row_writer writer(shared);
+  const member_row_writer writer{shared};
   const std::string search = optional_parameter(asked, "find");
   std::size_t matches = 0;
   std::multimap<int, const member*> by_urgency;

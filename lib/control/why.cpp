@@ -5,12 +5,6 @@
 // same. If the target is a member, it is asked to inspect us too. A process that has never been
 // admitted has no known address, so we look for it among the senders that any member has recently
 // rejected.
-//
-// To inspect an address means to ask over both UDP and TCP who is listening there. This member
-// inspects the address of the process, and asks two other members, the witnesses, to do the same.
-// If the process is a member, it is asked to inspect us in turn. A process that has never been
-// admitted has no known address, so we look for it among the senders that any member has recently
-// rejected.
 #include <algorithm>
 #include <future>
 
@@ -122,10 +116,7 @@ std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
 class investigation {
  public:
   investigation(context& shared, const std::string& target)
-      : cluster_(shared.cluster),
-        health_(shared.health),
-        target_(target),
-        rejections_(collect_rejections(shared.cluster, target)) {}
+      : cluster_(shared.cluster), health_(shared.health), target_(target) {}
 
   std::vector<finding> run() {
     const auto has_target_name = [this](const auto& each) { return each.rejected.name == target_; };
@@ -301,7 +292,7 @@ class investigation {
   cluster& cluster_;
   health_monitor& health_;
   const std::string target_;
-  const std::vector<reported_rejection> rejections_;
+  const std::vector<reported_rejection> rejections_ = collect_rejections(cluster_, target_);
   std::vector<endpoint> inspected_addresses_;
   std::vector<finding> findings_;
   /// The findings that an inspection has confirmed are the first in `findings_`. add_rejection()

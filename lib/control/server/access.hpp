@@ -43,13 +43,6 @@ bool is_probe(const request& asked);
 /// connections does not help an attacker.
 ///
 /// The caller passes the time in. Not thread-safe.
-///
-/// Delaying only the refusals would not slow a guesser down: it would take silence for a no, and
-/// hang up. So for a while after a wrong token, every request with a token from that IP address is
-/// delayed, whether its token is right or wrong. Nobody is locked out, and other addresses do not
-/// wait. Refusals are also sent one at a time, so that more connections get no more of them.
-///
-/// The time is passed in. Not thread-safe.
 class access_control {
  public:
   static constexpr base::duration penalty_time = std::chrono::seconds(5);

@@ -107,6 +107,9 @@ struct connection {
     suspend();
     return MHD_YES;
   }
+  MHD_Result refuse(int status, const std::string& explanation) const {
+    return send_response(handle, error_reply(status, explanation));
+  }
   void resume() {
     if (std::exchange(suspended, false)) MHD_resume_connection(handle);
   }
@@ -433,18 +436,17 @@ MHD_Result server::advance(connection& client, std::string_view body) {
 
 MHD_Result server::on_request(connection& client) {
   client.state = stage::sending;
-  const auto refuse = [&](int status, const std::string& explanation) {
-    return send_response(client.handle, error_reply(status, explanation));
-  };
+
   if (client.asked.body.size() > body_bytes_max)
-    return refuse(413, "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
+    return client.refuse(413,
+                         "a body may have at most " + std::to_string(body_bytes_max) + " bytes");
   if (is_probe(client.asked) && client.asked.path != "/metrics")
     return send_response(client.handle, handler_(client.asked));
-  if (stopping_) return refuse(503, "this member is stopping");
+  if (stopping_) return client.refuse(503, "this member is stopping");
   if (is_probe(client.asked)) return await_metrics(client);
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
   if (count_in(stage::awaiting_worker) >= workers_max)
-    return refuse(503, std::to_string(workers_max) + " requests are under way; try again");
+    return client.refuse(503, std::to_string(workers_max) + " requests are under way; try again");
   client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
   return client.wait_in(stage::awaiting_worker);
 }
@@ -511,7 +513,7 @@ MHD_Result server::follow(connection& client) try {
   waiting_followers_.push_back(&client);
   return client.wait_in(stage::awaiting_table);
 } catch (const http_error& error) {
-  return send_response(client.handle, error_reply(error.status, error.what()));
+  return client.refuse(error.status, error.what());
 }
 
 /// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This function
@@ -531,8 +533,8 @@ void server::release_departed_followers() {
 MHD_Result server::send_table(connection& client) {
   client.state = stage::downloading;
   client.last_active = std::chrono::steady_clock::now();
-  if (!client.table)  // Resumed by finish_requests(), without a table.
-    return send_response(client.handle, error_reply(503, "this member is stopping"));
+  // Only finish_requests() resumes a follower without giving it a table.
+  if (!client.table) return client.refuse(503, "this member is stopping");
   const auto* answer = client.table->response_to(client.table_query);
   return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)
                 : send_response(client.handle, {.status = 204});

@@ -34,8 +34,7 @@ void read_seed(const flag_value& given, member_settings& settings) {
   settings.seeds.push_back(given.text);
 }
 
-void read_control([[maybe_unused]] const flag_value& given,
-                  [[maybe_unused]] member_settings& settings) {
+void read_control(const flag_value& given, [[maybe_unused]] member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
   settings.options.control = given.text;
 #else
@@ -55,7 +54,7 @@ bool note_if_missing(const std::string& path, member_settings& settings) {
 }
 
 template <std::string options::*Field>
-void read_token_file(const flag_value& given, [[maybe_unused]] member_settings& settings) {
+void read_token_file(const flag_value& given, member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
   if (note_if_missing(given.text, settings)) return;
   const auto secret = control::read_token_file(given.text);

@@ -35,8 +35,7 @@ class client {
 
   /// `address` is a socket's path or HOST:PORT. A request fails if the member is silent for
   /// `timeout`.
-  client(std::string address, std::string bearer_token,
-         std::chrono::milliseconds timeout = std::chrono::seconds(15))
+  client(std::string address, std::string bearer_token, std::chrono::milliseconds timeout)
       : address_(std::move(address)), bearer_token_(std::move(bearer_token)), timeout_(timeout) {}
 
   json get(const std::string& path, const query& values = {}) const {
@@ -76,7 +75,7 @@ struct invocation {
   std::string ring;                ///< The service that --ring names, or empty.
   bool as_json = false;
   std::chrono::milliseconds timeout{};
-  client member{"", ""};
+  client member{"", "", {}};
 };
 
 // text.cpp
