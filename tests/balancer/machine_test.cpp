@@ -214,6 +214,69 @@ TEST_CASE("claims are limited, and those that never reach the ring are forgotten
   CHECK(a.balancer.claims().segments.empty());
 }
 
+TEST_CASE("a change of the ring drops the claims, and keeps both pauses and the count of offers",
+          "[balancer]") {
+  measured_member a;
+  REQUIRE(a.accepts_load(a.segment_of("b"), 100));
+  const bool is_cluster_wide = GENERATE(false, true);
+  is_cluster_wide ? a.balancer.set_cluster_paused(true) : a.balancer.set_paused(true);
+  a.balancer.change_ring(1);
+  CHECK(a.balancer.claims().segments.empty());
+  CHECK(a.balancer.is_paused());
+  CHECK(a.balancer.is_cluster_paused() == is_cluster_wide);
+  CHECK(a.balancer.accepted_offers() == 1);
+}
+
+TEST_CASE("a new member asks eight random peers for the pause command, and obeys the newest",
+          "[balancer]") {
+  machine balancer("a", {}, base::rng(1));
+  std::vector<std::string> peers;
+  for (char name = 'b'; name <= 'z'; ++name)
+    peers.emplace_back(1, name);
+  const std::vector<std::string> asked = balancer.ask_for_pause_command(peers).to;
+  CHECK(asked.size() == 8);
+  CHECK_FALSE(std::ranges::is_sorted(asked));
+
+  const auto reply = [](pause_command pause) {
+    return encode(reply_message{
+        .load = 0, .is_representative = true, .accepts_offers = true, .pause = pause});
+  };
+  CHECK_FALSE(balancer.learn_pause_command({{{"b", "junk"}}, {}, {}}));
+  CHECK(
+      balancer.learn_pause_command({{{"b", reply({3, true})}, {"c", reply({2, false})}}, {}, {}}));
+  CHECK(balancer.is_cluster_paused());
+}
+
+TEST_CASE("of two members that evacuate at once, the one with the greater name stops",
+          "[balancer]") {
+  const std::string other = GENERATE("a", "c");
+  hash_ring ring(placement_options::slots(10));
+  ring.assign({{"a"}, {"b"}, {"c"}});
+  std::vector<segment_load> loads;  // One hot segment, and hundreds of tiny ones.
+  for (std::uint32_t segment = 0; segment < 1024; ++segment) {
+    if (ring.view().owner_at(segment << 22)->name == "b")
+      loads.push_back({segment, loads.empty() ? 3000.0 : 2.0});
+  }
+  machine balancer("b", {}, base::rng(1));
+  const std::string peer = encode(reply_message{
+      .load = 1000, .is_representative = true, .accepts_offers = true, .cost = {1, 1}});
+  const auto run_round = [&] {
+    balancer.begin_round(ring.view(), loads);
+    balancer.resume(ring.view(), {{{"a", peer}, {"c", peer}}, {}, {}});
+  };
+  for (int round = 0; round < 24; ++round)
+    run_round();
+  CHECK_FALSE(balancer.claims().claims_only);
+  run_round();
+  REQUIRE(balancer.claims() == wanted_claims{{loads[0].segment}, true});
+
+  loads.resize(1);
+  ring.remove(other);
+  ring.add({.name = other, .claims = {.claims_only = true}});
+  run_round();
+  CHECK(balancer.claims().claims_only == (other == "c"));
+}
+
 TEST_CASE("random replies and ever new keys leave the state machine's memory bounded",
           "[balancer]") {
   measured_member a;

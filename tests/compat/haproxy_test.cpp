@@ -267,3 +267,16 @@ TEST_CASE("servers that HAProxy would give nothing are refused or warned of", "[
         std::vector<std::string>{"haproxy: the numbers of \"a\" and \"b\" are equal modulo 2^20, "
                                  "so that they share all points; use other ids"});
 }
+
+TEST_CASE("the hash `none` reads a key's leading number as HAProxy does", "[compat]") {
+  const auto ring = hash_ring(compat::parse("haproxy:hash=none,avalanche=off")).snapshot();
+  const std::pair<const char*, std::uint32_t> rows[] = {{"12x", 12},
+                                                        {"+12", 12},
+                                                        {"-1", UINT32_MAX},
+                                                        {"+-1", 0},
+                                                        {"x", 0},
+                                                        {"99999999999999999999", UINT32_MAX},
+                                                        {"-99999999999999999999", 0}};
+  for (const auto& row : rows)
+    CHECK(ring.token(row.first) == row.second);
+}

@@ -130,3 +130,10 @@ TEST_CASE("raising a weight under nginx only takes keys", "[compat]") {
     CHECK(range.new_owner->name == "b:1");
   }
 }
+
+TEST_CASE("of equal points nginx keeps only the first, so the other server is no replica",
+          "[compat]") {
+  const hash_ring ring = ring_of(compat::parse("nginx:order=b;a,ids=a@x;b@x"), {{"a"}, {"b"}});
+  CHECK(ring.points() == 160);
+  CHECK(ring.owners("key", 2) == std::vector<std::string>{"b"});
+}

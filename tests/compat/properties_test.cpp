@@ -1,6 +1,7 @@
 // Properties that all foreign placements share with ours, and those that only some of them have.
 #include <lifering/compat.hpp>
 
+#include "ring/hashing/mix64.hpp"
 #include "ring/ring_support.hpp"
 #include "support/catch.hpp"
 
@@ -197,4 +198,19 @@ TEST_CASE("ids stand for names", "[compat]") {
       REQUIRE((plain.owner(key) == "10.0.0.1:80") == (named.owner(key) == "a"));
     }
   }
+}
+
+TEST_CASE("the hashes, shares and sizes of all foreign placements are what they were", "[compat]") {
+  // The recorded owners of other systems are samples. This digest also covers single points.
+  lifering::ring_detail::hash64 digest{0};
+  for (const candidate& each : candidates) {
+    for (const std::size_t count : {0U, 2U, 12U}) {
+      const auto ring = ring_of(compat::parse(each.text), some_nodes(count)).snapshot();
+      digest.add(ring.points()).add(ring.token("key")).add(ring.token(""));
+      for (const std::uint64_t share : ring.shares())
+        digest.add(share);
+      CHECK(ring.bytes() >= 4 * ring.points());
+    }
+  }
+  CHECK(digest.value() == 0xa17c517e45a5d0f6U);
 }

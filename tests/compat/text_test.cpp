@@ -209,3 +209,54 @@ TEST_CASE("whatever bytes a name has, a complaint about it is printable", "[comp
   prefixed.label = "{i}{node}";
   check(prefixed, {{'1' + hostile_name.substr(0, 200)}, {hostile_name.substr(0, 200)}});
 }
+
+TEST_CASE("every limit of a foreign placement lies exactly where its system has it", "[compat]") {
+  enum class verdict { fine, warned, refused };
+  struct row {
+    std::string text;
+    std::vector<ring_node> nodes;
+    verdict expected;
+  };
+  const auto fine = verdict::fine, warned = verdict::warned, refused = verdict::refused;
+  const row rows[] = {
+      {"haproxy:ids=a@0", {{"a"}}, refused},
+      {"haproxy:ids=a@1;b@2147483647", {{"a"}, {"b"}}, fine},
+      {"haproxy:ids=a@2147483648", {{"a"}}, refused},
+      {"haproxy:key=id32,ids=a@x", {{"a"}}, refused},
+      {"haproxy:key=id32,ids=a@7;b@1048583", {{"a"}, {"b"}}, fine},
+      {"haproxy:key=guid,ids=a@x;b@x", {{"a"}, {"b"}}, refused},
+      {"haproxy", {{"a", 256}}, fine},
+      {"haproxy", {{"a", 257}}, refused},
+      {"ketama:client=twemproxy", {{std::string(78, 'x')}}, fine},
+      {"ketama:client=twemproxy", {{std::string(79, 'x')}}, refused},
+      {"ketama:client=twemproxy,distribution=modula,hash=crc", {{"a"}, {"b", 1000}}, fine},
+      {"ketama:weighted=off", {{std::string(79, 'x')}, {"b", 1000}}, fine},
+      {"ketama:ids=a@/run/socket;b@/run/socket:0", {{"a"}, {"b"}}, fine},
+      {"ketama:ids=a@[::1]:5;b@::1:5", {{"a"}, {"b"}}, refused},
+      {"nginx:ids=a@UNIX:/t;b@unix:/t", {{"a"}, {"b"}}, refused},
+      {"nginx:ids=a@unix:;b@:", {{"a"}, {"b"}}, refused},
+      {"nginx:points=65536", {{"a", 1024}}, fine},
+      {"nginx:points=65536", {{"a", 1024}, {"b"}}, refused},
+      {"nginx:method=modulo", {{"a", 32767}, {"b"}}, fine},
+      {"nginx:method=modulo", {{"a", 32768}, {"b"}}, warned},
+      {"envoy_ring:min=2,max=2", {{"a"}, {"b"}, {"c", weight_of(0)}}, fine},
+      {"maglev:size=2", {{"a"}, {"b"}}, fine},
+      {"maglev:size=2", {{"a"}, {"b"}, {"c"}}, warned},
+      {"maglev:size=49", {}, refused},
+      {"kafka:partitions=2", {{"a"}, {"b"}}, fine},
+      {"redis_slots:ranges=0-9@a;10-16383@b", {{"a"}, {"b"}}, fine},
+      {"redis_slots:ranges=0-9@a;9-16383@b", {}, refused},
+      {"redis_slots:ranges=0-16384@a", {}, refused},
+      {"redis_slots:ranges=1-2-3@a", {}, refused},
+      {"nginx:=1", {}, refused},
+      {"nginx:order=a\\y41", {}, refused},
+      {"nginx:ids=\\@a", {}, refused},
+  };
+  for (const row& each : rows) {
+    CAPTURE(each.text, each.nodes.size());
+    verdict found = refused;
+    if (refusal(each.text).empty() && !compat::parse(each.text).validate(each.nodes))
+      found = compat::parse(each.text).warnings(each.nodes).empty() ? fine : warned;
+    CHECK(found == each.expected);
+  }
+}

@@ -2,12 +2,14 @@
 #include <algorithm>
 #include <lifering/ring.hpp>
 #include <map>
+#include <numeric>
 #include <random>
 #include <set>
 #include <string>
 #include <system_error>
 #include <vector>
 
+#include "ring_support.hpp"
 #include "support/catch.hpp"
 
 namespace claims_test {
@@ -178,25 +180,65 @@ TEST_CASE("requests for a shared segment go to its claimants in turn", "[ring][c
   CHECK(ring.route("", 1) == nullptr);
 }
 
-TEST_CASE("invalid claims are refused with a message, and so are claims on other placements",
+TEST_CASE("claims are accepted up to each limit, and refused with a message beyond it",
           "[ring][claims]") {
-  const auto refusal = [](placement_options placement, ring_claims claims) -> std::error_code {
-    try {
-      hash_ring(placement).add({.name = "a", .claims = claims});
-    } catch (const std::system_error& error) {
-      return error.code();
-    }
-    return {};
+  const auto first_segments = [](std::uint32_t count) {
+    ring_claims claims{.segments = std::vector<std::uint32_t>(count)};
+    std::iota(claims.segments.begin(), claims.segments.end(), 0U);
+    return claims;
   };
-  const auto slots = placement_options::slots(10);
-  CHECK(refusal(placement_options::classic(), {.pins = {{"k", 0}}}) == errc::invalid_placement);
-  CHECK(refusal(placement_options::mixed(), {.dedicated = true}) == errc::invalid_placement);
-  CHECK(refusal(slots, {.pins = {{"", 0}}}) == errc::invalid_claim);
-  CHECK(refusal(slots, {.pins = {{"k", pin_generation_max + 1}}}) == errc::invalid_claim);
-  CHECK(refusal(slots, {.pins = {{std::string(256, 'k'), 0}}}) == errc::invalid_claim);
-  CHECK(refusal(slots, {.segments = {1024}}) == errc::invalid_claim);
-  CHECK(refusal(slots, {.segments = {5, 5}}) == errc::invalid_claim);
-  CHECK_FALSE(refusal(slots, {.pins = {{std::string(255, 'k'), 0}}, .segments = {0, 1023}}));
+  const std::pair<ring_claims, std::string> rows[] = {
+      {{.pins = {{std::string(255, 'k'), pin_generation_max}}, .segments = {0, 1023}}, ""},
+      {first_segments(64), ""},
+      {first_segments(65), "claims 65 segments; claim at most 64"},
+      {{.pins = {{"", 0}}}, "pins a key of 0 bytes; use 1 to 255"},
+      {{.pins = {{std::string(256, 'k'), 0}}}, "pins a key of 256 bytes; use 1 to 255"},
+      {{.pins = {{"k", pin_generation_max + 1}}},
+       "has a pin of generation 281474976710656; use at most 281474976710655"},
+      {{.segments = {1024}}, "claims segment 1024; the last segment is 1023"},
+      {{.segments = {5, 5}}, "claims segments out of order; list each once, in ascending order"},
+  };
+  for (const auto& row : rows) {
+    const std::vector<ring_node> nodes{{.name = "a", .claims = row.first}};
+    const auto found = placement_options::slots(10).validate(nodes);
+    CHECK((found ? found->text : "") == (row.second.empty() ? "" : "\"a\" " + row.second));
+    CHECK(ring_test::thrown_by([&] { ring_with(nodes); }).error ==
+          (row.second.empty() ? std::error_code{} : errc::invalid_claim));
+  }
+}
+
+TEST_CASE("only the placement slots takes overrides", "[ring][claims]") {
+  for (const ring_claims& claims : {ring_claims{.pins = {{"k", 0}}}, {.dedicated = true}}) {
+    hash_ring ring(placement_options::classic());
+    CHECK(ring_test::thrown_by([&] { ring.add({.name = "a", .claims = claims}); }).error ==
+          errc::invalid_placement);
+  }
+}
+
+TEST_CASE("overrides can be printed", "[ring][claims]") {
+  const ring_claims all{
+      .pins = {{"k", 0}}, .segments = {1, 2}, .dedicated = true, .claims_only = true};
+  CHECK(to_string(all) == "1 pins and 2 claimed segments, dedicated, claims only");
+  CHECK(to_string(pinned_key{"k", "jobs"}) == "\"k\" on the ring \"jobs\"");
+  const auto ring = ring_with({{.name = "a", .claims = {.segments = {7}}}});
+  CHECK(to_string(ring.claims()[0]) == "segment 7 claimed by \"a\"");
+}
+
+TEST_CASE("bytes() counts names, zones, pins and claims", "[ring][claims]") {
+  const auto bytes_with = [](ring_node node) { return ring_with({std::move(node)}).bytes(); };
+  const std::size_t plain = bytes_with({"a"});
+  CHECK(plain > 1024 * sizeof(std::uint16_t) + sizeof(ring_node));
+  CHECK(bytes_with({"ab"}) == plain);  // A short string needs no memory of its own.
+  CHECK(bytes_with({std::string(200, 'a'), {}, std::string(50, 'z')}) >= plain + 250);
+  // The overrides of a node of weight 0 have no effect, so they add no second table.
+  const weight zero = *weight::from_thousandths(0);
+  const std::size_t idle = bytes_with({"a", zero});
+  CHECK(bytes_with({.name = "a", .weight = zero, .claims = {.segments = {1, 2}}}) >= idle + 8);
+  CHECK(
+      bytes_with({.name = "a", .weight = zero, .claims = {.pins = {{std::string(200, 'k'), 0}}}}) >=
+      idle + 200);
+  CHECK(bytes_with({.name = "a", .claims = {.segments = {1}}}) >
+        plain + 1024 * sizeof(std::uint16_t));
 }
 
 }  // namespace

@@ -1,4 +1,6 @@
 // diff(), which finds the ranges of hashes whose owner differs between two states of a ring.
+#include <lifering/ring/hash.hpp>
+
 #include "ring_support.hpp"
 #include "support/catch.hpp"
 
@@ -178,5 +180,24 @@ TEST_CASE("a restart moves no key and keeps the fingerprint, and a diff reports 
     for (const std::string& key : some_keys(50)) {
       REQUIRE((*before.owner(key) == *after.owner(key)) == !after.owns("b", key));
     }
+  }
+}
+
+TEST_CASE("a change counts the moved hashes exactly, also of adjacent and equal points",
+          "[ring][diff]") {
+  // All points lie within 16 hashes of the circle's end, on both sides of it.
+  hash_ring ring(
+      {.kind = placement_kind::classic,
+       .vnodes = 3,
+       .hash =
+           [](std::string_view text) { return lifering::mix32(lifering::crc32(text)) % 32 - 16; },
+       .hash_id = 1});
+  random_source random{1};
+  for (int step = 0; step < 200; ++step) {
+    const auto before = ring.snapshot();
+    const auto nodes = address_nodes(random.below(9), random.below(6));
+    const ring_change change = ring.assign(nodes);
+    REQUIRE(change.moved == diff(before, ring.view()).moved());
+    REQUIRE(same_ring(ring, ring_of(ring.placement(), nodes)));
   }
 }

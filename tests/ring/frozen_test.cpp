@@ -71,3 +71,15 @@ TEST_CASE("ids, fingerprints and owners are what they were, on every machine", "
     CHECK(digest_of_owners(ring.view()) == f.owners);
   }
 }
+
+TEST_CASE("fingerprints and replicas with pins and claims are what they were", "[ring][frozen]") {
+  std::vector<ring_node> nodes = the_nodes();
+  for (std::uint32_t i = 0; i < 20; ++i) {
+    nodes[i].claims = {
+        .segments = {i % 4, 4 + i % 7}, .dedicated = i % 9 == 1, .claims_only = i % 5 == 2};
+    if (i % 6 == 0) nodes[i].claims.pins["user:0"] = i % 12;
+  }
+  const auto ring = ring_of(placement_options::slots(5), nodes).snapshot();
+  CHECK(ring.fingerprint() == 0x1657e12178e1f374U);
+  CHECK(digest_of_owners(ring) == 0x3ca70fa0f2a1fd81U);
+}

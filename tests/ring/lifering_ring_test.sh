@@ -173,6 +173,39 @@ done
 "$program" ring report --placement classic --nodes 100 >report
 grep -qE '"share_max":2\.0[0-9]*' report || fail "plain CRC-32 should give the busiest of 100 addresses twice its share: $(cat report)"
 
+# reports EXPECTED ARGUMENT...: the report has these values, cut after four places. Its time and memory are left out.
+reports() {
+  local expected=$1 values
+  shift
+  values=$("$program" ring report "$@" | sed -E 's/,"build_ms.*//; s/^\{|"[a-z_]+"://g; s/(\.[0-9]{4})[0-9]+/\1/g')
+  [[ $values == "$expected" ]] || fail "report $*: $values, expected $expected"
+}
+reports '"slots",50,1.0192,0.9830,0.0076,0.0097,0.0193,0.0200,0.0,0.0196,0.0247' --nodes 50 --set 3
+reports '"slots",1,1.0,1.0,0.0,0.0,0.5000,1.0,0.0,0.5,0.0' --nodes 1
+reports '"mixed",7,1.1617,0.9123,0.0999,0.0755,0.1198,0.1428,0.0,0.125,0.2429' --nodes 7 --names pod --placement mixed
+reports '"classic",9,1.5227,0.2298,0.4105,0.2102,0.1273,0.1111,0.0,0.1,0.5301' --nodes 9 --names padded --placement classic --vnodes 20
+reports '"nginx",5,1.0958,0.9017,0.0653,0.0706,0.1619,0.2,0.0,0.1666,0.3331' --nodes 5 --names uuid --placement nginx
+reports '"maglev:size=101",6,1.0099,0.9504,0.0221,0.2370,0.1782,0.2260,0.0594,0.1428,0.2769' --nodes 6 --placement maglev:size=101
+"$program" ring report --nodes 3 --placement classic --vnodes 2 --plot picture.svg >report
+grep -qE '"build_ms":[0-9.e-]*[1-9]' report || fail "the report has no build time: $(cat report)"
+[[ $(cksum <picture.svg) == "2720648245 2438" ]] || fail "the picture has changed: $(cat picture.svg)"
+
+# Differences between two sets of nodes.
+printf 'a\n' >from
+printf 'a\t0\n' >to
+says "1.000000${tab}a${tab}"$'\n'"1.000000${tab}total" diff --from-file from --to-file to
+says "0.000000${tab}total" diff --from a,b --to b,a
+refuses 'diff compares two sets of nodes; use --from a,b --to a,b,c' diff --from a
+
+# The limits of a nodes file.
+refuses 'nodes are given twice; use one --nodes or one --nodes-file' owner --nodes a --nodes-file from k
+says "k${tab}!~\\x5cx" owner --nodes '!~\x5cx' k
+refuses '--nodes: "a\x4" has a backslash that doesn'"'"'t begin \xHH' owner --nodes 'a\x4' k
+printf 'a\t1\tx\nb\t1\tx\nc\t1\tx\nd\t0.01\ty\n' >nodes
+[[ $("$program" ring owner --nodes-file nodes --replicas 2 k) == *d* ]] || fail "the zones of a nodes file are ignored"
+: >keys
+says "" owner --nodes a --keys-file keys
+
 # Other systems' placements: the order and the ids of a file, slots without nodes, traps.
 printf 's1\t1\t\t7\ns2\t1\t\t100\ns3\t1\t\t2000\ns4\t1\t\t65535\n' >nodes
 awk -F'\t' '$1 == "ids" && $2 !~ /\\/ { print $2 }' "$oracles/haproxy-consistent.tsv" >keys

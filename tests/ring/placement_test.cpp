@@ -3,6 +3,7 @@
 #include <lifering/ring/placement.hpp>
 #include <set>
 
+#include "base/text.hpp"
 #include "ring_support.hpp"
 #include "support/catch.hpp"
 
@@ -199,9 +200,46 @@ TEST_CASE("nodes for which no segment is left are named", "[ring][placement]") {
   REQUIRE(!idle.empty());
   const auto warnings = few.warnings(nodes);
   REQUIRE(warnings.size() == 1);
-  const std::size_t named = std::min<std::size_t>(idle.size(), 5);
   std::sort(idle.begin(), idle.end());
-  for (std::size_t i = 0; i < named; ++i)
-    CHECK(warnings.front().find('"' + idle[i] + '"') != std::string::npos);
+  CHECK(warnings.front() == "segments is 10, and of these 1024 segments none is left for " +
+                                lifering::base::name_list(idle) +
+                                "; use more segments, or weights that differ less");
+  // A node of weight 0 wants no segment.
+  CHECK(few.warnings(std::vector<ring_node>{{"a"}, {"b", weight_of(10)}, {"c", weight_of(0)}})
+            .empty());
   CHECK(placement_options::slots().warnings(nodes).empty());
+}
+
+TEST_CASE("each option is valid at both ends of its range", "[ring][placement]") {
+  const std::string longest_label = "{node}{i}" + std::string(246, 'x');
+  CHECK(problem_text({.kind = placement_kind::classic, .vnodes = 65'536, .label = longest_label})
+            .empty());
+  CHECK(problem_text(placement_options::slots(1)).empty());
+  CHECK(problem_text(placement_options::slots(22)).empty());
+  const auto invalid = placement_options::slots(23);
+  CHECK(invalid.warnings({}) == std::vector{problem_text(invalid)});
+  CHECK(invalid.validate(std::span<const ring_node>{}));
+}
+
+TEST_CASE("a warning names two nodes whose labels can be equal", "[ring][placement]") {
+  struct row {
+    const char *label, *longer, *shorter;
+    bool collide;
+  };
+  for (const row& each : {row{"{i}{node}", "90a", "a", true},
+                          {"{node}{i}", "a09", "a", true},
+                          {"{i}{node}", "a9", "a", false},
+                          {"{node}{i}", "9a", "a", false},
+                          {"{i}{node}", "b1a", "a", false},
+                          {"{node}{i}", "a1", "b", false},
+                          {"{node}-{i}", "a1", "a", false}}) {
+    const placement_options options{.kind = placement_kind::classic, .label = each.label};
+    std::vector<std::string> expected;
+    if (each.collide) {
+      expected.push_back("label is \"" + options.label + "\", in which \"" + each.longer +
+                         "\" and \"" + each.shorter +
+                         "\" have labels in common: put something between {node} and {i}");
+    }
+    CHECK(options.warnings(std::vector<ring_node>{{each.longer}, {each.shorter}}) == expected);
+  }
 }

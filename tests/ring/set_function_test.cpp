@@ -320,5 +320,6 @@ TEST_CASE("a table of segments grows past 65,535 nodes and shrinks again", "[rin
       ring_of(placement, address_nodes(3)).view().with({"last"}).share("last");
   CHECK(ring.add({"last"}).moved == share);
   CHECK(ring.view().share("last") == share);
+  CHECK(ring.view().with({.name = "last", .claims = {.pins = {{"key", 0}}}}).owns("last", "key"));
   CHECK(ring.remove("last").moved == share);
 }

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <atomic>
 #include <chrono>
+#include <csignal>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string>
@@ -206,4 +207,22 @@ TEST_CASE("the end of a ring waits for a hazard pointer that names its state wit
   pinned.wait(false);
   ring.reset();  // Aborts if it takes the hazard pointer for a view.
   CHECK_FALSE(lifering::ring_detail::hazard_pointers::any_points_to(state.state()));
+}
+
+TEST_CASE("destroying a ring while a view of it exists aborts", "[ring][stress]") {
+  const bool is_replaced = GENERATE(false, true);
+  const pid_t child = fork();
+  REQUIRE(child >= 0);
+  if (child == 0) {
+    std::signal(SIGABRT, [](int) { _exit(42); });
+    close(STDERR_FILENO);
+    auto ring = std::make_unique<hash_ring>(small_slots());
+    const auto view = ring->view();
+    if (is_replaced) ring->add({"a"});
+    ring.reset();
+    _exit(0);
+  }
+  int status = -1;
+  REQUIRE(waitpid(child, &status, 0) == child);
+  CHECK(WEXITSTATUS(status) == 42);
 }
