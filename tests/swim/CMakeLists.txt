@@ -18,3 +18,10 @@ lifering_test(swim_allocation
   SOURCES allocation_test.cpp
   LAYERS base swim
   LABELS unit long)
+
+# Runs for some seconds, so it is a program of its own that the short run needn't build.
+lifering_test(swim_recorded
+  SOURCES recorded/random_run.cpp recorded/recorded_test.cpp support/test_cluster.cpp
+  LAYERS base swim
+  LABELS unit long
+  OPTIMIZED)

@@ -85,3 +85,33 @@ TEST_CASE("whole views are exchanged if a datagram has no room for a summary", "
   tested.receive(1, tested.packet_with(1, view_compare{{1}}));
   CHECK(tested.streams.size() == 1);
 }
+
+TEST_CASE("480 comparisons are answered in each probe interval", "[swim]") {
+  fixture tested(5);
+  for (int interval = 0; interval < 2; ++interval) {
+    tested.datagrams.clear();
+    for (int i = 0; i < 500; ++i)
+      tested.receive(1, tested.packet_with(1, view_compare{{1}}));
+    CHECK(std::ranges::count_if(tested.with<view_summary>(), [](const fixture::sent& answer) {
+            return !std::get<view_summary>(answer.content.body).buckets.empty();
+          }) == 480);
+    tested.run_for(1s);
+  }
+}
+
+TEST_CASE("wanted rows are sent in up to eight datagrams, and more of them over TCP", "[swim]") {
+  bool has_used_eight = false;
+  for (std::size_t count = 20; count <= 500; count += 20) {
+    fixture tested(500);
+    view_delta request;
+    for (std::size_t peer = 1; peer <= count; ++peer)
+      request.wanted.push_back(hash_bytes(fixture::name(peer)));
+    tested.receive(1, tested.packet_with(1, request));
+    const bool by_stream = !tested.streams.empty();
+    CAPTURE(count);
+    CHECK(tested.machine.stats().delta_rows_sent == (by_stream ? 0 : count));
+    CHECK(tested.datagrams.size() <= (by_stream ? 0 : 8));
+    has_used_eight = has_used_eight || tested.datagrams.size() == 8;
+  }
+  CHECK(has_used_eight);
+}

@@ -306,3 +306,20 @@ TEST_CASE("a late member suspends view comparisons for twice its delay, up to a 
   is_told_of_another_view();
   CHECK(tested.with<view_compare>().size() == 1);
 }
+
+TEST_CASE("in a mass start a late member gossips no joins and suspects no silent peer",
+          "[swim][stall]") {
+  fixture tested(20);
+  packet larger_view = tested.packet_with(1, ping{1, "m0", tested.machine.self()->epoch});
+  larger_view.from.known_members = 200;
+  tested.receive(1, larger_view);
+  tested.silence();
+  tested.skip_to(tested.machine.next_deadline() + 200ms);
+  tested.receive(1, tested.alive(500, 1));
+  REQUIRE(tested.count(event_kind::joined) == 1);
+  CHECK(tested.machine.gauges().queued_joins == 0);
+  tested.run_for(5500ms);
+  CHECK(tested.machine.stats().probes_failed == 1);
+  CHECK(tested.count(event_kind::suspected) == 0);
+  CHECK(tested.run_until([&] { return tested.count(event_kind::suspected) > 0; }, 60s));
+}

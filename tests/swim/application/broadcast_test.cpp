@@ -158,3 +158,16 @@ TEST_CASE("broadcasts are kept within their limits, the newest of them", "[swim]
   CHECK(first == 1000 - kept + 1);
   CHECK(queue.waiting() == kept);
 }
+
+TEST_CASE("the queue keeps exactly as many broadcasts and bytes as its limits allow", "[swim]") {
+  broadcast_queue small, large;
+  // A size that divides the limit, so that the queue fills to the last byte.
+  const std::size_t payload = 4096 - (size_bound(numbered(1, 4000)) - 4000);
+  for (std::uint64_t i = 0; i < 2 * broadcast_queue::kept_max; ++i) {
+    small.put(numbered(1));
+    large.put(numbered(1, payload));
+  }
+  CHECK(small.kept().size() == broadcast_queue::kept_max);
+  CHECK(large.kept().size() == broadcast_queue::bytes_max / 4096);
+  CHECK(large.never_sent() == large.kept().size());
+}

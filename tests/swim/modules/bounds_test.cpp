@@ -166,3 +166,16 @@ TEST_CASE("local send errors raise the local health score, once per interval", "
   CHECK(tested.machine.local_health() == 2);
   CHECK(tested.count(event_kind::suspected) == 0);
 }
+
+TEST_CASE("a query asks 64 members in a round, and has at most 16 streams open", "[swim][bounds]") {
+  fixture tested(100);
+  tested.handle(query_command{command_id{1}, {"topic"}, 5s});
+  CHECK(tested.with<query_request>().size() == 63);  // The member asks itself without a datagram.
+  tested.run_for(100ms);
+  CHECK(tested.with<query_request>().size() == 100);
+  tested.run_for(3s);
+  REQUIRE(tested.streams.size() == 16);
+  tested.handle(stream_ended{tested.streams.front().stream, {}});
+  tested.run_for(1s);
+  CHECK(tested.streams.size() == 17);
+}

@@ -24,3 +24,9 @@ TEST_CASE("A packet that is cleared holds no part of a view", "[swim]") {
   content.clear();
   CHECK(std::holds_alternative<std::monostate>(content.body));
 }
+
+TEST_CASE("A cleared packet equals a new one", "[swim]") {
+  packet content{{"name", 1, 2, 3, 4, 5, 6, 7}, ack{1}, {update{}}, {broadcast{}}, {}};
+  content.clear();
+  CHECK((content == packet{}));
+}

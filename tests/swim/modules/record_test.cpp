@@ -127,3 +127,66 @@ TEST_CASE("the application sees a change of any text, and none of the protocol's
     changed = given;
   });
 }
+
+TEST_CASE("encoded claims are accepted up to each limit, and only in ascending order",
+          "[swim][record]") {
+  using namespace std::string_literals;
+  // The claims on the ring with that one-letter name.
+  const auto ring = [](char name, unsigned bits, const std::string& segments,
+                       const std::string& pins) {
+    return "\1"s + name + static_cast<char>(bits) + static_cast<char>(segments.size()) + segments +
+           pins + '\0';
+  };
+  const auto segments = [](std::size_t count) {
+    std::string text;
+    for (std::size_t i = 0; i < count; ++i)
+      text += "\0\0"s + static_cast<char>(i);
+    return text;
+  };
+  const auto pin = [](char key) { return "\1"s + key + std::string(6, '\1'); };
+  const std::pair<std::string, bool> cases[] = {
+      {ring('a', named_ring_bits_max, "", ""), true},
+      {ring('a', named_ring_bits_max + 1, "", ""), false},
+      {ring('a', 0, segments(claimed_segments_max), ""), true},
+      {ring('a', 0, segments(claimed_segments_max + 1), ""), false},
+      {ring('a', 0, segments(1) + segments(1), ""), false},
+      {ring('a', 0, "", pin('k') + pin('l')), true},
+      {ring('a', 0, "", pin('k') + pin('k')), false},
+      {ring('a', 0, "", "") + ring('b', 0, "", ""), true},
+      {ring('a', 0, "", "") + ring('a', 0, "", ""), false}};
+  for (std::size_t i = 0; i < std::size(cases); ++i) {
+    CAPTURE(i);
+    claim_map claims{{"left from before", {}}};
+    CHECK(from_text(cases[i].first, claims) == cases[i].second);
+  }
+}
+
+TEST_CASE("services are accepted up to each limit, and each name only once", "[swim][record]") {
+  const std::string longest(service_max, 's');
+  const auto filling = [&](std::size_t extra) {
+    return service_map{{"a", longest},
+                       {"b", std::string(services_max - service_max - 6 + extra, 's')}};
+  };
+  const std::pair<service_map, bool> cases[] = {{service_map{{longest, longest}}, true},
+                                                {service_map{{longest + "s", ""}}, false},
+                                                {service_map{{"a", longest + "s"}}, false},
+                                                {service_map{{"", "s"}}, false},
+                                                {filling(0), true},
+                                                {filling(1), false}};
+  for (std::size_t i = 0; i < std::size(cases); ++i) {
+    CAPTURE(i);
+    CHECK(within_limits(cases[i].first) == cases[i].second);
+  }
+  service_map read{{"left from before", ""}};
+  CHECK((from_text("\001a\1x\001b\1y", read) && read == service_map{{"a", "x"}, {"b", "y"}}));
+  CHECK_FALSE(from_text("\001a\1x\001a\1y", read));
+  CHECK_FALSE(from_text("\001a\2x", read));
+}
+
+TEST_CASE("a member is dedicated on every ring if it is on the cluster ring", "[swim][record]") {
+  member claimant;
+  CHECK_FALSE(claimant.claims_on("history").dedicated);
+  claimant.claims = {{"", {.dedicated = true}}, {"history", {.segments = {7}}}};
+  CHECK((claimant.claims_on("history") == ring_claims{.segments = {7}, .dedicated = true}));
+  CHECK((claimant.claims_on("other") == ring_claims{.dedicated = true}));
+}

@@ -48,7 +48,8 @@ void test_cluster::run_for(base::duration time) {
     std::size_t member_index = nobody;
     for (std::size_t i = 0; i < size(); ++i) {
       if (!at(i).running || at(i).frozen) continue;
-      const base::time_point due = machine(i).next_deadline();
+      base::time_point due = machine(i).next_deadline();
+      if (due != base::never) due = base::round_up(due, timer_resolution);
       if (due < next) {
         next = due;
         member_index = i;
@@ -81,6 +82,7 @@ void test_cluster::call(std::size_t member_index,
                         const std::function<void(protocol&, effects&)>& what) {
   effects out;
   what(machine(member_index), out);
+  if (on_effects) on_effects(member_index, out);
   carry_out(member_index, out);
 }
 
@@ -101,13 +103,7 @@ void test_cluster::carry_out(std::size_t member_index, effects& out) {
         answer = resolver(lookup->seed);
       else if (const auto parsed = endpoint::parse(lookup->seed))
         answer.addresses.push_back(*parsed);
-      after(latency, [this, member_index, answer] {
-        deliver(member_index, [this, member_index, answer] {
-          call(member_index, [&](protocol& state_machine, effects& made) {
-            state_machine.handle(now_, answer, made);
-          });
-        });
-      });
+      deliver_after(latency, member_index, answer);
     } else if (const auto* change = std::get_if<member_changed>(&output)) {
       at(member_index)
           .events.push_back(
@@ -131,6 +127,18 @@ void test_cluster::deliver(std::size_t to, std::function<void()> what) {
     what();
 }
 
+void test_cluster::deliver_after(base::duration delay, std::size_t to, any_input input) {
+  after(delay, [this, to, input] { deliver(to, [this, to, input] { command(to, input); }); });
+}
+
+void test_cluster::deliver_after(base::duration delay, std::size_t to, const endpoint& from,
+                                 packet content, bool is_verified) {
+  after(delay,
+        [this, to, from, is_verified, shared = std::make_shared<packet>(std::move(content))] {
+          deliver(to, [=, this] { command(to, packet_received{from, *shared, is_verified}); });
+        });
+}
+
 void test_cluster::send(std::size_t from, const endpoint& to, const packet& content) {
   const std::size_t target = by_address(to);
   if (target == nobody && outside) outside(from, to, content);
@@ -140,15 +148,7 @@ void test_cluster::send(std::size_t from, const endpoint& to, const packet& cont
   after(latency, [this, from, target, content] {
     if (!at(target).running) {
       if (!at(target).host_up || is_cut(target, from)) return;
-      const endpoint refused = at(target).address;
-      after(latency, [this, from, refused] {
-        deliver(from, [this, from, refused] {
-          call(from, [&](protocol& state_machine, effects& out) {
-            state_machine.handle(now_, peer_refused{refused}, out);
-          });
-        });
-      });
-      return;
+      return deliver_after(latency, from, peer_refused{at(target).address});
     }
     const endpoint source = at(from).address;
     deliver(target, [this, target, source, content] {
@@ -169,33 +169,15 @@ void test_cluster::connect(std::size_t from, const open_stream& asked) {
   const std::size_t target = by_address(asked.to);
   const bool reachable = target != nobody && !is_cut(from, target) && !is_cut(target, from);
   if (!reachable || (!at(target).running && !at(target).host_up)) {
-    after(asked.deadline, [this, from, asked] {
-      deliver(from, [this, from, asked] {
-        call(from, [&](protocol& state_machine, effects& out) {
-          state_machine.handle(now_, stream_ended{asked.stream, errc::timed_out}, out);
-        });
-      });
-    });
-    return;
+    return deliver_after(asked.deadline, from, stream_ended{asked.stream, errc::timed_out});
   }
   std::error_code error = mismatch ? mismatch(from, target) : std::error_code();
   if (!at(target).running || (refuses_stream && refuses_stream(from, target)))
     error = errc::unreachable;
-  if (error) {
-    after(2 * latency, [this, from, asked, error] {
-      deliver(from, [this, from, asked, error] {
-        call(from, [&](protocol& state_machine, effects& out) {
-          state_machine.handle(now_, stream_ended{asked.stream, error}, out);
-        });
-      });
-    });
-    return;
-  }
+  if (error) return deliver_after(2 * latency, from, stream_ended{asked.stream, error});
   const stream_id server{accepted_stream_bit | ++accepted_};
   pipes_.push_back(std::make_unique<pipe>(pipe{from, asked.stream, target, server}));
-  after(2 * latency, [this, from, asked] {
-    deliver(from, [this, from, asked] { command(from, stream_opened{asked.stream}); });
-  });
+  deliver_after(2 * latency, from, stream_opened{asked.stream});
   after(latency, [this, target, server, from] {
     const endpoint source = at(from).address;
     deliver(target, [this, target, server, source] {
@@ -216,13 +198,14 @@ test_cluster::pipe* test_cluster::find_pipe(std::size_t member_index, stream_id 
   return nullptr;
 }
 
-void test_cluster::push_frame(std::size_t from, stream_id stream, const packet& content) {
+void test_cluster::push_frame(std::size_t from, stream_id stream, packet content) {
   const pipe* connection = find_pipe(from, stream);
   if (!connection) return;
   const bool is_client = connection->client == from && connection->client_id == stream;
   const std::size_t target = is_client ? connection->server : connection->client;
   const stream_id peer_stream = is_client ? connection->server_id : connection->client_id;
   if (target == nobody || is_cut(from, target)) return;
+  if (edit_frame) edit_frame(target, content);
   after(2 * latency, [this, target, peer_stream, content] {
     deliver(target, [this, target, peer_stream, content] {
       call(target, [&](protocol& state_machine, effects& out) {

@@ -85,6 +85,12 @@ class test_cluster {
   /// Hands a packet to a member as if it had come from `from`.
   void inject(std::size_t to, const endpoint& from, const packet& content);
 
+  /// Gives a member an input after that delay, or when it thaws if it is frozen then.
+  void deliver_after(base::duration delay, std::size_t to, any_input input);
+  /// Delivers a datagram in the same way, whatever paths are cut.
+  void deliver_after(base::duration delay, std::size_t to, const endpoint& from, packet content,
+                     bool is_verified);
+
   std::size_t count(std::size_t member_index, event_kind kind, const std::string& about) const;
   /// When the member last saw an event of that kind. It must have seen one.
   base::time_point last(std::size_t member_index, event_kind kind) const;
@@ -97,6 +103,12 @@ class test_cluster {
   std::function<bool(std::size_t from, std::size_t to, const packet&)> filter;
   /// Called for the datagrams to addresses that no member has.
   std::function<void(std::size_t from, const endpoint& to, const packet&)> outside;
+  /// May change each stream frame on its way.
+  std::function<void(std::size_t to, packet&)> edit_frame;
+  /// Called with the effects of every call of a member, before they are carried out.
+  std::function<void(std::size_t member_index, const effects&)> on_effects;
+  /// The members' deadlines are rounded up to a multiple of this.
+  base::duration timer_resolution = 1ns;
   /// Whether a firewall rejects connections between these members.
   std::function<bool(std::size_t from, std::size_t to)> refuses_stream;
   /// Chooses the member that answers at a shared address; by default the newest.
@@ -121,7 +133,7 @@ class test_cluster {
   void carry_out(std::size_t member_index, effects& out);
   void send(std::size_t from, const endpoint& to, const packet& content);
   void connect(std::size_t from, const open_stream& asked);
-  void push_frame(std::size_t from, stream_id stream, const packet& content);
+  void push_frame(std::size_t from, stream_id stream, packet content);
   void close(std::size_t from, stream_id stream);
   void after(base::duration delay, std::function<void()> what);
   void deliver(std::size_t to, std::function<void()> what);
