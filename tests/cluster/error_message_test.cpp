@@ -2,6 +2,7 @@
 #include <asio/io_context.hpp>
 #include <asio/ip/tcp.hpp>
 #include <functional>
+#include <lifering/ring/hash.hpp>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -127,6 +128,71 @@ TEST_CASE("a member whose only seed is itself doesn't log that it has joined", "
   CHECK(log.says("Every seed is ourselves. Serving alone.") == (seed != "none"));
   CHECK(log.says("No seed was given. Serving alone.") == (seed == "none"));
   CHECK_FALSE(log.says("Joined"));
+}
+
+TEST_CASE("the log tells of a member's bootstrap, health, phases and leave", "[cluster]") {
+  log_memory log;
+  auto options = member_options("a");
+  options.level = lifering::log_level::info;
+  options.log = log.sink();
+  options.health = {0ms, 0ms};
+  options.bootstrap_expect = 2;
+  cluster member(options);
+  const std::string self = "\"a\" at " + seeds_of(member.start()).front();
+  auto of_peer = member_options("b");
+  of_peer.bootstrap_expect = 2;
+  cluster peer(of_peer);
+  peer.start().join(seeds_of(member), ignore_result);
+  const auto logs = [&](const std::string& line) {
+    return eventually([&] { return log.says(line); });
+  };
+  CHECK(logs("Owning no keys until 2 members have met (bootstrap_expect)"));
+  CHECK(logs("\"b\" at " + seeds_of(peer).front() + ": joined."));
+  CHECK(logs(self + ": serving."));
+  monitor(member).set_health(false);
+  CHECK(logs("The application is unhealthy; giving our keys away."));
+  CHECK(logs(self + ": draining."));
+  monitor(member).set_health(true);
+  CHECK(logs("The application is healthy again; taking our keys back."));
+  member.leave().or_throw();
+  member.stop();  // Waits for the log.
+  CHECK(log.says("Left the cluster, with everything handed over."));
+}
+
+TEST_CASE("a refusal for another placement names its parameters, and the seed logs it",
+          "[cluster]") {
+  log_memory log;
+  auto options = member_options("seed");
+  options.level = lifering::log_level::warning;
+  options.log = log.sink();
+  options.placement = {.kind = lifering::placement_kind::mixed,
+                       .vnodes = 7,
+                       .label = "{i}{node}",
+                       .hash = lifering::crc32,
+                       .hash_id = 5};
+  cluster seed(options), member(member_options("a"));
+  CHECK_THAT(member.start().join(seeds_of(seed.start()), patience).message,
+             Catch::Matchers::ContainsSubstring("mixed, 7 vnodes, label {i}{node}, hash 5"));
+  CHECK(eventually([&] { return log.says("Refused to admit \"a\""); }));
+  CHECK(eventually(
+      [&] { return member.readiness().reason.find("by its seeds") != std::string::npos; }));
+}
+
+TEST_CASE("of two queued updates that exceed a limit together, the second fails", "[cluster]") {
+  log_memory log;
+  auto options = member_options("a");
+  options.level = lifering::log_level::error;
+  options.log = log.sink();
+  cluster member(options);
+  std::future<lifering::result<>> first, second;
+  std::optional<freezer> frozen(member.start());
+  member.update({.services = {{"x", std::string(255, 'x')}}}, into(first));
+  member.update({.services = {{"y", std::string(255, 'y')}}}, into(second));
+  frozen.reset();
+  CHECK(first.get());
+  CHECK(second.get().error == errc::service_too_long);
+  CHECK(
+      eventually([&] { return log.says("Our record stays as it was: the named services take"); }));
 }
 
 TEST_CASE("a negative timeout has already passed, and the largest one doesn't overflow",

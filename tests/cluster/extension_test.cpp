@@ -74,6 +74,63 @@ TEST_CASE("a slow component holds up only its caller and its own removal", "[ext
   CHECK(host.component_metrics().empty());
 }
 
+TEST_CASE("pins, claims and dedications are metrics, sorted by name", "[extension]") {
+  auto options = member_options("a");
+  options.pins = {{"big"}, {"small", "not offered"}};
+  cluster member(options);
+  const extension host(member.start());
+  REQUIRE(host.claim("", {7}, /*claims_only=*/true));
+  std::string shown;
+  for (const metric& row : host.component_metrics())
+    shown += to_string(row) + '\n';
+  CHECK(shown == R"(routing_claim{segment="7",member="a",ring=""} 1
+routing_dedicated{member="a",ring=""} 1
+routing_pin{key="big",member="a",ring=""} 1
+routing_pin{key="small",member="a",ring="not offered"} 0
+)");
+  CHECK(host.set_segment_bits("history", lifering::named_ring_bits_max));
+  REQUIRE(host.set_segment_bits("history", 0));
+  CHECK_FALSE(member.self().claims.contains("history"));
+  member.stop();
+  CHECK(host.claim("", {}).error == lifering::errc::stopped);
+}
+
+TEST_CASE("a query that a component says changes its receiver travels over a stream",
+          "[extension]") {
+  struct : lifering::part {
+    bool changes_member(std::string_view topic, std::string_view) const override {
+      return topic == "change";
+    }
+  } component;
+  std::promise<std::string> received;
+  pair_of_members both;
+  extension(both.first).attach(component);
+  messenger(both.first).on_query("change", [&](const auto& query) {
+    received.set_value(query.payload);
+  });
+  extension(both.second).attach(component);
+  const auto streams_before = stat(both.second, "streams_opened");
+  extension(both.second).notify({"change", "now", {"a"}}, patience);
+  CHECK(received.get_future().get() == "now");
+  both.second.stop();  // Refreshes the metrics.
+  CHECK(stat(both.second, "streams_opened") > streams_before);
+}
+
+TEST_CASE("a leave reports the errors of all components, with the code of the first",
+          "[extension]") {
+  lifering::part failed, slow;
+  cluster member(member_options("a"));
+  const extension host(member.start());
+  host.attach(failed, "failed");
+  host.attach(slow, "slow");
+  host.report(failed, {{.settled_in = lifering::member_phase::draining,
+                        .handed_over = {lifering::errc::keys_lost, "keys were lost"}}});
+  host.report(slow, lifering::component_report{});
+  const auto left = member.leave(20ms);
+  CHECK(left.error == lifering::errc::keys_lost);
+  CHECK(left.message.starts_with(R"(keys were lost, and "slow" had not handed everything over)"));
+}
+
 TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[extension]") {
   lifering::testing::network network;
   auto options = network.attach(never_failing_options("a"));
@@ -98,6 +155,8 @@ TEST_CASE("a component may bootstrap only when no seed is left to wait for", "[e
     member.start();
     REQUIRE(eventually([&] { return extension(member).may_bootstrap(); }));
     CHECK(member.members().size() == 2);
+    member.stop();
+    CHECK_FALSE(extension(member).may_bootstrap());
   }
   SECTION("too few members") {
     options.bootstrap_expect = 2;

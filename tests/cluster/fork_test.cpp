@@ -38,6 +38,7 @@ bool fails_in_child(cluster& member) {
   member.update({.metadata = "child"});
   member.begin_leave();  // The parent must not leave.
   return member.wait_for_end().error == errc::stopped &&
+         thrown_by([&] { member.start(); }) == errc::stopped &&
          member.join({"127.0.0.1:1"}).error == errc::stopped &&
          !monitor(member).wait_for(3, patience);
 }

@@ -7,6 +7,7 @@
 #include "cluster/facade_support.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace life_test {
 namespace {
@@ -105,6 +106,19 @@ TEST_CASE("a member whose seeds of join() have not answered bootstraps no cluste
   CHECK(member.start().join({own_host() + ":1"}).error == errc::no_seed_answered);
   member.serve_when_joined();
   CHECK_FALSE(member.owner("key"));
+}
+
+TEST_CASE("a member without seeds finds its cluster in its peers file", "[life][long]") {
+  const scratch_folder folder;
+  auto options = never_failing_options("b");
+  options.peers_file = folder / "peers";
+  pair_of_members both(options);
+  REQUIRE(eventually([&] { return content_of(options.peers_file).ends_with("end\n"); }));
+  both.second.stop();
+  options.name = "c";
+  cluster next(options);
+  next.start().serve_when_joined();
+  CHECK(eventually([&] { return find_member(next, "a").has_value(); }));
 }
 
 TEST_CASE("a refusal ends a member that waits to serve", "[life]") {

@@ -125,6 +125,15 @@ TEST_CASE("the first member of a cluster is ready when its seeds have refused", 
   CHECK(member.readiness());
 }
 
+TEST_CASE("a member is not ready while its protocol's thread is stuck", "[readiness][long]") {
+  cluster member(member_options("a"));
+  std::optional<freezer> frozen(member.start());
+  CHECK(eventually([&] { return member.readiness().reason.starts_with("this member is stuck"); }));
+  CHECK(monitor(member).protocol_lag() > 3s);
+  frozen.reset();
+  CHECK(eventually([&] { return member.readiness().ready; }));
+}
+
 TEST_CASE("a join after that of start() is logged once", "[readiness]") {
   cluster seed(member_options("seed"));
   auto options = member_options("a");

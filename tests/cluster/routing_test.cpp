@@ -93,6 +93,7 @@ TEST_CASE("a key can be pinned, moved and unpinned from any member", "[cluster][
     REQUIRE(pins.size() == 1);
     CHECK((pins[0].key == "big" && pins[0].member == target && pins[0].owner == target));
     CHECK(pins[0].segment == a.ring().segment("big"));
+    CHECK(to_string(pins[0]) == "\"big\" is pinned to \"" + target + '"');
   }
   CHECK(std::ranges::count(extension(b).component_metrics(), "routing_pin", &metric::name) == 1);
   CHECK(routing(b).pin(neighbour_of(b.ring(), "big"), "c").error == errc::pin_conflict);
@@ -351,7 +352,7 @@ TEST_CASE("a dedicated member takes only its pins, which fall back when it goes"
   CHECK(a.ring().share("canary") > 1U << 30);
   canary.drain();
   REQUIRE(canary.agreed(long_enough));
-  CHECK(routing(a).pins().at(0).owner == "a");
+  CHECK(to_string(routing(a).pins().at(0)) == R"("big" is pinned to "canary", but owned by "a")");
   CHECK(extension(canary).component_metrics().at(0).value == 0);  // The pin has no effect.
 
   config.placement = placement_options::classic();
@@ -375,6 +376,21 @@ TEST_CASE("pins and claims that don't fit into the record are refused", "[cluste
   CHECK(count == 3);
   REQUIRE(a.agreed(long_enough));
   CHECK(routing(a).pins().size() == count);
+}
+
+TEST_CASE("a pin fails if its member is silent, or if its request exceeds a datagram",
+          "[routing]") {
+  test_cluster all;
+  const std::string long_name(200, 's');
+  auto config = all.options_of("a", {{long_name, "a:1"}});
+  config.limits.datagram = 512;
+  cluster& a = all.add(config);
+  CHECK(routing(a, long_name).pin(std::string(255, 'k'), "a").error == errc::invalid_claim);
+  config = all.options_of("b");
+  config.limits.datagram = 512;
+  all.add(config);
+  all.network.partition({"b"});
+  CHECK(routing(a).pin("key", "b", std::chrono::milliseconds(20)).error == errc::timed_out);
 }
 
 TEST_CASE("another placement than slots refuses pins and dedications", "[routing]") {

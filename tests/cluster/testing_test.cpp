@@ -67,6 +67,70 @@ TEST_CASE("an address that one member has chosen is not given to another", "[tes
   CHECK(b.self().address.to_string() == "10.0.0.1:7946");
 }
 
+namespace {
+
+/// A host on a network in memory, which keeps the last stream that a peer has opened.
+struct stream_host : lifering::transport::listener {
+  void datagram_received(const lifering::endpoint&, std::span<const std::uint8_t>) override {}
+  void peer_refused(const lifering::endpoint&) override {}
+  void stream_accepted(const lifering::endpoint&,
+                       std::shared_ptr<lifering::transport_stream> stream) override {
+    accepted = std::move(stream);
+  }
+  std::shared_ptr<lifering::transport_stream> accepted;
+};
+
+/// Reads at most two bytes, and returns them, "end", "reset", or "nothing" if the read must wait.
+std::string read_two_bytes(lifering::transport_stream& stream) {
+  const auto buffer = std::make_shared<std::array<std::uint8_t, 2>>();
+  const auto text = std::make_shared<std::string>("nothing");
+  stream.async_read_some(*buffer, [=](std::error_code error, std::size_t size) {
+    *text = error       ? "reset"
+            : size == 0 ? "end"
+                        : std::string(buffer->data(), buffer->data() + size);
+  });
+  return *text;
+}
+
+}  // namespace
+
+TEST_CASE("a stream in memory delivers its bytes before its end, and breaks in a partition",
+          "[testing]") {
+  testing::network network;
+  const auto client = network.options("client").transport;
+  const auto server = network.options("server").transport->another_port();
+  const auto host = std::make_shared<stream_host>();
+  const lifering::endpoint address = server->open({}, host).or_throw();
+  CHECK(address.to_string() == "10.0.0.2:49152");
+  std::shared_ptr<lifering::transport_stream> stream;
+  client->async_connect(address, [&](std::error_code, auto opened) { stream = opened; });
+  const auto write = [&] {
+    const std::uint8_t bytes[] = {'a', 'b', 'c'};
+    stream->async_write(bytes, [](std::error_code, std::size_t) {});
+  };
+  write();
+  const std::string ending = GENERATE("shutdown", "close", "heal", "another partition");
+  if (ending == "shutdown") stream->shutdown_send();
+  if (ending == "close") stream->close();
+  if (ending == "heal" || ending == "another partition") {
+    network.partition({"server"});  // The extra port is cut off with its member.
+    write();
+    ending == "heal" ? network.heal() : network.partition({"client", "server"});
+    write();
+  }
+  std::string received;
+  for (int i = 0; i < 3; ++i)
+    received += read_two_bytes(*host->accepted) + ' ';
+  CHECK(received == (ending == "shutdown" ? "ab c end " : "ab c reset "));
+  server->close();
+}
+
+TEST_CASE("the network's options are quiet, and 0 is a valid share of lost packets", "[testing]") {
+  testing::network network;
+  CHECK(network.options("a").level == lifering::log_level::off);
+  CHECK_NOTHROW(network.lose_packets(0));
+}
+
 TEST_CASE("the network refuses invalid arguments, and eventually() can fail", "[testing]") {
   testing::network network;
   CHECK(thrown_by([&] { network.partition({"nobody"}); }) == errc::unknown_member);

@@ -57,7 +57,9 @@ TEST_CASE("messages come in order, and take turns with events", "[dispatcher]") 
     test.push_event(each);
   for (const auto* each : {"m1", "m2", "m3"})
     test.push_message(each);
+  CHECK(test.dispatcher->count().queued == 3);
   test.run();
+  CHECK(test.dispatcher->count().delivered == 3);
   CHECK(test.calls == std::vector<std::string>{"e1", "m1", "e2", "m2", "e3", "m3"});
   CHECK(test.dispatcher->count().messages_delivered == 3);
   CHECK(test.dispatcher->count().message_bytes == 0);
@@ -125,7 +127,8 @@ TEST_CASE("a listener's exception is reported, and the next listener is called",
   test.push_event("e");
   test.run();
   CHECK(test.calls == std::vector<std::string>{"e"});
-  CHECK(test.exceptions.size() == 2);
+  CHECK(test.exceptions ==
+        std::vector<std::string>{"on purpose", "something that is not a std::exception"});
   CHECK(test.dispatcher->count().thrown == 2);
 }
 

@@ -79,6 +79,8 @@ TEST_CASE("events come out in order with numbers from one", "[event_queue]") {
   CHECK(second.number == 2);
   CHECK(second.version == 1);
   CHECK(std::get<member_event>(*queue.pop()).kind == event_kind::suspected);
+  queue.push(lifering::end_event{});
+  CHECK(std::get<lifering::end_event>(*queue.pop()).number == 4);
   CHECK_FALSE(queue.pop().has_value());
   CHECK(queue.merged() == 0);
 }

@@ -168,4 +168,20 @@ TEST_CASE("line feeds, quotes and backslashes are escaped", "[metrics]") {
         "# TYPE lifering_odd gauge\n"
         "lifering_odd{reason=\"a\\\"b\\\\c\\nd\"} 1\n");
   CHECK(scrape(to_prometheus(rows)).size() == 1);
+  CHECK(to_string(metric{"odd", "", {{"key", "\x1f ~\x7f%\xff"}}}) ==
+        "odd{key=\"%1F ~%7F%25%FF\"} 0");
+}
+
+TEST_CASE("the gauges of the ring describe the ring", "[metrics]") {
+  lifering::hash_ring source(lifering::placement_options::slots(4));
+  source.assign({{"a"}, {"b"}, {"c"}});
+  const auto ring = source.snapshot();
+  std::map<std::string, double> shown;
+  for (const metric& row : to_metrics({}, ring, {}))
+    if (row.name.starts_with("ring_")) shown[row.name] = row.value;
+  CHECK(shown == decltype(shown){{"ring_nodes", 3},
+                                 {"ring_points", 16},
+                                 {"ring_version", 1},
+                                 {"ring_bytes", static_cast<double>(ring.bytes())},
+                                 {"ring_fingerprint", static_cast<double>(ring.fingerprint())}});
 }

@@ -55,14 +55,27 @@ TEST_CASE("the presets are valid once name and cluster are given", "[options]") 
   }
 }
 
-TEST_CASE("the WAN preset probes more slowly than the LAN preset, and the local one faster",
-          "[options]") {
-  const auto lan = options::lan().protocol;
-  const auto wan = options::wan().protocol;
-  const auto local = options::local().protocol;
-  CHECK(wan.probe_timeout > 1s);  // It allows for a round trip of a second.
-  CHECK(wan.probe_interval > lan.probe_interval);
-  CHECK(local.probe_interval < lan.probe_interval);
+TEST_CASE("the presets have their documented timing", "[options]") {
+  using lifering::protocol_options;
+  const protocol_options wan{.probe_interval = 3s,
+                             .probe_timeout = 1500ms,
+                             .suspicion_multiplier = 3,
+                             .tolerated_outage = 12s,
+                             .gossip_interval = 500ms,
+                             .gossip_peers = 4,
+                             .push_pull_interval = 60s,
+                             .stream_timeout = 30s};
+  const protocol_options local{.probe_interval = 200ms,
+                               .probe_timeout = 80ms,
+                               .suspicion_multiplier = 5,
+                               .tolerated_outage = 1s,
+                               .gossip_interval = 50ms,
+                               .push_pull_interval = 10s,
+                               .stream_timeout = 5s};
+  CHECK((options::lan().protocol == protocol_options{}));
+  CHECK((options::wan().protocol == wan));
+  CHECK((options::local().protocol == local));
+  CHECK(options::local().limits.streams_per_source == options::local().limits.streams);
 }
 
 TEST_CASE("on one machine nobody is failed in less than a second of silence", "[options]") {
@@ -199,14 +212,39 @@ TEST_CASE("a number just outside of its range is refused, as is one in conflict"
   });
 }
 
-TEST_CASE("a member whose record doesn't fit into a datagram is refused", "[options]") {
-  auto config = valid();
-  config.limits.datagram = 600;
-  config.name = std::string(150, 'n');
-  config.metadata = std::string(300, 'm');
-  CHECK(config.validate().has_value());
-  config.limits.datagram = 1000;
-  CHECK_FALSE(config.validate().has_value());
+TEST_CASE("limits.datagram must hold the member's largest packet, to the byte", "[options]") {
+  // With a long name the largest packet is a leave, and with much metadata it is the own record.
+  struct member_size {
+    std::size_t name, metadata, datagram;
+  };
+  for (const auto [name, metadata, datagram] : {member_size{255, 0, 938}, {100, 512, 846}}) {
+    auto config = valid();
+    config.name = std::string(name, 'n');
+    config.metadata = std::string(metadata, 'm');
+    config.limits.datagram = datagram;
+    CHECK_FALSE(config.validate());
+    --config.limits.datagram;
+    CHECK(config.validate().value().text.ends_with(std::to_string(datagram) + " would be right"));
+  }
+}
+
+TEST_CASE("named services and pins are checked against their limits", "[options]") {
+  const std::string longest(255, 'x');
+  check({
+      {"services",
+       [&](options& o) {
+         o.services = {{"a", longest}, {"b", longest}};
+       },
+       errc::service_too_long, "take 516 bytes; at most 512"},
+      {"ring's name",
+       [&](options& o) {
+         o.pins = {{"key", longest + 'x'}};
+       },
+       errc::invalid_claim, "name of the ring has 256 bytes"},
+      {"seed", [](options& o) { o.seeds = {"host:65536"}; }, errc::invalid_seed,
+       "is no seed, whose port is above 65535;"},
+      {"IPv6 seed", [](options& o) { o.seeds = {"::1:65536"}; }, errc::invalid_seed, "is no seed;"},
+  });
 }
 
 TEST_CASE("a control token is long and printable, and no message shows it", "[options]") {
@@ -217,6 +255,8 @@ TEST_CASE("a control token is long and printable, and no message shows it", "[op
     config.*field = token;
     CHECK(config.validate().value().text.find("xxx") == std::string::npos);
   }
+  config.*field = '!' + std::string(254, '~');
+  CHECK_FALSE(config.validate());
   config.*field = std::string(16, 'x');
   CHECK_FALSE(config.validate());
   config.control_token = config.control_read_token = std::string(16, 'x');

@@ -42,7 +42,8 @@ TEST_CASE("the next run reads the peers that the last one has kept", "[peers_fil
   const peers_file_fixture test;
   test.open().save(some_peers(3));  // The destructor waits for the write.
   CHECK(test.read() == some_peers(3));
-  CHECK(test.log.says("3 addresses of peers"));
+  CHECK(test.log.lines().size() == 1);
+  CHECK(test.log.says("3 addresses of peers, tried beside the seeds."));
   CHECK(test.read("stock").empty());
   CHECK(test.log.says("no peers of this cluster"));
 }
@@ -117,7 +118,26 @@ TEST_CASE("in a large cluster each keeps the peers that follow its name", "[peer
   const std::vector<lifering::swim::view_row> gone{{present[7], 1, lifering::member_state::failed}};
   present.resize(2);
   const auto few = peers_file::choose(present, "100", gone);
+  CHECK(peers_file::choose(present, "100", std::vector(100, gone[0])).size() == 64);
   REQUIRE(few.size() == 2);
   CHECK(few[0].port == 101);
   CHECK(few[1].port == 107);
+}
+
+TEST_CASE("unchanged peers are not written again, and success is not logged", "[peers_file]") {
+  const peers_file_fixture test;
+  {
+    auto file = test.open();
+    for (const int count : {1, 2}) {
+      REQUIRE(eventually([&] {
+        file.save(some_peers(count));
+        return test.text().ends_with(std::to_string(count) + ":7946\nend\n");
+      }));
+    }
+    std::filesystem::remove(test.path);
+    for (int i = 0; i < 100; ++i)
+      file.save(some_peers(2));
+  }
+  CHECK(test.text().empty());
+  CHECK(test.log.lines().empty());
 }

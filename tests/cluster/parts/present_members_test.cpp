@@ -119,3 +119,42 @@ TEST_CASE("only members that serve are nodes", "[present_members]") {
   CHECK(nodes[0].weight.owns_nothing());
   CHECK(nodes[1].name == "suspect");
 }
+
+TEST_CASE("the services digest follows what only service rings depend on", "[present_members]") {
+  present_members present;
+  auto subject = make("a");
+  const auto changes_digest = [&] {
+    const auto before = present.services_digest();
+    apply(present, subject);
+    return present.services_digest() != before;
+  };
+  CHECK_FALSE(changes_digest());
+  subject.services = {{"db", "a:1"}};
+  CHECK(changes_digest());
+  subject.services = {{"db", "a:2"}};
+  CHECK_FALSE(changes_digest());
+  subject.services = {{"web", "a:2"}};
+  CHECK(changes_digest());
+  subject.claims["web"].segment_bits = 4;
+  CHECK(changes_digest());
+  subject.claims["web"].pins = {{"key", 1}};
+  CHECK(changes_digest());
+  CHECK(present.take_ring_changes() == 1);  // Only the join has changed the cluster ring.
+  subject.state = member_state::left;
+  apply(present, subject);
+  CHECK(present.services_digest() == 0);
+}
+
+TEST_CASE("a peer's claims that the placement can't have are left out", "[present_members]") {
+  present_members present;
+  auto subject = make("a");
+  subject.claims[""] = {.pins = {{"key", 1}}, .segments = {16}};
+  apply(present, subject);
+  const auto claims_with = [&](lifering::placement_options placement) {
+    return ring_nodes(*present.publish(), {}, placement).at(0).claims;
+  };
+  CHECK((claims_with(lifering::placement_options::slots(5)) == subject.claims[""]));
+  subject.claims[""].segments.clear();
+  CHECK((claims_with(lifering::placement_options::slots(4)) == subject.claims[""]));
+  CHECK((claims_with(lifering::placement_options::classic()) == lifering::ring_claims{}));
+}

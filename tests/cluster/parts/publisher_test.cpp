@@ -62,7 +62,9 @@ struct publisher_fixture {
          [this](lifering::base::time_point when) { due_at = when; },
          [this](const lifering::ring_table& ring, std::uint64_t) {
            last_fingerprint = ring.fingerprint();
-         }});
+           ++ring_reports;
+         },
+         [this] { ++builds_reported; }});
   }
 
   /// A batch in which these members join.
@@ -126,6 +128,8 @@ struct publisher_fixture {
   std::vector<std::string> delivered;
   std::uint64_t last_fingerprint = 0;
   int warnings = 0;
+  int ring_reports = 0;
+  int builds_reported = 0;
 
   // The virtual clock, and the time at which the publisher has asked to be woken.
   lifering::base::time_point now{1h};
@@ -170,6 +174,8 @@ TEST_CASE("a long build leaves the strand, and what comes meanwhile is one publi
   test.run();
   CHECK(test.delivered == std::vector<std::string>{"joined a", "joined b", "ring of 2", "joined c",
                                                    "joined d", "joined e", "ring of 5"});
+  CHECK(test.builds_reported == 2);
+  CHECK(test.published->count().publications == 2);
   CHECK(test.published->count().long_builds == 2);
   CHECK(test.published->count().gathered == 2);
   test.close();
@@ -276,6 +282,7 @@ TEST_CASE("the first change of a quiet ring is published at once, later ones gat
   test.now = begin + 900ms;
   test.published->submit(test.joining({"f"}));
   CHECK(test.published->ring().size() == 6);
+  CHECK(test.published->count().gathered == 3);
   test.run();
   CHECK(test.delivered == std::vector<std::string>{"joined a", "ring of 1", "joined b", "joined c",
                                                    "joined d", "ring of 4", "joined e", "ring of 5",
@@ -328,6 +335,9 @@ TEST_CASE("a change that moves no key is published at once, unless a delayed rin
   };
   test.published->submit(suspicion_of_a());
   CHECK(test.published->members()[0].state == member_state::suspect);
+  CHECK(test.published->cluster_ring().owner("key")->state == member_state::suspect);
+  CHECK(test.published->count().gathered == 0);
+  CHECK(test.ring_reports == 1);
   test.published->submit(test.joining({"b"}));
   test.published->submit(suspicion_of_a());
   CHECK(test.published->members().size() == 1);
@@ -381,6 +391,32 @@ TEST_CASE("the members that a join finds are gathered until it completes, or for
     CHECK(test.published->ring().size() == 2);
   }
   CHECK(test.published->ring().version() == 1);
+}
+
+TEST_CASE("a ring that can't be built stays as it was, and that is logged", "[publisher]") {
+  publisher_fixture test(placement_options::classic());
+  test.published->submit(test.joining({"a"}));
+  lifering::swim::record_fields too_heavy;
+  too_heavy.name = "b";
+  too_heavy.weight = 1'000'000;
+  test.present.apply(lifering::swim::make_record(too_heavy));
+  test.published->publish_now(test.joining({}));
+  CHECK(test.published->ring().size() == 1);
+  CHECK(test.published->members().size() == 2);
+  CHECK(test.warnings == 1);
+}
+
+TEST_CASE("the 64 service rings that were read last are cached", "[publisher]") {
+  publisher_fixture test(placement_options::slots(4));
+  const auto first = test.published->ring_of("first");
+  auto is_cached_after = [&, next = 0](int others) mutable {
+    while (others-- > 0)
+      test.published->ring_of(std::to_string(next++));
+    return test.published->ring_of("first") == first;
+  };
+  CHECK(is_cached_after(63));
+  CHECK(is_cached_after(63));
+  CHECK_FALSE(is_cached_after(64));
 }
 
 TEST_CASE("closing publishes the delayed changes", "[publisher]") {

@@ -93,3 +93,58 @@ TEST_CASE("the last 32 rejected senders are kept, each once", "[status_log]") {
                false);  // A stream's source port is not recorded.
   CHECK(rejected.entries().back().address.port == 0);
 }
+
+TEST_CASE("each event is logged with its words and its level", "[status_log]") {
+  using lifering::event_kind;
+  std::string logged;
+  const auto sink = [&](lifering::log_level level, std::string_view line) {
+    logged += std::string(to_string(level)) + ' ' + std::string(line) + '\n';
+  };
+  lifering::cluster_detail::status_log status({sink, lifering::log_level::debug});
+  lifering::swim::record_fields peer;
+  peer.name = "b";
+  peer.address = lifering::endpoint::v4({10, 0, 0, 2}, 1);
+  const auto before = make_record(peer);
+  for (const auto kind :
+       {event_kind::joined, event_kind::suspected, event_kind::failed, event_kind::left,
+        event_kind::superseded, event_kind::isolated, event_kind::declared_failed})
+    status.member_changed(kind, *before);
+  status.member_updated(*before, *before);
+  ++peer.epoch;
+  peer.phase = lifering::member_phase::draining;
+  status.member_updated(*before, *make_record(peer));
+  status.join_ended({.count = 1}, true, true);
+  status.join_ended({lifering::errc::no_seed_answered}, true, true);
+  const lifering::base::time_point start{1h};
+  status.connectivity(connectivity::isolated, peer.address, {}, start);
+  status.connectivity(connectivity::alone, peer.address, {}, start);
+  status.connectivity(connectivity::alone, peer.address, {}, start + 1min);
+  CHECK(logged == R"(info "b" at 10.0.0.2:1: joined.
+debug "b" at 10.0.0.2:1: suspected.
+warning "b" at 10.0.0.2:1: failed.
+info "b" at 10.0.0.2:1: left.
+error Another process runs under our name, at 10.0.0.2:1, and keeps it; this member stops.
+warning Peers had declared this member failed and taken over its keys.
+info "b" at 10.0.0.2:1: restarted, and replaces the process at 10.0.0.2:1.
+info "b" at 10.0.0.2:1: draining.
+info Joined.
+warning No seed has answered yet. Retrying.
+warning This member is isolated: no peer answers.
+info This member is still alone.
+)");
+}
+
+TEST_CASE("at most eight blocked paths are logged in a minute, if seen within 5 s",
+          "[status_log]") {
+  logged_status test;
+  std::vector<lifering::swim::blocked_path> paths;
+  for (char name = 'a'; name <= 'z'; ++name) {
+    lifering::swim::record_fields peer;
+    peer.name = name;
+    paths.push_back({make_record(peer), lifering::swim::transport_protocol::tcp, test.start, true});
+  }
+  test.status.blocked_paths(paths, test.self, test.start + 5001ms);
+  CHECK(test.log.lines().empty());
+  test.status.blocked_paths(paths, test.self, test.start + 5s);
+  CHECK(test.log.lines().size() == 8);
+}
