@@ -7,7 +7,7 @@ endif()
 
 lifering_test(control_access SOURCES access_test.cpp client_basics_test.cpp environment_test.cpp LAYERS base control LINKS lifering::lifering)
 lifering_test(control
-  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp routes_test.cpp server_test.cpp service_test.cpp
+  SOURCES operations_test.cpp cli_test.cpp client_test.cpp diagnosis_test.cpp judge_test.cpp routes_test.cpp server_test.cpp service_test.cpp
   LAYERS base control
   LINKS lifering_agents
   LABELS process long
@@ -26,7 +26,11 @@ endif()
 set(verdict_test python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/verdict_test.py $<TARGET_FILE:lifering-agent>)
 lifering_add_test(control.verdicts COMMAND ${verdict_test} Verdicts LABELS process WAITS)
 lifering_add_test(control.all_routes COMMAND ${verdict_test} Routes LABELS process WAITS)
+lifering_add_test(control.why COMMAND ${verdict_test} Why LABELS process long WAITS)
 lifering_add_test(control.commands COMMAND ${verdict_test} $<TARGET_FILE:lifering-cli> Commands LABELS process long WAITS)
+lifering_add_test(control.scripted_commands
+  COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/commands_test.py $<TARGET_FILE:lifering-cli>
+  LABELS cli process long WAITS)
 
 # The files of examples/deploy.
 if(NOT LIFERING_SANITIZE)

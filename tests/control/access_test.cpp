@@ -45,6 +45,25 @@ TEST_CASE("web pages can't use a Unix socket through a tunnel") {
   CHECK(status_under({}, make_leave, {.origin = "null"}) == 403);
 }
 
+TEST_CASE("without a bearer token, only host names that no web site can have are accepted") {
+  const auto refusal_for = [](caller from, std::string_view host) {
+    from.host = host;
+    const lifering::options settings;
+    return access_control(settings, {})
+        .decide(read_members, from, some_time)
+        .refusal.value_or(lifering::control::response{})
+        .body;
+  };
+  for (const char* host : {"", "localhost", "localhost:80", "[::1]", "10.0.0.1:80"})
+    CHECK(refusal_for(client_at("127.0.0.1"), host) == "");
+  for (const char* host : {"/run/a.sock", "%2Frun%2Fa.sock"})
+    CHECK(refusal_for({}, host) == "");
+  CHECK_THAT(refusal_for(client_at("127.0.0.1"), "x"),
+             Catch::Matchers::ContainsSubstring("use localhost or an IP"));
+  CHECK_THAT(refusal_for(client_at("192.0.2.1"), ""),
+             Catch::Matchers::ContainsSubstring("other hosts get only"));
+}
+
 TEST_CASE("with either bearer token set, loopback needs it but the Unix socket does not") {
   lifering::options settings;
   (GENERATE(true, false) ? settings.control_token : settings.control_read_token) = "secret";

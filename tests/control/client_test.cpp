@@ -104,7 +104,14 @@ class scripted_server {
   void answer_in_turn(std::vector<std::string> answers) {
     const std::lock_guard lock(mutex_);
     answers_ = std::move(answers);
+    requests_.clear();
     answered_ = 0;
+  }
+
+  /// The requests since the answers were last set.
+  std::vector<std::string> requests() {
+    const std::lock_guard lock(mutex_);
+    return requests_;
   }
 
   /// Waits until the client has dealt with so many answers, which its next request shows.
@@ -118,9 +125,10 @@ class scripted_server {
       const int accepted = ::accept4(listening_, nullptr, nullptr, SOCK_CLOEXEC);
       if (accepted < 0) continue;
       const lifering::base::descriptor client(accepted);
-      char request[4096];
-      ::recv(client.get(), request, sizeof request, 0);
+      char request[4096] = {};
+      ::recv(client.get(), request, sizeof request - 1, 0);
       const std::lock_guard lock(mutex_);
+      requests_.emplace_back(request);
       const std::string& bytes = answers_[answered_ % answers_.size()];
       ::send(client.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
       ++answered_;
@@ -130,11 +138,23 @@ class scripted_server {
   const int listening_;
   std::mutex mutex_;
   std::vector<std::string> answers_{""};
+  std::vector<std::string> requests_;
   std::atomic<std::size_t> answered_ = 0;
   std::jthread thread_{[this](const std::stop_token& stop) { serve(stop); }};
 };
 
 const std::string status_200 = "HTTP/1.1 200 OK\r\n\r\n";
+
+/// A response with a table of two segments, whose members have these one-letter names. Its tag and
+/// its ring checksum are both `id`.
+std::string table_response(char id, bool is_minority, const std::string& names) {
+  const std::string number = std::string(7, 0) + id;
+  std::string bytes = "LRT1" + number + number;
+  bytes += {static_cast<char>(is_minority), 1, 0, static_cast<char>(names.size())};
+  for (const char name : names)
+    bytes += {1, name, 0, 0, 0};
+  return status_200 + with_right_checksum(bytes + std::string(4 + 2 + 4, 0));
+}
 
 }  // namespace
 
@@ -240,6 +260,90 @@ TEST_CASE("an address that has only accepted the connection may not hold a reque
   std::string request(1000, '\0');
   REQUIRE(::recv(accepted, request.data(), request.size(), 0) > 0);
   CHECK_THAT(request, ContainsSubstring("&timeout_ms=0&"));
+}
+
+TEST_CASE("a request names the last table, and may be held only once that table is in use") {
+  const scratch_folder folder;
+  const lifering::control::listening_socket listener(folder / "s");
+  scripted_server server(listener.socket());
+  const std::string typed =
+      "HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream; cluster=c%20\r\n\r\n";
+  server.answer_in_turn({table_response(1, true, "a"),
+                         typed + table_response(2, false, "ab").substr(status_200.size()),
+                         "HTTP/1.1 204 No Content\r\n\r\n", table_response(3, true, "a"),
+                         table_response(2, false, "ab")});
+  const lifering::ring_client client(
+      {.members = {folder / "s"}, .token = "t", .ring = "d b", .heartbeat = 700ms, .timeout = 60s});
+  REQUIRE(server.is_heard(5));
+  const auto request = [](char tag, const std::string& wait, const std::string& cluster) {
+    return "GET /ring/table?format=1&changes=1&after=" + std::string(15, '0') + tag +
+           "&timeout_ms=" + wait + "&ring=d%20b&cluster=" + cluster +
+           " HTTP/1.0\r\nHost: localhost\r\nAuthorization: Bearer t\r\n\r\n";
+  };
+  auto sent = server.requests();
+  sent.resize(6);
+  CHECK(sent == std::vector{request('0', "0", ""), request('1', "0", ""),
+                            request('2', "700", "c%20"), request('2', "700", "c%20"),
+                            request('3', "0", "c%20"), request('2', "700", "c%20")});
+  CHECK(client.last_error());
+}
+
+TEST_CASE(
+    "after 16 answers of minorities a client takes the largest, or else the one with the first "
+    "name") {
+  const scratch_folder folder;
+  const lifering::control::listening_socket listener(folder / "s");
+  scripted_server server(listener.socket());
+  std::vector<std::string> answers(16, table_response(1, true, "a"));
+  answers[2] = table_response(2, true, "de");
+  answers[3] = table_response(3, true, "bc");
+  answers[4] = table_response(4, true, "fg");
+  server.answer_in_turn(answers);
+  std::atomic<std::size_t> requests_at_first_table = 0;
+  const auto note = [&](auto&) { requests_at_first_table = server.requests().size(); };
+  const lifering::ring_client client(
+      {.members = {folder / "s"}, .timeout = 60s, .on_change = note});
+  REQUIRE(eventually([&] { return requests_at_first_table > 0; }));
+  CHECK(requests_at_first_table == 16);
+  CHECK(client.ring().fingerprint() == 3);
+}
+
+TEST_CASE("each kind of wrong response has its own error, which the next table clears") {
+  using lifering::errc;
+  const scratch_folder folder;
+  const lifering::control::listening_socket listener(folder / "s");
+  scripted_server server(listener.socket());
+  const std::size_t largest = (16 << 20) - status_200.size();
+  const std::tuple<std::string, errc, std::string> rows[] = {
+      {"HTTP/1.1 204 X\r\n\r\n", errc::invalid_option, "status 204 "},
+      {"HTTP/1.1 499 X\r\n\r\none\ntwo", errc::invalid_option, "status 499 one"},
+      {"HTTP/1.1 500 X\r\n\r\n" + std::string(301, 'x'), errc::busy,
+       "status 500 " + std::string(300, 'x')},
+      {status_200 + std::string(largest, 'x'), errc::not_a_member,
+       R"(the table is refused: it does not begin with "LRT1")"},
+      {status_200 + std::string(largest + 1, 'x'), errc::not_a_member,
+       "the answer is larger than 16 MiB: " + make_error_code(errc::not_a_member).message()}};
+  for (const auto& [bytes, code, message] : rows) {
+    server.answer_with(bytes);
+    const lifering::ring_client client({.members = {folder / "s"}, .timeout = 60s});
+    REQUIRE(eventually([&] { return !client.last_error(); }));
+    CHECK(client.last_error().error == code);
+    CHECK(client.last_error().message == "no table from " + folder / "s" + ": " + message);
+    if (code != errc::busy) continue;
+    server.answer_with(table_response(1, false, "a"));
+    CHECK(client.wait_for_table(agent_patience));
+    CHECK(client.last_error());
+  }
+}
+
+TEST_CASE("a client's options may have the values at both ends of their ranges") {
+  using options = lifering::ring_client_options;
+  const std::string longest_path = '/' + std::string(106, 's');
+  CHECK_FALSE(
+      options{.members = {longest_path}, .token = "!~", .heartbeat = 100ms, .timeout = 10min}
+          .validate());
+  CHECK_FALSE(options{.members = {"/s"}, .heartbeat = 30s, .timeout = 100ms}.validate());
+  CHECK(options{.members = {longest_path + 's'}}.validate());
 }
 
 TEST_CASE("a client that gets no table says why") {
@@ -506,18 +610,21 @@ TEST_CASE("both clients turn from the smaller side of a partition to the larger"
   CHECK(eventually([&] { return of_minority.ring().members().size() == 2; }));
 }
 
-TEST_CASE("of two equal sides, only the one with the first name is no minority", "[long]") {
+TEST_CASE("the smaller side is the minority, or else the one without the first name", "[long]") {
+  const std::string names = GENERATE("abcd", "abcde");
+  const bool are_equal = names.size() == 4;
   served_cluster all;
-  for (const char name : std::string("abcd"))
+  for (const char name : names)
     all.start(all.options(name));
-  all.await_rings_of(4);
+  all.await_rings_of(names.size());
   const lifering::control::handler of_b(all.members.at('b')), of_c(all.members.at('c'));
   all.network.partition({"a", "b"});
-  all.await_rings_of(2);
   CHECK(eventually([&] {
     const auto first = parse_table(of_b({"GET", "/ring/table"}).body, {});
     const auto second = parse_table(of_c({"GET", "/ring/table"}).body, {});
-    return first && second && !first.value.minority && second.value.minority;
+    return first && second && first.value.members.size() == 2 &&
+           second.value.members.size() == names.size() - 2 && first.value.minority != are_equal &&
+           second.value.minority == are_equal;
   }));
 }
 

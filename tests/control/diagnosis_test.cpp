@@ -9,8 +9,8 @@ namespace {
 using namespace lifering;
 using control::process_evidence;
 
-/// Each finding as "CAUSE SIDE", after a change to the evidence of a healthy member.
-std::string verdict_after(void (*change)(process_evidence&)) {
+/// The evidence about the healthy member "b", after a change.
+process_evidence evidence_after(void (*change)(process_evidence&)) {
   member peer;
   peer.name = "b";
   process_evidence evidence{.is_joined = true, .listed_member = peer, .member_with_name = peer};
@@ -19,9 +19,16 @@ std::string verdict_after(void (*change)(process_evidence&)) {
       evidence.inspected.tcp_connected = true;
   evidence.target_to_us = {true, true};
   evidence.peers_to_target = evidence.peers_to_us = {{"c", {true, true}}, {"d", {true, true}}};
+  evidence.address = endpoint::v4({10, 0, 0, 2}, 2);
+  evidence.self.address = endpoint::v4({10, 0, 0, 1}, 1);
   change(evidence);
+  return evidence;
+}
+
+/// Each finding as "CAUSE SIDE".
+std::string verdict_after(void (*change)(process_evidence&)) {
   std::string all;
-  for (const control::finding& each : diagnose(evidence))
+  for (const control::finding& each : diagnose(evidence_after(change)))
     all += each.cause + ' ' + each.side;
   return all;
 }
@@ -76,6 +83,62 @@ TEST_CASE("each kind of evidence has its own cause, and its own side to repair")
   for (const auto& row : rows) {
     INFO("row " << &row - rows);
     CHECK(verdict_after(row.second) == row.first);
+  }
+}
+
+TEST_CASE("each explanation names the process, what was observed, and the remedy") {
+  using evidence = process_evidence;
+  const std::string b = R"("b" at 10.0.0.2:2)";
+  const std::string no_answer = b + R"( gives no answer over UDP or TCP, nor to "c")";
+  const std::string anywhere = ": allow UDP port 2, in and out, on both hosts and between them.";
+  const std::string not_joined =
+      " runs, but has not joined this cluster, or is held down (lifering status there says so): "
+      "run lifering join ";
+  const std::string healthy =
+      b + " is a healthy, serving member; UDP and TCP work in both directions.";
+  // clang-format off
+  const std::pair<void (*)(evidence&), std::string> rows[] = {
+      {[](evidence& c) { c.inspected.same_placement = false, c.inspected.detail = "x", c.inspected.name = ""; },
+       "The process at 10.0.0.2:2 has another placement (x): restart it with the placement options of the members."},
+      {[](evidence& c) { c.inspected.tcp = errc::not_a_member, c.is_joined = false; },
+       b + " speaks another protocol: check the address, and which program has the port."
+           " This member has no peers either, so the wrong setting may be its own."},
+      {[](evidence& c) { silent(c).inspected.name = "", c.other_failures = 1; },
+       no_answer + ": its host is down or cut off; bring the host back, or force the member to leave with lifering forget."},
+      {[](evidence& c) { silent(c).other_failures = 2; },
+       no_answer + ": its host is down or cut off; since 2 other members have failed too, look for a partition first."},
+      {[](evidence& c) { silent(c).is_joined = false, c.peers_to_target = {}; },
+       b + " gives no answer over UDP or TCP, and this member reaches no other: check the network of this host first, then that host."},
+      {[](evidence& c) { c.inspected.udp_arrived = c.target_to_us->udp = false; }, "UDP is blocked from here to " + b + anywhere},
+      {[](evidence& c) { c.inspected.udp = errc::timed_out; }, "UDP is blocked from " + b + " to here" + anywhere},
+      {[](evidence& c) { c.peers_to_target["c"].udp = false; }, R"(UDP is blocked from "c" to )" + b + anywhere},
+      {[](evidence& c) { without_tcp(c).target_to_us->tcp = false, c.peers_to_us = {{"c", {true, false}}}; },
+       "TCP is blocked in both directions between here and " + b +
+           ", and other members get no answer from us either: allow TCP port 1, in and out, on this host."},
+      {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
+       b + " runs, but is held down for another 2 s, because it has failed repeatedly: it then returns by itself, or at once if you"
+           " restart it; look for pauses or packet loss on that host."},
+      {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "10.0.0.2:2."},
+      {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "with a member's address."},
+      {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },
+       R"("b" at [::2]:2 runs, but can't join (x): check its seeds, or run lifering join '[::2]:2'.)"},
+      {[](evidence& c) { c.self.name = "b", c.is_joined = false, c.inspected.join_problem = "x"; },
+       b + " runs, but can't join (x): check its seeds, or run lifering why SEED."},
+      {[](evidence& c) { c.health.faults = {{"degraded", {"b"}, "x"}, {"silent", {"b"}, "y"}}; },
+       b + " is unhealthy: x." + b + " is unhealthy: y."},
+      {[](evidence& c) { c.member_with_name->phase = member_phase::draining, c.target_to_us.reset(), c.health.faults = {{"", {}, "x"}}; },
+       b + " is a healthy, draining member; UDP and TCP work from here to there. But the cluster is unhealthy: x."},
+      {[](evidence& c) { c.member_with_name->claims[""].dedicated = true; },
+       healthy + " It owns no keys, because it is dedicated, and no key is pinned to it."},
+      {[](evidence&) {}, healthy + " It owns no keys, because the ring has too few slots for a member of its weight."}};
+  // clang-format on
+  for (const auto& row : rows) {
+    const evidence given = evidence_after(row.first);
+    std::string text;
+    for (const control::finding& each : diagnose(given))
+      text += each.explanation;
+    if (text.empty()) text = healthy_finding(given, ring_snapshot()).explanation;
+    CHECK(text == row.second);
   }
 }
 

@@ -1,9 +1,11 @@
-// options_from_environment(). The tests of the programs cover each row of the table.
+// options_from_environment(), and through it the table of a member's flags.
 #include <cstdlib>
+#include <lifering/cluster/keyring.hpp>
 #include <lifering/cluster/options.hpp>
 #include <map>
 
 #include "support/catch.hpp"
+#include "support/scratch.hpp"
 
 namespace environment_test {
 namespace {
@@ -67,6 +69,55 @@ TEST_CASE("a wrong variable is thrown with its name and its value", "[environmen
   // Going on without encryption would be worse than not starting.
   CHECK_THROWS_WITH(read_with({{"KEY_FILE", "/no/such/file"}}),
                     ContainsSubstring(R"("/no/such/file" is missing or empty)"));
+}
+
+TEST_CASE("each variable sets its own option", "[environment]") {
+  using namespace std::chrono_literals;
+  using result = const options&;
+  const lifering_test::scratch_file key(std::string(64, 'a')), secret("the-secret-of-the-file\n");
+  // clang-format off
+  const std::pair<variables, bool (*)(result)> rows[] = {
+      {{{"PROFILE", "local"}}, [](result o) { return o.protocol == options::local().protocol && o.limits.streams_per_source == options::local().limits.streams_per_source; }},
+      {{{"PROFILE", "lan"}}, [](result o) { return o.protocol == options::lan().protocol; }},
+      {{{"MISSING_TIME", "7000"}, {"TOLERATED_OUTAGE", "8000"}}, [](result o) { return o.protocol.missing_time == 7s && o.protocol.tolerated_outage == 8s; }},
+      {{{"WARM_UP", "9"}, {"WEIGHT", "2.5"}, {"BOOTSTRAP_EXPECT", "3"}}, [](result o) { return o.warm_up == 9s && o.weight == lifering::weight(2.5) && o.bootstrap_expect == 3; }},
+      {{{"LOG", "error"}, {"LOG_FORMAT", "text"}}, [](result o) { return o.level == lifering::log_level::error; }},
+      {{{"PLACEMENT", "classic"}, {"VNODES", "7"}}, [](result o) { return o.placement.kind == lifering::placement_kind::classic && o.placement.vnodes == 7; }},
+      {{{"SEGMENTS", "9"}}, [](result o) { return o.placement.segments == 9; }},
+      {{{"NAMED_SERVICE", "db=h=1"}, {"PIN", "k"}, {"NAMED_PIN", "db=l"}}, [](result o) {
+         return o.services.at("db") == "h=1" && o.pins.at(0).key == "k" && o.pins.at(1).key == "l" && o.pins[1].ring == "db"; }},
+      {{{"KEY_FILE", key.path()}, {"ENCRYPTION", "accept"}}, [](result o) { return o.keys->ids().size() == 1 && o.keys->mode() == lifering::encryption_mode::accept; }},
+      {{{"CONTROL", "/s"}, {"CONTROL_TOKEN_FILE", secret.path()}, {"CONTROL_TOKEN", "the-secret-of-the-variable"}},
+       [](result o) { return o.control_token == "the-secret-of-the-file"; }},
+      {{{"CONTROL_READ_TOKEN_FILE", secret.path()}}, [](result o) { return o.control_read_token == "the-secret-of-the-file"; }}};
+  // clang-format on
+  for (const auto& row : rows) {
+    INFO(row.first.begin()->first);
+    CHECK(row.second(read_with(row.first)));
+  }
+  options on_service_ring{.name = "a", .cluster = "c"};
+  on_service_ring.control_ring = "db";
+  CHECK(read_with({{"PIN", "k"}}, on_service_ring).pins.at(0).ring == "db");
+}
+
+TEST_CASE("each variable refuses a wrong value, and says what would be right", "[environment]") {
+  const lifering_test::scratch_file empty(""), two_words("two words");
+  const std::pair<variables, const char*> rows[] = {
+      {{{"PROFILE", "x"}}, "takes lan, wan or local"},
+      {{{"LOG", "x"}}, "takes debug, info, warning, error or off"},
+      {{{"ENCRYPTION", "x"}}, "takes off, accept or require"},
+      {{{"ENCRYPTION", "require"}}, "--encryption require: "},
+      {{{"NAMED_SERVICE", "x"}}, "takes NAME=ADDRESS"},
+      {{{"NAMED_PIN", "x"}}, "takes NAME=KEY"},
+      {{{"NAMED_PIN", "db=k"}}, "add --named-service db=ADDRESS"},
+      {{{"PLACEMENT", "nginx"}}, "takes slots, mixed or classic"},
+      {{{"PLACEMENT", "slots:1"}}, "slots takes no options after a colon"},
+      {{{"WARM_UP", "86401"}}, "up to 86400"},
+      {{{"KEY_FILE", two_words.path()}}, two_words.folder.path.c_str()},
+      {{{"CONTROL_TOKEN_FILE", empty.path()}}, "is missing or empty"},
+      {{{"CONTROL_TOKEN_FILE", two_words.path()}}, "must hold one word"}};
+  for (const auto& row : rows)
+    CHECK_THROWS_WITH(read_with(row.first), ContainsSubstring(row.second));
 }
 
 }  // namespace

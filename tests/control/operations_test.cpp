@@ -9,6 +9,7 @@
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
+#include "support/json.hpp"
 #include "support/scratch.hpp"
 
 using namespace lifering_test;
@@ -119,6 +120,59 @@ TEST_CASE_METHOD(operated_trio, "a rotation leaves one new key everywhere", "[op
   CHECK(a.keys->ids() != first_key);
   check_keys({a.keys->ids().front()});
   CHECK(std::filesystem::status(c.file).permissions() == std::filesystem::perms{0600});
+}
+
+TEST_CASE_METHOD(operated_trio, "a member takes a step of a rotation only if it fits its keys",
+                 "[operations]") {
+  REQUIRE(eventually([this] { return a.rotate().status == 200; }));
+  const std::string id = c.keys->ids().front();
+  // All members can read packets under this second key, so that c may switch to it.
+  for (auto* each : {&a, &b, &c})
+    each->keys->add(std::string(64, 'b'));
+  const std::string other = c.keys->ids().back();
+  const std::string unreadable = "can't read the new key; all members need the same version";
+  const std::string wrapped(24 + 16 + lifering::key_text_size, 'x');
+  struct row {
+    std::string step;
+    std::string problem;
+    std::vector<std::string> ids;
+  };
+  const row rows[] = {{"install", unreadable, {id, other}},
+                      {"install " + id + " x" + wrapped, unreadable, {id, other}},
+                      {"install " + id + ' ' + wrapped, "can't decrypt the new key", {id, other}},
+                      {"use " + other, "another rotation is under way", {id, other}},
+                      {"dance " + id, R"(does not know the step "dance")", {id, other}},
+                      {"confirm " + id, "", {id, other}},
+                      {"revert " + id, "", {other, id}},
+                      {"retire " + id, "does not encrypt with the new key", {other, id}},
+                      {"verify " + id, "", {other, id}},
+                      {"use " + id, "", {id, other}},
+                      {"retire " + id, "", {id}},
+                      {"revert " + id, "", {id}}};
+  for (const row& each : rows) {
+    INFO(each.step);
+    const auto replies = messenger(a.member).query({"lifering.keys", each.step, {"c"}}, patience);
+    CHECK(json::parse(replies.or_throw().answers.at("c"))["problem"].text() == each.problem);
+    CHECK(c.keys->ids() == each.ids);
+  }
+}
+
+TEST_CASE_METHOD(operated_trio, "the list of keys says why a member's keys are unknown",
+                 "[operations]") {
+  const auto lists = [this](const std::string& problem) {
+    return eventually([&] {
+      return json::parse((*a.routes)({"GET", "/keys"}).body)["members"][2]["problem"].text() ==
+             problem;
+    });
+  };
+  c.routes.reset();
+  CHECK(lists("no control address, without which keys are not managed"));
+  const auto garbled = messenger(c.member).on_query(
+      "lifering.keys", [](const lifering::incoming_query& query) { query.respond("[]"); });
+  CHECK(lists("the answer is malformed"));
+  garbled.remove();
+  const freezer frozen(c.member);
+  CHECK(lists("no answer"));
 }
 
 TEST_CASE("each member's mode and keys are listed, and a full keyring stops a rotation") {

@@ -2,9 +2,11 @@
 // page on HTTP, on which `lifering` and the status page rely.
 #include <deque>
 #include <lifering/control.hpp>
+#include <lifering/ring/hash.hpp>
 #include <lifering/testing.hpp>
 
 #include "cluster/facade_support.hpp"
+#include "control/event_history.hpp"
 #include "control/json.hpp"
 #include "support.hpp"
 #include "support/log_memory.hpp"
@@ -241,10 +243,13 @@ TEST_CASE("pins and dedications are made, listed and undone on the ring that is 
 
 TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   trio all;
+  monitor(all.b).set_log_level(lifering::log_level::warning);
   for (const member_phase phase : {member_phase::draining, member_phase::serving}) {
     all.ask("POST", "/phase", {{"name", "b"}, {"phase", std::string(to_string(phase))}});
     CHECK(all.b.self().phase == phase);
-    all.ask("GET", "/confirmed", {{"name", "b"}});
+    const std::string logged = phase == member_phase::serving ? ": ready" : ": drain";
+    CHECK(eventually([&] { return all.log.says(R"(the member "a" at 10.0.0.1:7946)" + logged); }));
+    CHECK(all.ask("GET", "/confirmed", {{"name", "b"}})["phase"].text() == to_string(phase));
     CHECK(all.c.ring().size() == (phase == member_phase::serving ? 3 : 2));
   }
   const std::string late = "draining " + std::to_string(all.b.self().epoch - 1);
@@ -253,6 +258,12 @@ TEST_CASE("a member changes the phase of another, but not in a later epoch") {
   CHECK(all.b.self().phase == member_phase::serving);
 
   const freezer frozen(all.c);
+  CHECK(eventually([&] {
+    return all.of_a({"POST", "/drain", {{"wait", ""}, {"timeout_ms", "200"}}})
+        .body.starts_with(
+            R"({"name":"a","phase":"draining","lagging":["c"],"error":"the change is made, but )"
+            R"(\"c\" did not confirm the new ring within 200 ms"})");
+  }));
   all.b.drain();
   CHECK(eventually([&] {
     const auto got = all.of_a({"GET", "/confirmed", {{"name", "b"}, {"timeout_ms", "100"}}});
@@ -299,6 +310,187 @@ TEST_CASE("what the components and the balancers of any member report reaches th
   CHECK(all.ask("GET", "/status")["balancer"].size() == 0);
 }
 
+/// One member's answer to a query.
+std::string answer_of(cluster& asker, const std::string& name, const char* topic,
+                      const std::string& payload) {
+  return messenger(asker).query({topic, payload, {name}}, patience).or_throw().answers.at(name);
+}
+
+/// Lets a member without routes answer the queries of one topic with a fixed text.
+lifering::listener answer_always(cluster& member, const char* topic, const std::string& text) {
+  return messenger(member).on_query(
+      topic, [text](const lifering::incoming_query& asked) { asked.respond(text); });
+}
+
+TEST_CASE("a member answers a survey in six lines, and tries a path only if it is asked to") {
+  lifering::part jobs, store;
+  trio all;
+  const lifering::extension host(all.b);
+  host.attach(jobs, "jobs");
+  host.attach(store, "store");
+  host.report(jobs, {{.summary = "1"}});
+  host.report(store, {{.settled_in = member_phase::serving, .summary = "2", .degraded = true}});
+  answer_always(all.b, "lifering.balancer.operator", "is paused");
+  const auto comes_to_end_with = [&](const char* depth, const std::string& lines) {
+    return eventually([&] {
+      return answer_of(all.a, "b", "lifering.view", depth).ends_with(lines + "jobs: 1; store: 2");
+    });
+  };
+  CHECK(comes_to_end_with("any", "\n!?\n\n\n\n"));
+  CHECK(comes_to_end_with("full", "\n!?\n\nudp tcp\nis paused\n"));
+  CHECK(comes_to_end_with("routine", "\n!?\n\nudp tcp\nis paused\n"));
+  REQUIRE(all.c.leave(patience));
+  CHECK(comes_to_end_with("any", "\n!?\n" + std::to_string(lifering::crc32("c")) + " \n\n\n"));
+}
+
+TEST_CASE("status names a path that fails twice, and the protocol that is blocked on it") {
+  trio all;
+  const std::string view = answer_of(all.a, "b", "lifering.view", "");
+  answer_always(all.c, "lifering.view", view.substr(0, view.find('\n')) + "\n\n\n- -\n");
+  const std::pair<const char*, texts> rows[] = {
+      {"- tcp", {R"(UDP is blocked between "c" and "a")"}},
+      {"udp -", {R"(TCP is blocked between "c" and "a")"}},
+      {"- -", {R"(all traffic is blocked between "c" and "a")"}},
+      {"udp tcp", {}}};
+  for (const auto& row : rows) {
+    INFO(row.first);
+    const auto second_try = answer_always(all.c, "lifering.reach", row.first);
+    CHECK(eventually([&] {
+      texts problems;
+      for (const json& each : all.ask("GET", "/status")["problems"].items())
+        problems.push_back(each.text());
+      return problems == row.second;
+    }));
+    second_try.remove();
+  }
+}
+
+TEST_CASE("why reports the rejections that any member has seen, the most telling ones first") {
+  trio all;
+  // Multicast addresses are not inspected, so the findings come from the rejections alone.
+  const auto rejection = [](lifering::errc reason, const char* address, const char* name, int age) {
+    return lifering::control::json::array({static_cast<int>(reason), address, name, age});
+  };
+  using enum lifering::errc;
+  auto rows = lifering::control::json::array(
+      {rejection(wrong_key, "224.0.0.1:0", "", 1), rejection(wrong_cluster, "224.0.0.2:1", "", 4),
+       rejection(wrong_key, "224.0.0.2:1", "", 5), rejection(wrong_version, "224.0.0.3:1", "", 3),
+       rejection(wrong_key, "10.0.0.3:7946", "", 1), rejection(wrong_key, "nowhere", "", 1),
+       rejection(busy, "224.0.0.4:1", "", 9), rejection(wrong_key, "224.0.0.5:0", "", 2),
+       rejection(too_many_members, "224.0.0.6:0", "x", 7),
+       rejection(wrong_placement, "224.0.0.7:1", "b", 1),
+       rejection(name_in_use, "224.0.0.8:1", "b", 2),
+       rejection(name_in_use, "10.0.0.3:7946", "a", 1)});
+  rows.push_back("malformed");
+  answer_always(all.c, "lifering.rejections", rows.dump());
+  const auto why = [&](const char* target) {
+    return all.ask("GET", "/why", {{"target", target}})["findings"];
+  };
+  const std::pair<const char*, texts> expected[] = {
+      {"nobody", {"unknown", "wrong_version", "wrong_cluster", "refused", "wrong_key"}},
+      {"x", {"cluster_full"}},
+      {"b", {"name_in_use", "none"}},
+      {"a", {"none"}},
+      {"10.0.0.2", {"none"}}};
+  for (const auto& each : expected) {
+    INFO(each.first);
+    CHECK(eventually([&] { return column(why(each.first), "cause") == each.second; }));
+  }
+  const auto says = [&](const char* target, const std::string& start) {
+    return eventually([&] { return column(why(target), "explanation").back().starts_with(start); });
+  };
+  CHECK(says("x", R"("x" at 224.0.0.6 exceeds the limit of members ("c" rejected it 7 s ago): )"));
+  CHECK(says(
+      "b:no-port",
+      R"(The process at 224.0.0.1 has another encryption key or mode ("c" rejected it 1 s ago): give it a member's key file and encryption mode, and restart it. Its name can't be read; it may be "b:no-port".)"));
+}
+
+TEST_CASE("status and overview have the fields that `lifering` and the status page read") {
+  trio all;
+  const auto whole = [&](const char* path) {
+    lifering::control::json answer;
+    eventually([&] {
+      return (answer = lifering::control::parse_answer(all.of_a({"GET", path}).body))
+                 .value("headline", "") == "All 3 members agree.";
+    });
+    for (const char* varying : {"summary", "now", "changing"})
+      answer.erase(varying);
+    answer["members"] = answer["members"].size();
+    answer["fingerprint"] =
+        answer["fingerprint"] == lifering::fingerprint_text(all.a.ring().fingerprint());
+    return answer.dump();
+  };
+  REQUIRE(
+      eventually([&] { return monitor(all.a).connectivity() == lifering::connectivity::joined; }));
+  const std::string cluster_id = monitor(all.a).settings().cluster;
+  const std::string verdict =
+      R"("well":true,"problems":[],"headline":"All 3 members agree.","suspect":null,)";
+  const std::string self =
+      R"("cluster":")" + cluster_id + R"(","self":"a","connectivity":"joined",)";
+  CHECK(
+      whole("/status") ==
+      '{' + verdict + self +
+          R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"held_down":[],)"
+          R"("silent":[],"differing":[],"unsettled":[],"degraded":[],"exhausted":[],"blocked":[],)"
+          R"("members":3})");
+  CHECK(whole("/overview") ==
+        '{' + self + R"("running":true,"members":3,)" + verdict +
+            R"("ring":"","fingerprint":true,"rings":["db"],"matches":0,"others":[]})");
+  CHECK_THAT(all.of_a({"GET", "/metrics"}).body,
+             ContainsSubstring("\nlifering_ring_info{fingerprint=\"" +
+                               lifering::fingerprint_text(all.a.ring().fingerprint()) + "\"} 1\n"));
+}
+
+TEST_CASE("a parameter may have its largest value, and a flag any of its spellings") {
+  trio all;
+  const lifering::control::request rows[] = {
+      {"GET", "/owner", {{"key", "k"}, {"n", "1024"}}},
+      {"GET", "/events", {{"last", "1024"}}},
+      {"GET", "/held", {{"limit", "1000000"}}},
+      {"GET", "/why", {{"target", std::string(255, 'n')}}},
+      {"GET", "/confirmed", {{"name", "b"}, {"timeout_ms", "600000"}}},
+      {"HEAD", "/members", {{"all", "0"}}},
+      {"GET", "/members", {{"all", "1"}}}};
+  for (const auto& row : rows) {
+    INFO(row.path);
+    CHECK(eventually([&] { return all.of_a(row).status == 200; }));
+  }
+}
+
+TEST_CASE("every route that changes something or asks other members refuses unknown parameters") {
+  trio all;
+  for (const std::string route :
+       {"POST /ready", "POST /leave", "POST /join", "POST /forget", "POST /log", "GET /status",
+        "GET /confirmed", "GET /why", "GET /keys", "POST /keys/rotate", "POST /phase", "POST /pin",
+        "POST /dedicate", "POST /balancer/resume"}) {
+    const auto space = route.find(' ');
+    CHECK_THAT(all.of_a({route.substr(0, space), route.substr(space + 1), {{"x", ""}}}).body,
+               ContainsSubstring(route.substr(space + 1) + R"( has no parameter \"x\")"));
+  }
+}
+
+TEST_CASE("the history has the latest 1024 events, in their order") {
+  lifering::testing::network network;
+  auto options = network.options("a");
+  options.placement.segments = 10;
+  cluster member(options);
+  set_ring_gather(member, 0ms);
+  const lifering::control::event_history history(member);
+  member.start();
+  for (int i = 0; history.newest() < 1100; ++i) {
+    std::uint64_t position = history.newest();
+    member.update({.metadata = std::to_string(i)});
+    REQUIRE(!history.read(position, patience).empty());
+  }
+  member.stop();
+  std::uint64_t position = 0;
+  const std::string text = history.read(position, 0ms);
+  CHECK(std::ranges::count(text, '\n') == 2 * 1024);
+  CHECK(json::parse(text.substr(6, text.find('\n') - 6))["number"].number() ==
+        static_cast<double>(position - 1023));
+  CHECK(history.changed_at("nobody") == std::nullopt);
+}
+
 TEST_CASE("a leave that has lost keys is no success") {
   lifering::part jobs;
   trio all;
@@ -327,6 +519,9 @@ TEST_CASE("a wrong request gets its own status and a remedy, and changes nothing
       {{"GET", "/ring/table", {{"timeout_ms", "30001"}}}, 400, "up to 30000"},
       {{"GET", "/events", {{"last", "1025"}}}, 400, "up to 1024"},
       {{"GET", "/why", {{"target", ""}}}, 400, "a member's name"},
+      {{"GET", "/why", {{"target", std::string(256, 'n')}}}, 400, "a member's name"},
+      {{"GET", "/ring/table", {{"after", "123456789abcdefg"}}}, 400, "16 hexadecimal digits"},
+      {{"POST", "/drain", {}, "x"}, 400, "no body; its query may have wait, timeout_ms"},
       {{"POST", "/join", {{"seed", "a b"}}}, 400, "is no seed"},
       {{"POST", "/keys/rotate"}, 409, "mode is off"},
       {{"POST", "/unpin", {{"key", "k"}, {"member", "a"}}}, 400, "has no parameter"},

@@ -49,6 +49,10 @@ class http_client {
     const timeval patience{20, 0};  // Less than the server waits for idle connections.
     ::setsockopt(socket_.get(), SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
     REQUIRE(::connect(socket_.get(), reinterpret_cast<const sockaddr*>(&to), sizeof to) == 0);
+    send(bytes);
+  }
+
+  void send(const std::string& bytes) {
     ::send(socket_.get(), bytes.data(), bytes.size(), MSG_NOSIGNAL);
   }
 
@@ -100,6 +104,27 @@ TEST_CASE("a hundred clients at once each get their own answer") {
     clients.emplace_back(http("GET /owner?key=%00%ff" + std::to_string(i)));
   for (int i = 0; auto& client : clients)
     REQUIRE(client.receives("\\u0000\ufffd" + std::to_string(i++) + R"(","owner":"a")"));
+}
+
+TEST_CASE("one connection serves every kind of request, one after the other") {
+  lifering::cluster member(controlled());
+  member.start();
+  http_client client("");
+  const std::pair<const char*, const char*> rows[] = {
+      {"GET /metrics", "Content-Type: text/plain"},
+      {"GET /ring/table", "LRT1"},
+      {"GET /ring/table?format=2", "has format 1"},
+      {"HEAD /events", "Content-Type: text/event-stream"},
+      {"GET /ready", R"({"ready":true})"},
+      {"GET /owner?key=k", R"("owner":"a")"},
+      {"GET /events?last=0", "retry: 1000\n\n"}};
+  for (const auto& [line, part] : rows) {
+    INFO(line);
+    client.send(http(line));
+    REQUIRE(client.receives(part));
+  }
+  client.received.clear();
+  CHECK(client.receives(":\n\n"));  // The heartbeat of an idle stream.
 }
 
 TEST_CASE("the server refuses requests while 160 are under way") {
@@ -454,4 +479,15 @@ TEST_CASE("a control address never takes what belongs to another") {
   for (const auto& address : {folder / "file", folder / std::string(108, 'x'), control_host})
     CHECK(error_for(address) == lifering::errc::invalid_option);
   CHECK(std::filesystem::file_size(folder / "file") == 4);
+}
+
+TEST_CASE("a Unix socket may have the longest path, and a file that has replaced it is kept") {
+  const scratch_folder folder;
+  const std::string path = (folder / "new/").append(107, 's').substr(0, 107);
+  std::optional<control::listening_socket> first(path);
+
+  std::filesystem::rename(path, folder / "moved");
+  const control::listening_socket second(path);
+  first.reset();
+  CHECK(std::filesystem::is_socket(path));
 }

@@ -167,6 +167,56 @@ class Verdicts(Case):
         eventually(lambda: late.ask("GET", "/ready")[0] == 200)
 
 
+class Why(Case):
+    def check_causes(self, at, target, *causes):
+        """Returns the first explanation."""
+        def matching():
+            findings = at.why(target).get("findings", [])
+            return [each["cause"] for each in findings] == list(causes) and findings
+        return eventually(matching, lambda: at.why(target))[0]["explanation"]
+
+    def misplaced(self, name, asked, seed):
+        """An agent with another placement on another host. A rejection doesn't show its port, so `asked` assumes its own."""
+        other_host = socket.inet_ntoa((int.from_bytes(socket.inet_aton(HOST), "big") | 1 << 22).to_bytes(4, "big"))
+        return Agent(self, name, "--segments", "11", "--bind", asked.address.replace(HOST, other_host), seed=seed)
+
+    def test_a_process_that_is_refused_is_found_by_its_name_and_by_its_address(self):
+        a, b, c = self.trio()
+        placed = self.misplaced("placed", a, seed=b)
+        for target in ("placed", placed.address):
+            start = f'"placed" at {placed.address} has another placement'
+            eventually(lambda: self.check_causes(a, target, "wrong_placement").startswith(start), lambda: a.why(target))
+        foreign = Agent(self, "foreign", "--cluster", "other")
+        self.check_causes(a, foreign.address, "wrong_cluster")
+
+    def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
+        a = Agent(self, "a")
+        self.assertIn("lifering join with a member's address", a.why("a")["findings"][0]["explanation"])
+        placed = Agent(self, "placed", "--segments", "11", seed=a)
+        eventually(lambda: "placement" in placed.get("/status")["problems"][0], lambda: placed.get("/status"))
+
+    def test_a_member_that_is_gone_is_told_from_the_process_that_has_its_address(self):
+        a, b, c = self.trio()
+        c.post("/leave")
+        c.end()
+        self.check_causes(a, "c", "left")
+        Agent(self, "d", "--bind", c.address, seed=a)
+        self.assertIn('is not running, and "d" answers there', self.check_causes(a, "c", "process_gone"))
+        self.assertIn('"d" at', self.check_causes(a, c.address, "none"))
+
+    def test_a_member_that_is_refused_after_a_restart_elsewhere_is_found_there(self):
+        a, b, c = self.trio()
+        c.post("/leave")
+        c.end()
+        moved = self.misplaced("c", a, seed=b)
+        eventually(lambda: moved.address in self.check_causes(a, "c", "wrong_placement", "left"))
+
+    def test_a_host_name_is_looked_up(self):
+        a = Agent(self, "a")
+        self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
+        self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers refuse that name without asking a server.
+
+
 class Routes(Case):
     def test_events_are_those_of_the_agent_and_say_what_has_changed(self):
         a, b, c = self.trio()

@@ -1,0 +1,358 @@
+"""The exact requests, output and exit codes of `lifering`, against a scripted member: commands_test.py LIFERING [CASE...]
+
+cli_test.cpp runs the program against real members.
+"""
+import contextlib
+import http.server
+import json
+import os
+import pathlib
+import shlex
+import socket
+import socketserver
+import subprocess
+import sys
+import tempfile
+import threading
+import unittest
+import urllib.parse
+
+LIFERING = sys.argv.pop(1)
+HANG_UP = None
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    """Notes the request, and sends the next of the server's `answers`, of which the last is repeated.
+
+    An answer is a body, or a pair of a status and a body, or HANG_UP. A body is bytes, or a value for JSON."""
+
+    def do_GET(self):
+        self.server.requests.append(f"{self.command} {urllib.parse.unquote_plus(self.path)}".rstrip("?"))
+        self.server.headers = self.headers
+        answers = self.server.answers
+        answer = answers.pop(0) if len(answers) > 1 else answers[0]
+        if answer is HANG_UP:
+            return
+        status, body = answer if isinstance(answer, tuple) else (200, answer)
+        body = body if isinstance(body, bytes) else json.dumps(body).encode()
+        with contextlib.suppress(OSError):
+            self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)) + body)
+
+    do_POST = do_GET
+
+
+class Case(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = pathlib.Path(folder.name)
+        self.at = str(self.folder / "a.sock")
+        self.server = self.serve(socketserver.UnixStreamServer(self.at, Handler))
+
+    def serve(self, server):
+        server.requests, server.answers = [], [{}]
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(server.server_close)
+        self.addCleanup(server.shutdown)
+        return server
+
+    def run_lifering(self, line, *answers, stdout=subprocess.PIPE, **variables):
+        """Returns the exit code, stdout, and stderr without the program's name."""
+        self.server.requests, self.server.answers = [], list(answers) or [{}]
+        ended = subprocess.run([LIFERING, *shlex.split(line)], stdout=stdout, stderr=subprocess.PIPE, encoding="utf-8",
+                               env={**os.environ, "LIFERING_CONTROL": self.at, **variables}, cwd=self.folder, timeout=120)
+        return ended.returncode, ended.stdout, ended.stderr.removeprefix("lifering: ").rstrip("\n")
+
+    def check_output(self, line, answers, requests, lines, code=0):
+        with self.subTest(line):
+            self.assertEqual(self.run_lifering(line, *answers), (code, "".join(each + "\n" for each in lines), ""))
+            self.assertEqual(self.server.requests, requests)
+
+    def check_error(self, line, answers, code, message, **variables):
+        with self.subTest(line, message=message):
+            self.assertEqual(self.run_lifering(line, *answers, **variables), (code, "", message))
+
+
+def member(name, phase="serving", epoch=1, weight=1, address="10.0.0.1:7946"):
+    return {"name": name, "phase": phase, "epoch": epoch, "weight": weight, "address": address}
+
+
+def status(*members, problems=(), **fields):
+    return {"self": "a", "members": members, "problems": problems, "well": not problems, "changing": False,
+            "differing": [], "silent": [], "unsettled": [], **fields}
+
+
+class Changes(Case):
+    def test_each_command_sends_its_request_and_says_what_it_has_achieved(self):
+        default = "timeout_ms=10000"
+        pins_file = "The pin survives a restart of b only if that has a --pins-file."
+        for line, answer, request, *lines in [
+            ("drain", {"name": "a", "phase": "draining"}, f"/drain?{default}&wait=0", "a is draining."),
+            ("ready --wait --timeout 600s", {"name": "a", "phase": "serving"}, "/ready?timeout_ms=600000&wait=1",
+             "a is serving, and every member has the new ring."),
+            ("drain b", {}, "/phase?name=b&phase=draining", "b has been told to be draining."),
+            ("ready b", {}, "/phase?name=b&phase=serving", "b has been told to be serving."),
+            ("pin k b --ring db", {"owner": "b"}, f"/pin?key=k&member=b&ring=db&{default}",
+             "k is pinned to b; it now belongs to b.", pins_file),
+            ("pin k b", {"owner": None}, f"/pin?key=k&member=b&ring=&{default}", "k is pinned to b; it now belongs to nobody.",
+             "A pin counts only while its member is serving and has a weight.", pins_file),
+            ("unpin k", {"owner": "a", "was_pinned": True}, f"/unpin?key=k&ring=&{default}",
+             "k is no longer pinned; it now belongs to a."),
+            ("unpin k --ring db", {"owner": "a", "was_pinned": False}, f"/unpin?key=k&ring=db&{default}",
+             "k was not pinned on this ring; it now belongs to a."),
+            ("dedicate b", {}, f"/dedicate?member=b&off=0&{default}", "b takes only the keys that are pinned to it."),
+            ("dedicate b --off", {}, f"/dedicate?member=b&off=1&{default}", "b takes its share of all keys."),
+            ("balancer pause", {"members": 2}, "/balancer/pause", "The balancer is paused on all 2 members that have one."),
+            ("balancer resume", {"members": 2}, "/balancer/resume", "The balancer has resumed on all 2 members that have one."),
+            ("leave", {"name": "a", "lagging": []}, "/leave?timeout_ms=25000", "a has left."),
+            ("leave --timeout 0.0005", {"name": "a", "lagging": ["b", "c"]}, "/leave?timeout_ms=1",
+             "a has left, but b, c did not confirm the new ring."),
+            ("join x y:1", {"answered": 1, "members": 3}, f"/join?seed=x,y:1&{default}", "Joined a cluster of 3 members."),
+            ("join x", {"answered": 0}, f"/join?seed=x&{default}", "That seed is the member itself."),
+            ("forget -- '-b &%41'", {}, "/forget?name=-b &%41", "-b &%41 now counts as left."),
+            ("log debug", {}, "/log?level=debug", "The log level is debug."),
+            ("keys rotate", {"members": 3, "key": "k2", "left": []}, "/keys/rotate?without_left=false",
+             "All 3 members now have only the key k2, in their key files too."),
+            ("keys rotate --without-left", {"members": 2, "key": "k2", "left": ["c"]}, "/keys/rotate?without_left=true",
+             "All 2 members now have only the key k2, in their key files too. "
+             "Members that are gone need a copy of the file to return: c."),
+        ]:
+            self.check_output(line, [answer], ["POST " + request], lines)
+            self.check_output("--json " + line, [answer], ["POST " + request], [json.dumps(answer, separators=",:")])
+
+    def test_a_drain_of_another_member_waits_only_for_that_member(self):
+        drained = member("b", "draining")
+        others_are_sick = status(drained, problems=["c is sick"], silent=["c"], unsettled=["c"])
+        self.check_output("drain b --wait --timeout 600", [{}, status(member("b")), others_are_sick, {"phase": "draining"}],
+                          ["POST /phase?name=b&phase=draining", "GET /status", "GET /status", "GET /confirmed?name=b&timeout_ms=10000"],
+                          ["b is draining, and every member has the new ring."])
+        for reason, *answers in [("b is gone", status(member("a"), member("c"))),
+                                 ("b is serving", status(member("b"))),
+                                 ("x; y", status(drained, problems=["x", "y"], silent=["b"])),
+                                 ("x", status(drained, problems=["x"], unsettled=["b"])),
+                                 ("b is joining", status(drained), {"phase": "joining"}),
+                                 ("not yet", status(drained), (503, {"error": "not yet"}))]:
+            self.check_error("drain b --wait --timeout 0.001", [{}, *answers * 2], 75,
+                             "b has been told, but at the end of --timeout, " + reason)
+
+
+class Views(Case):
+    def test_members_are_listed_in_columns_without_those_that_are_empty(self):
+        def row(name, state="alive", **fields):
+            return {"name": name, "state": state, "phase": "serving", "address": "h:1", "zone": "", "service": "",
+                    "since": None, "rtt": None, "ring": None, "version": "1", **fields}
+        view = {"self": "a", "now": 100, "members": [row("a", since=95), row("bøøøø", zone="z\n", rtt=1500, ring="same"),
+                                                     row("c", "failed"), row("d", "left")]}
+        self.check_output("members --all", [view, {"shares": {"a": [0.25, 0], "bøøøø": [0.75, 0]}}], ["GET /members?all=1", "GET /ring"], [
+            "NAME   STATE   PHASE    KEYS   ADDRESS  ZONE   SINCE  RTT    RING  VERSION",
+            "a      alive   serving  25.0%  h:1      -      5s     -      self  1",
+            "bøøøø  alive   serving  75.0%  h:1      z\\x0a  -      1.5ms  same  1",
+            "c      failed  -        0.0%   h:1      -      -      -      -     1",
+            "d      left    -        0.0%   h:1      -      -      -      -     1"])
+
+    def test_held_keys_have_their_age_in_the_largest_unit_of_which_it_has_two(self):
+        ages = {-1: "0s", 119: "119s", 120: "2m", 7199: "120m", 7200: "2h", 172799: "48h", 172800: "2d"}
+        keys = [{"key": "k", "stage": "active", "age": age, "guards": 2, "stuck": False} for age in ages]
+        self.check_output("held --all", [{"groups": [{"name": "g", "total": 7, "keys": keys}]}], ["GET /held?limit=1000000"],
+                          ["KEY  GROUP  STAGE   AGE   GUARDS", *(f"k    g      active  {text:4}  2" for text in ages.values())])
+        groups = [{"name": "g", "total": 3, "keys": [{**keys[0], "stuck": True}]}, {"name": "h", "total": 1, "keys": []}]
+        self.check_output("held", [{"groups": groups}], ["GET /held?limit=100"],
+                          ["KEY  GROUP  STAGE          AGE  GUARDS", "k    g      active, stuck  0s   2", "3 more; --all lists them."])
+        self.check_output("held", [{"groups": []}], ["GET /held?limit=100"], ["This member holds no key."])
+
+    def test_pins_are_listed_with_a_note_if_one_has_no_effect(self):
+        pin = {"key": "k", "member": "a", "ring": "db", "segment": 7, "owner": "a"}
+        table = ["KEY  MEMBER  RING  SEGMENT  OWNER", "k    a       db    7        a"]
+        self.check_output("pins", [{"pins": [], "dedicated": ["a", "b"]}], ["GET /pins"], ["No key is pinned.", "Dedicated: a, b"])
+        self.check_output("pins --ring db", [{"pins": [pin], "dedicated": []}], ["GET /pins?ring=db"], table)
+        self.check_output("pins", [{"pins": [pin, {**pin, "owner": None}], "dedicated": []}], ["GET /pins"], [
+            *table, "k    a       db    7        -", "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins."])
+
+    def test_questions_about_health_have_the_answer_in_their_exit_code(self):
+        healthy = {"summary": "Healthy.", "suspect": None, "well": True, "services": []}
+        sick = {"summary": "Unhealthy.", "suspect": "-b", "well": False, "services": [{"name": "a", "report": "2 keys"}]}
+        key = {"name": "a", "encryption": "require", "keys": ["k1", "k2", "k3"], "problem": ""}
+        findings = [{"explanation": "One."}, {"explanation": "Two."}]
+        for line, answer, request, code, *lines in [
+            ("status", healthy, "/status", 0, "Healthy."),
+            ("status", sick, "/status", 75, "Unhealthy. Try: lifering why -- -b", "NAME  COMPONENTS", "a     2 keys"),
+            ("why b", {"well": True, "findings": findings[:1]}, "/why?target=b", 0, "One."),
+            ("why b", {"well": False, "findings": findings}, "/why?target=b", 1, "One.", "Two."),
+            ("owner k --ring db", {"owner": "b"}, "/owner?key=k&ring=db", 0, "b"),
+            ("keys", {"members": [key]}, "/keys", 0, "NAME  ENCRYPTION  PRIMARY KEY  OTHER KEYS", "a     require     k1           k2, k3"),
+            ("keys list", {"members": [{**key, "keys": [], "problem": "failed"}, {**key, "keys": []}]}, "/keys", 75,
+             "NAME  ENCRYPTION  PROBLEM", "a     require     failed", "a     require     -"),
+        ]:
+            self.check_output(line, [answer], ["GET " + request], lines, code)
+            self.check_output(line + " --json", [answer], ["GET " + request], [json.dumps(answer, separators=",:")], code)
+        for line, request in {"members": "/members?all=0", "held": "/held?limit=100", "pins": "/pins"}.items():
+            self.check_output(line + " --json", [{"any": 1}], ["GET " + request], ['{"any":1}'])
+        self.check_error("owner k", [{"owner": None}], 75, "no member owns keys at the moment")
+
+    def test_watch_prints_a_line_for_each_event_until_the_member_stops(self):
+        b = {"name": "b", "address": "h:1", "weight": 2}
+        events = {"ring         ab, 25.0% of the keys moved": {"event": "ring", "fingerprint": "ab", "moved": 0.25},
+                  "joined       b at h:1": {"event": "joined", "member": b},
+                  'updated      b at h:1, restarted, weight 2, claims "changed"':
+                      {"event": "updated", "member": b, "restarted": True, "changed": ["weight", "claims"]},
+                  "connectivity alone": {"event": "connectivity", "connectivity": "alone"},
+                  "end          left": {"event": "end", "cause": "left"},
+                  "readiness    draining": {"event": "readiness", "reason": "draining"},
+                  "readiness    ready": {"event": "readiness"}}
+        stream = "retry: 1000\n\n" + "".join(f"data: {json.dumps({'t': 61.5, **each})}\n\n:\n\n" for each in events.values())
+        self.assertEqual(self.run_lifering("watch", stream.encode()),
+                         (75, "".join(f"1970-01-01T00:01:01Z  {line}\n" for line in events), f"the member at {self.at} has stopped"))
+        self.assertEqual(self.server.requests, ["GET /events?last=0"])
+        with open("/dev/full", "w") as full:
+            for line, answer in {"watch": stream.encode(), "log off": {}}.items():
+                self.assertEqual(self.run_lifering(line, answer, stdout=full), (1, None, "stdout can't be written"))
+
+
+class Errors(Case):
+    def test_wrong_use_is_explained_and_sends_nothing(self):
+        for line, message in {
+            "": "a command is missing; lifering --help lists them",
+            "stop": '"stop" is no command; lifering --help lists them',
+            "--all ring": "ring must come before all options",
+            "pin k": "an argument is missing; write: lifering pin KEY MEMBER [--ring NAME]",
+            "status b": '"b" is one argument too many; write: lifering status',
+            "status --all": '"--all" is no option; write: lifering status',
+            "drain --ring db": '"--ring NAME" is no option; write: lifering drain [NAME] [--wait]',
+            "owner ''": "an empty key has no owner",
+            "keys secret": "keys takes list or rotate",
+            "balancer stop": 'balancer takes pause or resume, not "stop"',
+            "rolling b": "the command is missing; for example: lifering rolling -- ssh {host} systemctl restart lifering",
+            "status --control-token-file none": '--control-token-file takes a readable file with a bearer token, not "none"',
+            **{f"status --timeout {text}": f'--timeout takes seconds above 0 and up to 600, not "{text}"' for text in ("0", "600.1", "1m")},
+            **{f"status --at {text}": f'"{text}" is neither HOST:PORT nor the path of a socket' for text in ("h", "h:0", "h:x", ":1")},
+        }.items():
+            self.check_error(line, [], 2, message)
+            self.assertEqual(self.server.requests, [])
+
+    def test_help_lists_the_commands_and_variables_for_other_commands_are_ignored(self):
+        code, text, _ = self.run_lifering("--help")
+        for part in ["Usage: lifering COMMAND", f"\n  {'members [--all]':34}List the members.\n", "\n  ring owner|report|diff ..."]:
+            self.assertIn(part, text)
+        for line in ("-h", "help"):
+            self.assertEqual(self.run_lifering(line), (0, text, ""))
+        self.assertEqual(self.run_lifering("log off", LIFERING_ALL="true", LIFERING_RING="db")[0], 0)
+
+    def test_each_failure_of_a_request_has_its_exit_code_and_message(self):
+        def nested(depth):
+            return b'{"a":' + b"[" * depth + b"]" * depth + b"}"
+        give_it = "; give it by --control-token-file or LIFERING_CONTROL_TOKEN"
+        for answer, code, message in [
+            ((400, {"error": "wrong\x1b"}), 2, "wrong\\x1b"),
+            ((503, {"error": "later"}), 75, "later"),
+            ((500, {}), 1, "status 500"),
+            ((401, b""), 1, f"{self.at} requires a bearer token{give_it}"),
+            (b"<html>", 1, f"what answers at {self.at} is no control address of a member"),
+            (nested(17), 1, f"the answer from {self.at} is nested too deeply"),
+            (b"{}".ljust((64 << 20) + 1), 1, f"the answer from {self.at} is too long"),
+            (HANG_UP, 75, f"the process at {self.at} is silent or has hung up"),
+        ]:
+            self.check_error("log off", [answer], code, message)
+        self.assertEqual(self.run_lifering("log off", nested(16))[0], 0)
+        self.check_error("log off --at none.sock", [], 75, "nothing listens at none.sock; is the member running?")
+        self.check_error("log off", [(401, b"")], 1, f"{self.at} has another bearer token{give_it}", LIFERING_CONTROL_TOKEN="t")
+        self.check_error("log off", [(409, {"error": "ken, ken"})], 1, "[token], [token]", LIFERING_CONTROL_TOKEN="ken")
+        self.assertEqual(self.run_lifering("log off --json", (503, {"lagging": ["b"], "error": "later"})),
+                         (75, '{"lagging":["b"],"error":"later"}\n', "later"))
+
+    def test_a_silent_member_is_given_up_soon_after_the_timeout(self):
+        with socket.socket(socket.AF_UNIX) as silent:
+            silent.bind(str(self.folder / "silent.sock"))
+            silent.listen()
+            self.check_error("status --at silent.sock --timeout 0.001", [], 75, "the process at silent.sock is silent or has hung up")
+
+    def test_the_address_and_the_bearer_token_come_from_a_flag_or_else_from_the_environment(self):
+        (self.folder / "token").write_text("of-file\n")
+        for line, variables, sent in [("", {}, None), ("", {"LIFERING_CONTROL_TOKEN": "of-variable"}, "Bearer of-variable"),
+                                      ("--control-token-file token", {"LIFERING_CONTROL_TOKEN": "of-variable"}, "Bearer of-file")]:
+            self.run_lifering("log off " + line, **variables)
+            self.assertEqual((self.server.headers["Authorization"], self.server.headers["Host"]), (sent, "localhost"))
+        by_tcp = self.serve(socketserver.TCPServer(("127.0.0.1", 0), Handler))
+        port = by_tcp.server_address[1]
+        for address, host in {f"localhost:{port}": f"localhost:{port}", f"http://127.0.0.1:{port}/": f"127.0.0.1:{port}",
+                              f"[127.0.0.1]:{port}": f"[127.0.0.1]:{port}"}.items():
+            self.assertEqual(self.run_lifering(f"log off --at {address}")[0], 0)
+            self.assertEqual(by_tcp.headers["Host"], host)
+        if not os.path.exists("/run/lifering"):
+            self.check_error("status", [], 75, "no member has a socket in /run/lifering, /x/lifering; give its control address by --at or "
+                             "LIFERING_CONTROL", LIFERING_CONTROL="", XDG_RUNTIME_DIR="/x")
+
+
+A, B, OBSERVER = member("a"), member("b", address="[::2]:7946"), member("o", "draining", weight=0)
+DRAINED_B, NEW_B = {**B, "phase": "draining"}, {**B, "epoch": 2}
+# The answers until `rolling b` runs its command: the first status, the drain, the next status, and the confirmation.
+UNTIL_DRAINED = [status(A, B), {}, status(A, DRAINED_B), {"phase": "draining"}]
+
+
+class Rolling(Case):
+    def test_members_are_drained_and_restarted_one_by_one_and_the_one_that_is_asked_comes_last(self):
+        ended = self.run_lifering(
+            "rolling -- sh -c 'echo {name}{name} {host} $LIFERING_MEMBER $LIFERING_MEMBER_HOST'",
+            status(A, B, OBSERVER), {}, status(A, DRAINED_B, {**OBSERVER, "epoch": 2}), {"phase": "draining"}, status(A, NEW_B),
+            {}, status({**A, "phase": "draining"}, NEW_B), {"phase": "draining"}, HANG_UP, status({**A, "epoch": 2}, NEW_B, member("c")))
+        self.assertEqual(ended, (0, "b: drained\nb: restarted\na: drained\na: restarted\nRestarted 2 of 3 members; all agree.\n",
+                                 "bb ::2 b ::2\naa 10.0.0.1 a 10.0.0.1"))
+        steps = [[f"POST /phase?name={name}&phase=draining", "GET /status", f"GET /confirmed?name={name}&timeout_ms=10000", "GET /status"]
+                 for name in "ba"]
+        self.assertEqual(self.server.requests, ["GET /status", *steps[0], *steps[1], "GET /status"])
+
+    def test_nothing_is_restarted_unless_the_whole_plan_can_work(self):
+        nothing = "nothing was restarted, since "
+        unsafe = '" is not safe in a command; let a script read $LIFERING_MEMBER instead'
+        for names, first, code, message in [
+            ("", status(A, B, problems=["x", "y"], changing=True, differing=["b"]), 75, nothing + "x; y"),
+            ("", status(A, B, problems=["x"], differing=["b"]), 75, nothing + "x"),
+            ("", status(A, B, problems=["x"], changing=True), 75, nothing + "x"),
+            ("", status(A, DRAINED_B), 75, nothing + "b is draining; make it ready, or name the members to restart"),
+            ("a z", status(A, B), 1, 'no present member is called "z"'),
+            ("a", status(A, DRAINED_B, member("o", weight=0)), 1, nothing + "only a owns keys"),
+            ("", status(member("-x"), A), 1, '"-x' + unsafe),
+            ("a 'b c'", status(A, member("b c")), 1, '"b c' + unsafe),
+        ]:
+            self.check_error(f"rolling {names} -- echo {{name}}", [first], code, message)
+            self.assertEqual(self.server.requests, ["GET /status"])
+
+    def test_a_drain_that_does_not_finish_is_undone_if_the_member_is_still_the_same(self):
+        for reason, later, ending in [
+            ("at the end of --timeout, x", status(A, DRAINED_B, problems=["x"]), "; it serves again"),
+            ("at the end of --timeout, b is serving", status(A, B), "; it serves again"),
+            ("at the end of --timeout, a is draining", status({**A, "phase": "draining"}, DRAINED_B), "; it serves again"),
+            ("at the end of --timeout, b has left and is not back", status(A), "; see lifering why b"),
+            ("at the end of --timeout, b is serving", status(A, NEW_B), "; see lifering why b"),
+            ("at the end of --timeout, later", (503, {"error": "later"}), "; see lifering status"),
+            ("a has restarted unexpectedly", status({**A, "epoch": 2}, B), "; it serves again"),
+        ]:
+            self.check_error("rolling --timeout 0.001 -- true", [status(A, B), {}, later], 1, f"stopped at b: {reason}{ending}. Still to do: b, a")
+            self.assertEqual(self.server.requests[-1], "POST /phase?name=b&phase=serving" if "serves" in ending else "GET /status")
+
+    def test_a_command_that_fails_stops_the_restart(self):
+        for command, reason in {"-- ./none": "./none can't be run: No such file or directory",
+                                "-- sh -c 'exit 3'": "sh exited with 3",
+                                "-- sh -c 'kill -PIPE $$'": "sh was ended by signal 13",
+                                "--timeout 0.001 -- sleep 600": "the command did not end within --timeout"}.items():
+            self.assertEqual(self.run_lifering("rolling b " + command, *UNTIL_DRAINED, status(A, DRAINED_B)),
+                             (1, "b: drained\n", f"stopped at b: {reason}; it serves again. Still to do: b"))
+        was_drained = [status(A, DRAINED_B), *UNTIL_DRAINED[1:], status(A, DRAINED_B)]
+        self.assertEqual(self.run_lifering("rolling b --json -- false", *was_drained)[1],
+                         '{"name":"b","step":"drained"}\n{"remaining":["b"],"error":"stopped at b: false exited with 1. Still to do: b"}\n')
+
+    def test_a_restart_is_complete_when_the_new_epoch_serves_in_a_healthy_cluster(self):
+        changing = status(A, NEW_B, problems=["views differ"], changing=True, differing=["a"])
+        answers = [*UNTIL_DRAINED, status(A, B), status(A), status(A, {**NEW_B, "phase": "joining"}), status(A, NEW_B, problems=["x"]),
+                   changing, {"phase": "joining"}, changing, {"phase": "serving"}]
+        self.assertEqual(self.run_lifering("rolling b -- true", *answers), (0, "b: drained\nb: restarted\nRestarted 1 of 2 members.\n", ""))
+        self.assertEqual(len(self.server.requests), len(answers))
+
+    def test_a_named_observer_that_has_gone_meanwhile_stops_the_restart(self):
+        answers = [status(A, B, OBSERVER), *UNTIL_DRAINED[1:], status(A, NEW_B)]
+        self.assertEqual(self.run_lifering("rolling b o -- true", *answers), (1, "b: drained\nb: restarted\n", "stopped at o: it is gone. Still to do: o"))
+
+
+if __name__ == "__main__":
+    unittest.main()

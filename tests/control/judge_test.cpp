@@ -1,0 +1,120 @@
+// The verdict on the health of a cluster, from surveys that are made up.
+#include <lifering/testing.hpp>
+
+#include "cluster/facade_support.hpp"
+#include "control/verdict.hpp"
+#include "support/catch.hpp"
+
+namespace judge_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::control::survey;
+
+/// The members "a", "b" and so on, which have all answered without a complaint.
+struct evidence {
+  explicit evidence(std::size_t count) { resize(count); }
+
+  void resize(std::size_t count) {
+    members.resize(count);
+    for (std::size_t i = 0; i < count; ++i)
+      answers.answers[members[i].name = std::string(1, static_cast<char>('a' + i))];
+    answers.members = lifering::member_list(members);
+  }
+
+  void report(const std::string& names, const char* flags, const char* text) {
+    for (const char name : names) {
+      answers.answers[{name}].flags = flags;
+      answers.answers[{name}].component_reports = text;
+    }
+  }
+
+  void share_shards(std::size_t count, std::uint8_t bits) {
+    for (std::size_t i = 0; i < members.size(); ++i) {
+      if (i < count) members[i].services["db"] = "h:1";
+      members[i].claims["db"].segment_bits = bits;
+    }
+  }
+
+  std::vector<lifering::member> members;
+  survey answers;
+};
+
+TEST_CASE("each kind of fault has its own headline and sentence, and marks its own members") {
+  struct row {
+    void (*change)(evidence&);
+    const char* headline;
+    std::string summary;
+    const char* unhealthy = "";
+  };
+  lifering::testing::network network;
+  auto options = network.options("a");
+  options.placement.segments = 10;
+  lifering::cluster local(options);
+  local.start();
+  REQUIRE(eventually([&] { return local.ring().size() == 1; }));
+  const auto healthy = [&](int count) {
+    return "Healthy: all " + std::to_string(count) + " members answer, and agree on the ring " +
+           lifering::fingerprint_text(local.ring().fingerprint()) + '.';
+  };
+  const std::string unhealthy = "Unhealthy, with 5 present: ";
+  const std::string see_guide = R"( would suit them; see "Large clusters" in the guide.)";
+  const char* const unasked = "No fault is known, but the members have yet to answer.";
+  // clang-format off
+  const row rows[] = {
+      {[](evidence&) {}, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.resize(2); }, "Both members agree.", healthy(2)},
+      {[](evidence& e) { e.answers = {}; }, unasked, unasked},
+      {[](evidence& e) { e.resize(1), e.answers.join_problem = "x\n"; },
+       "This member is alone.", R"(Unhealthy, with 1 present: this member is alone (x\x0a).)", "a alone "},
+      {[](evidence& e) { e.answers.silent = {"b", "gone"}; },
+       R"("b" does not answer.)", unhealthy + R"("b" does not answer.)", "b silent "},
+      {[](evidence& e) { e.answers.silent = {"b", "c", "d"}; },
+       R"("b", "c" and "d" do not answer.)", unhealthy + R"("b", "c" and "d" do not answer.)", "b silent c silent d silent "},
+      {[](evidence& e) { e.answers.silent = {"b", "c", "d", "e"}; },
+       "4 members do not answer.", unhealthy + R"("b", "c", "d" and "e" do not answer.)", "b silent c silent d silent e silent "},
+      {[](evidence& e) { e.answers.silent = {"b"}, e.answers.differing = {"b", "c", "d", "e", "gone"}; },
+       R"("b" does not answer.)", unhealthy + R"("b" does not answer; "b", "c", "d" and "e" have other views than this member.)",
+       "b silent c differing d differing e differing "},
+      {[](evidence& e) { e.answers.differing = {"b"}, e.answers.is_changing = true; },
+       R"("b" has another view than this member.)",
+       unhealthy + R"("b" has another view than this member (while the cluster keeps changing).)", "b differing "},
+      {[](evidence& e) { e.answers.blocked = {"b", "c", "UDP"}; },
+       R"(UDP is blocked between "b" and "c".)", unhealthy + R"(UDP is blocked between "b" and "c".)", "b blocked c blocked "},
+      {[](evidence& e) { e.answers.blocked = {"b", "gone", "UDP"}; }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.report("a", "#?!", "outdated"); }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.report("b", "#", ""); },
+       R"("b" is out of file descriptors, so raise its limit or restart it.)",
+       unhealthy + R"("b" is out of file descriptors, so raise its limit or restart it.)", "b exhausted "},
+      {[](evidence& e) { e.report("bc", "?!", "x"); },
+       R"("b" and "c" have degraded components.)",
+       unhealthy + R"("b" and "c" have degraded components ("b" reports x); "b" and "c" are moving data or can't serve it.)",
+       "b degraded c degraded "},
+      {[](evidence& e) { e.report("b", "!", "1"), e.report("c", "!", "2"), e.report("d", "!", "3"), e.report("e", "!", "4"); },
+       "4 members are moving data or can't serve it.",
+       unhealthy + R"("b", "c", "d" and "e" are moving data or can't serve it ("b" reports 1; "c" reports 2; "d" reports 3).)",
+       "b unsettled c unsettled d unsettled e unsettled "},
+      {[](evidence& e) { e.members[1].phase = lifering::member_phase::draining, e.answers.balancers = {"It is paused."}; },
+       "All 5 members agree.", healthy(5) + R"( Not serving: "b" (draining). It is paused.)"},
+      {[](evidence& e) { e.resize(11), e.members[10].weight = 0; }, "All 11 members agree.", healthy(11)},
+      {[](evidence& e) { e.resize(11); }, "All 11 members agree.",
+       healthy(11) + " The ring has 1024 segments for 11 members, so their shares are uneven. placement.segments = 12" + see_guide},
+      {[](evidence& e) { e.share_shards(1, 4); }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.share_shards(2, 0); }, "All 5 members agree.", healthy(5)},
+      {[](evidence& e) { e.share_shards(2, 4); }, "All 5 members agree.",
+       healthy(5) + R"( The group "db" has 16 shards for 2 members, so their shares are uneven. shard_bits = 8)" + see_guide}};
+  // clang-format on
+  for (const row& each : rows) {
+    evidence given(5);
+    each.change(given);
+    const auto verdict = judge(local, given.answers, lifering::member_list(given.members));
+    std::string marked;
+    for (const auto& [name, cause] : verdict.unhealthy)
+      marked += name + ' ' + cause + ' ';
+    CHECK(verdict.headline + '\n' + verdict.summary + '\n' + marked ==
+          each.headline + ('\n' + each.summary) + '\n' + each.unhealthy);
+  }
+}
+
+}  // namespace
+}  // namespace judge_test
