@@ -7,6 +7,7 @@ endif()
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(ownership_machine SOURCES key_machine_test.cpp large_group_test.cpp leases_test.cpp records_test.cpp simulator.cpp
     LAYERS base ring ownership_machine LABELS unit long)
+  target_compile_definitions(ownership_machine_test PRIVATE LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/traces.txt")
 endif()
 
 lifering_test(ownership SOURCES ownership_test.cpp shell_test.cpp store_test.cpp LINKS lifering::ownership WAITS)

@@ -48,7 +48,7 @@ duration time_to_leave(simulator& world, simulator::process& leaver,
 }
 
 TEST_CASE("a leave with many keys takes the time of the database, and a key waits only briefly") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 6'000 : 30'000);
   simulator::process& leaver = *world.start_group(2, {.shard_bits = 9}).front();
   const auto keys = static_cast<int>(leaver.keys.statistics().active);
@@ -65,7 +65,7 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
   const bool leaves = GENERATE(true, false);
   const int changed_percent = GENERATE(100, 20);
   CAPTURE(leaves, changed_percent);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
   simulator::process& source =
       *world.start_group(1, {.shard_bits = 8, .calls_max = leaves ? 32U : 256U}).front();
@@ -85,7 +85,7 @@ TEST_CASE("a move keeps a slow database busy, but lets no long queue form there"
 }
 
 TEST_CASE("a leave loses no key whose release waits for its turn for longer than release_timeout") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   store_through_pool(world, 1, 1s);
   CHECK(time_to_leave(world, only, 25s) < 25s);
@@ -94,7 +94,7 @@ TEST_CASE("a leave loses no key whose release waits for its turn for longer than
 
 TEST_CASE("a leave makes many calls at once if each takes long, but none waits for another") {
   const int changed_percent = GENERATE(100, 50);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100'000 / changed_percent);
   simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
   store_through_pool(world, 1000, 2s, static_cast<unsigned>(changed_percent));
@@ -102,7 +102,7 @@ TEST_CASE("a leave makes many calls at once if each takes long, but none waits f
 }
 
 TEST_CASE("a leave makes threads_max calls at once, however uneven they are") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 1000);
   simulator::process& only = *world.start_group(1, {.shard_bits = 8}).front();
   release_as(world, [](int key) { return handler_behaviour{30ms * (2 + key * 7919 % 197)}; });
@@ -145,7 +145,7 @@ TEST_CASE("a leave stores every key whose database has the time for it, whatever
 }
 
 TEST_CASE("a guard that goes on takes at most half of a short leave, so its key is still stored") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   world.request(only, "job-0", [](auto&, auto&, auto) {});
   world.run_for(10ms);
@@ -156,7 +156,7 @@ TEST_CASE("a guard that goes on takes at most half of a short leave, so its key 
 
 TEST_CASE("streams that need time to close don't slow a leave down by that time for each shard") {
   const milliseconds closing = GENERATE(100ms, 2000ms);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", is_sanitized ? 4'000 : 16'000);
   // So each shard alone fills the calls, as with 100,000 keys and the default options.
   simulator::process& only = *world.start_group(1, {.shard_bits = 9, .calls_max = 8}).front();
@@ -174,7 +174,7 @@ TEST_CASE("streams that need time to close don't slow a leave down by that time 
 }
 
 TEST_CASE("a stream is told that its key has to go, and one that ignores that becomes invalid") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   tenure_data_ptr held;
@@ -206,7 +206,7 @@ TEST_CASE("a stream is told that its key has to go, and one that ignores that be
 }
 
 TEST_CASE("tenants that call each other without a break don't wait for a timeout in a move") {
-  simulator world(GENERATE(1U, 2U, 3U));
+  traced_simulator world(GENERATE(1U, 2U, 3U));
   world.jobs.clear();
   simulator::process& leaver = *world.start_group(3, {.shard_bits = 10}).front();
   const auto call_partner = [&](const std::string& key) -> simulator::work {
@@ -224,7 +224,7 @@ TEST_CASE("tenants that call each other without a break don't wait for a timeout
 }
 
 TEST_CASE("a request that gets in while its shard drains has the whole release_timeout too") {
-  simulator world(GENERATE(1U, 2U, 3U));
+  traced_simulator world(GENERATE(1U, 2U, 3U));
   world.start_group(2);
   simulator::process& leaver = *world.holder_of("job-0");
   const auto export_data = [&](auto&, auto&, auto end) { world.after(6500ms, end); };
@@ -237,7 +237,7 @@ TEST_CASE("a request that gets in while its shard drains has the whole release_t
 }
 
 TEST_CASE("a member that joins while the database is down makes nobody lose a key") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(3);
   world.application = [](handler_kind kind, const std::string&) {
     return handler_behaviour{.succeeds = kind != handler_kind::release};
@@ -277,7 +277,7 @@ TEST_CASE("the jobs of a move that was deferred and undone run again") {
 
 TEST_CASE("a deferred move makes at most three times the usual calls of the store") {
   const bool drains = GENERATE(true, false);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 100);
   const auto group = world.start_group(3);
   world.start_clients(world.jobs, 50ms);
@@ -304,7 +304,7 @@ TEST_CASE("a deferred move makes at most three times the usual calls of the stor
 TEST_CASE("a release that is slower than release_timeout counts, and its shard moves") {
   const auto [keys, is_even] = GENERATE(table<int, bool>({{4, true}, {60, true}, {24, false}}));
   CAPTURE(keys, is_even);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", keys);
   simulator::process& source = *world.start_group(1, {.shard_bits = 3}).front();
   release_as(world, [is_even = is_even](int key) {
@@ -319,7 +319,7 @@ TEST_CASE("a release that is slower than release_timeout counts, and its shard m
 }
 
 TEST_CASE("a key that can't be released doesn't make its neighbours move again and again") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(2, {.shard_bits = 1});
   simulator::process& source = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
@@ -333,7 +333,7 @@ TEST_CASE("a key that can't be released doesn't make its neighbours move again a
 }
 
 TEST_CASE("a move is deferred at once if each release takes long to fail") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   world.start_group(1, {.shard_bits = 3});
   world.application = [](handler_kind kind, const std::string&) {
@@ -350,7 +350,7 @@ TEST_CASE("a move is deferred at once if each release takes long to fail") {
 }
 
 TEST_CASE("a database that hangs during a move holds up a few keys, and not more and more") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   simulator::process& source = *world.start_group(1).front();
   world.application = [&](handler_kind kind, const std::string&) {
@@ -365,7 +365,7 @@ TEST_CASE("a database that hangs during a move holds up a few keys, and not more
 }
 
 TEST_CASE("a drain names a key that it can't release, and serves it with a new stop token") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   const auto stop_token_of_a_request = [&] {
@@ -403,7 +403,7 @@ TEST_CASE("a drain names a key that it can't release, and serves it with a new s
 }
 
 TEST_CASE("a key that is deactivated is served until its release succeeds, and is not lost") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
   world.act(only, [&](time_point now) { only.keys.deactivate("job-0", now); });
@@ -422,7 +422,7 @@ TEST_CASE("a key that is deactivated is served until its release succeeds, and i
 }
 
 TEST_CASE("a job whose start fails is stopped, named and started again, and keeps its state") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::start, "job-0", {.succeeds = false});
   world.stores[0].is_down = true;
@@ -447,7 +447,7 @@ TEST_CASE("a job whose start fails is stopped, named and started again, and keep
 
 TEST_CASE("a shard with many keys moves although some releases fail by chance") {
   const duration fails_after = GENERATE(2ms, 350ms);
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 400);
   simulator::process& source = *world.start_group(1, {.shard_bits = 2}).front();
   release_as(world, [&](int) {
@@ -461,7 +461,7 @@ TEST_CASE("a shard with many keys moves although some releases fail by chance") 
 
 TEST_CASE("calls of start or stop that hang don't keep other jobs running without a lease") {
   const handler_kind hanging = GENERATE(handler_kind::start, handler_kind::stop);
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1, {.calls_max = 4}).front();
   const auto outage = [&] {
     world.stores[0].is_down = true;
@@ -482,7 +482,7 @@ TEST_CASE("calls of start or stop that hang don't keep other jobs running withou
 }
 
 TEST_CASE("a stop that hangs defers the move, and costs no state") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& source = *world.start_group(1).front();
   misbehave(world, handler_kind::stop, "job-0", {100s});
   source.phase = lifering::member_phase::draining;
@@ -495,7 +495,7 @@ TEST_CASE("a stop that hangs defers the move, and costs no state") {
 }
 
 TEST_CASE("a release that hangs in a drain is waited for, and the rest of its shard is served") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 24);
   world.start_group(2, {.shard_bits = 1});
   simulator::process& holder = *world.holder_of("job-0");
@@ -513,7 +513,7 @@ TEST_CASE("a release that hangs in a drain is waited for, and the rest of its sh
 }
 
 TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(2);
   simulator::process& holder = *world.holder_of("job-0");
   misbehave(world, handler_kind::release, "job-0", {.succeeds = false});
@@ -533,7 +533,7 @@ TEST_CASE("in a leave, a release that fails is repeated until its deadline") {
 }
 
 TEST_CASE("a leave ends at its deadline if nothing can be released") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 4000);
   simulator::process& leaver = *world.start_group(2).front();
   const std::size_t keys = leaver.keys.statistics().active;
@@ -550,7 +550,7 @@ TEST_CASE("a leave ends at its deadline if nothing can be released") {
 }
 
 TEST_CASE("an idle key is released, and is not lost while its release fails") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.idle_timeout = 6s}).front();
   misbehave(world, handler_kind::release, "tenant", {.succeeds = false});
@@ -571,7 +571,7 @@ TEST_CASE("an idle key is released, and is not lost while its release fails") {
 }
 
 TEST_CASE("a release that an outage overtakes counts if it succeeds, and else the key is served") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.idle_timeout = 1s}).front();
   const bool succeeds = GENERATE(true, false);
@@ -592,7 +592,7 @@ TEST_CASE("a release that an outage overtakes counts if it succeeds, and else th
 }
 
 TEST_CASE("any number of hung calls of acquire don't block release, and leave no backlog") {
-  simulator world(1);
+  traced_simulator world(1);
   simulator::process& only = *world.start_group(1).front();
   world.application = [](handler_kind, const std::string& key) {
     return handler_behaviour{key.starts_with("hung") ? duration(300s) : 5ms};
@@ -609,7 +609,7 @@ TEST_CASE("any number of hung calls of acquire don't block release, and leave no
 }
 
 TEST_CASE("after a failed acquire callers get its error, for a pause of at most 2 s") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs.clear();
   const simulator::process& only = *world.start_group(1).front();
   misbehave(world, handler_kind::acquire, "tenant", {.succeeds = false});
@@ -627,7 +627,7 @@ TEST_CASE("after a failed acquire callers get its error, for a pause of at most 
 }
 
 TEST_CASE("a handler that hangs is named after its deadline, and holds up no other key") {
-  simulator world(1);
+  traced_simulator world(1);
   world.start_group(2);
   misbehave(world, handler_kind::acquire, "hung", {.takes = 100s});
   world.request(*world.running().front(), "hung");
@@ -660,7 +660,7 @@ TEST_CASE("a handler that hangs is named after its deadline, and holds up no oth
 }
 
 TEST_CASE("a request is served before a backlog of jobs") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs = simulator::numbered("job-", 5000);
   world.application = [](handler_kind, const std::string&) { return handler_behaviour{1s}; };
   simulator::process& only = world.start("only");
@@ -673,7 +673,7 @@ TEST_CASE("a request is served before a backlog of jobs") {
 }
 
 TEST_CASE("a pin and a claim move a held key, with release and acquire") {
-  simulator world(1);
+  traced_simulator world(1);
   const auto group = world.start_group(3);
   for (simulator::process* target : group) {
     target->claims.pins["job-0"] = static_cast<std::uint64_t>(world.now() / 1ms);
@@ -689,7 +689,7 @@ TEST_CASE("a pin and a claim move a held key, with release and acquire") {
 }
 
 TEST_CASE("fencing tokens go on rising when a shard has used up its term") {
-  simulator world(1);
+  traced_simulator world(1);
   world.jobs.clear();
   simulator::process& only = *world.start_group(1, {.tenures_per_term = 3}).front();
   std::set<std::uint64_t> terms;

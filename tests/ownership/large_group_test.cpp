@@ -32,7 +32,7 @@ void require_no_complaint(simulator& world) {
 
 /// The lists in a second, while one member is replaced in each second.
 double lists_in_a_rollout(int members, unsigned shard_bits) {
-  simulator world(1);
+  traced_simulator world(1);
   large_group group(world, members, {.shard_bits = shard_bits, .unaffected_listings_max = 8});
   world.start_clients(simulator::numbered("tenant-", 200), 100ms);
   for (int second = 0; second < 8; ++second) {
@@ -50,7 +50,7 @@ TEST_CASE("the lists for a rollout don't grow with the group") {
 }
 
 TEST_CASE("the unaffected members take turns after every change, and don't fall into step") {
-  simulator world(1);
+  traced_simulator world(1);
   large_group group(world, group_size, like_a_thousand);
   for (int change = 0; change < 2; ++change) {
     world.leave(member_with_shards(world));
@@ -83,7 +83,7 @@ TEST_CASE("in a rollout, outdated lists fail no request and cause no complaint")
 }
 
 TEST_CASE("while a move is deferred, the requests at unaffected members cause no lists") {
-  simulator world(1);
+  traced_simulator world(1);
   large_group group(world, group_size, like_a_thousand);
   world.application = [](handler_kind kind, const std::string&) {
     return handler_behaviour{5ms, kind != handler_kind::release};

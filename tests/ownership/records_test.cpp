@@ -2,6 +2,9 @@
 // recorded ones must stay readable.
 #include "ownership/records.hpp"
 
+#include <numeric>
+
+#include "ownership/group_state.hpp"
 #include "ownership/session_table.hpp"
 #include "support/catch.hpp"
 
@@ -79,6 +82,106 @@ TEST_CASE("any cluster and name give a group of their own that every store accep
     CHECK((group.size() <= 63 && group.front() != '-' && group.back() != '-'));
     CHECK(group.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-") == group.npos);
   }
+}
+
+TEST_CASE("a record may have exactly the values of its limits, and any bytes in a name") {
+  session_record record = decode_session(recorded_session).value();
+  record.lease = lease_max;
+  record.member.clear();
+  for (int byte = 1; byte < 256; ++byte)
+    record.member += static_cast<char>(byte);
+  const std::string text = encode(record);
+  CHECK(decode_session(text).value().member == record.member);
+  CHECK_THAT(text, Catch::Matchers::ContainsSubstring(
+                       "%2c-.%2f0123456789%3a%3b%3c%3d%3e%3f%40ABCDEFGHIJKLMNOPQRSTUVWXYZ%5b%5c%5d%"
+                       "5e_%60abcdefghijklmnopqrstuvwxyz%7b"));
+  record.member += 'x';
+  CHECK(!decode_session(encode(record)));
+
+  record.member = "m";
+  record.shard_bits = shard_bits_max;
+  record.requested = shard_set(shard_bits_max);
+  for (const std::size_t excess : {0U, 1U}) {
+    auto& segments = record.offered.claims.segments;
+    segments.resize(lifering::claimed_segments_max + excess);
+    std::iota(segments.begin(), segments.end(), 0U);
+    CHECK(decode_session(encode(record)).has_value() == (excess == 0));
+  }
+  CHECK(decode_group_record("format=1 store=1 shard_bits=16 epoch=8796093022207"));
+  for (const char* bad : {"store=0 shard_bits=1", "store=1", "store=1 shard_bits=1 crashes=a:1"})
+    CHECK(!decode_group_record(std::string("format=1 ") + bad));
+  for (const char* bad : {"segments=1,1 ", "shard_bits=1 segments=0 claims=4 ", "member=a%4 "})
+    CHECK(!decode_session(bad + recorded_session));
+  CHECK(store_group("az09", "`{/:").starts_with("az09--60-7b-2f-3a-"));
+}
+
+lifering::lease_record stored_group(std::uint64_t store_id, std::uint64_t term) {
+  return {group_record_name, "v", encode(group_record{store_id, 4, term})};
+}
+
+TEST_CASE("the group record shows a wipe or a rollback, and the highest term is kept") {
+  const auto evidence_in = [](const std::vector<lifering::lease_record>& later) {
+    group_state group;
+    group.read({stored_group(1, 10)});
+    const char* const evidence = group.read(later);
+    return std::string(evidence != nullptr ? evidence : "") + ' ' +
+           std::to_string(group.highest_term());
+  };
+  CHECK(evidence_in({stored_group(1, 10)}) == " 10");
+  CHECK(evidence_in({stored_group(1, 11)}) == " 11");
+  CHECK(evidence_in({{group_record_name, "v", "format=2"}}) == " 10");
+  CHECK(evidence_in({stored_group(1, 9)}) == "its counter for fencing tokens has fallen 10");
+  CHECK(evidence_in({stored_group(2, 10)}) == "it has been wiped or replaced 10");
+  CHECK(evidence_in({}) == "it has been wiped or replaced 10");
+}
+
+TEST_CASE("a new term is the wall clock, unless that is behind or absurd") {
+  constexpr wall_time absurd = wall_time{1} << 42;
+  const std::pair<wall_time, std::uint64_t> cases[] = {
+      {5, 11}, {99, 99}, {absurd - 1, absurd - 1}, {absurd, 11}};
+  lifering::base::rng random(1);
+  for (const auto& [now, expected] : cases) {
+    group_state group;
+    group.read({stored_group(1, 10)});
+    group.plan(session_table(4), true, random);
+    CHECK(decode_group_record(group.write(now).value).value().term == expected);
+  }
+}
+
+TEST_CASE("the group record counts each crash once, for 15 minutes and for 32 members") {
+  group_state group;
+  group.read({stored_group(1, 10)});
+  const auto crash = [&](const std::string& member, const std::string& name, int uptime,
+                         wall_time now) {
+    session revoked{name, "v", {.member = member, .age = milliseconds(uptime), .offered = {1}}};
+    group.note_crashes({revoked}, now);
+    return group.record()->crashes.at(member);
+  };
+  CHECK(crash("a", "s1", 900, 1).longest_uptime.count() == 0);
+  CHECK(crash("a", "s1", 900, 2).count == 1);
+  CHECK(crash("a", "s2", 70, 3).longest_uptime.count() == 70);
+  CHECK(crash("a", "s3", 60, 3 + 899'999).count == 3);
+  CHECK(crash("b", "s4", 60, 3 + 899'999 + 900'000).count == 1);
+  for (wall_time member = 0; member < 40; ++member)
+    crash(std::to_string(member), "s5", 60, 2'000'000 + member);
+  CHECK(group.record()->crashes.size() == 32);
+}
+
+TEST_CASE("a session that has ended is recognised for a day, and only among the last 4096") {
+  using namespace std::chrono_literals;
+  const auto shows_rollback = [](int ended, duration later) {
+    std::vector<lifering::lease_record> records;
+    for (int i = 0; i < ended; ++i)
+      records.push_back({'s' + std::to_string(10'000 + i), "v", ""});
+    session_table sessions(4);
+    sessions.replace(records, "", {}, {});
+    sessions.replace({}, "", {}, {});
+    sessions.replace({}, "", time_point(later), time_point(later));
+    return sessions.replace({records[0]}, "", time_point(later), time_point(later)).shows_rollback;
+  };
+  CHECK(shows_rollback(4096, 24h));
+  CHECK(!shows_rollback(4097, 0h));
+  CHECK(!shows_rollback(1, 24h + 1ns));
 }
 
 }  // namespace

@@ -23,6 +23,9 @@ void run_stories(story scenario, std::uint64_t runs) {
     simulator world(scenario);
     REQUIRE(world.run() == "");
     REQUIRE(world.successes() > 100);
+    INFO("If the change of behaviour is intended, see tests/support/recorded_traces.hpp.");
+    CHECK(is_as_recorded(world.trace, scenario.seed, Catch::getResultCapture().getCurrentTestName(),
+                         LIFERING_TRACES));
   }
 }
 
@@ -244,6 +247,154 @@ TEST_CASE("The watch keeps the last save from before an error, until the store a
   CHECK_FALSE(watch.next_probe(now + 1999ms));
   CHECK(watch.next_probe(now + 2s));
   CHECK(watch.probed(probed_save, {{}, {23, encode(record{.sequence = 2})}}, now));
+}
+
+TEST_CASE("An answer and a state may have exactly the size of their limits") {
+  for (const std::size_t excess : {0U, 1U}) {
+    const reply_type expected = excess == 0 ? reply_type::answered : reply_type::too_large;
+    CHECK(holder_fixture({.request_max = 100'000 - excess}).ask("talk").type == expected);
+    CHECK(holder_fixture({.state_max = 1024}).ask(std::string(1024 + excess, 'x')).type ==
+          expected);
+  }
+  CHECK(holder_fixture().ask("talk").text ==
+        "the answer would have 100000 bytes, and request_max is 65536");
+}
+
+TEST_CASE("New changes are refused from the moment that the receipts reach answers_max") {
+  // A receipt counts 32 bytes, its name, and its answer "1". The name of a slot has two bytes.
+  for (const std::size_t limit : {35U, 36U}) {
+    const reply_type expected = limit == 35 ? reply_type::full : reply_type::answered;
+    holder_fixture by_slot({.answers_max = limit}), by_key({.answers_max = limit});
+    CHECK(by_slot.run({by_slot.change("a", "", 0), by_slot.change("b", "", 1)})[1].type ==
+          expected);
+    CHECK(by_slot.run({by_slot.change("", "", 2)})[0].type == reply_type::answered);  // An erasure.
+    CHECK(by_key.run({by_key.change("a", "k1"), by_key.change("b", "k2")})[1].type == expected);
+    // Only receipts that are at their limit expire early by the wall clock.
+    holder_fixture moved({.answers_max = limit});
+    moved.ask("a", "k1");
+    moved.now.wall += 300'000;
+    moved.run({moved.change("b", "", 1)});
+    const record left = decode<record>(moved.stored.bytes).value();
+    CHECK(left.by_key.size() == limit - 35);
+    CHECK(left.horizon == 36 - limit);
+  }
+}
+
+TEST_CASE("A change needs a ticket that is of this load, unexpired, and not behind the horizon") {
+  holder_fixture at;
+  const auto reply_with = [&](void (*spoil)(ticket&)) {
+    request change = at.change("a");
+    spoil(change.change_ticket);
+    return at.run({change})[0].type;
+  };
+  CHECK(reply_with([](ticket& given) { given.load_id += 2; }) == reply_type::needs_ticket);
+  CHECK(reply_with([](ticket& given) { given.time -= 15'000; }) == reply_type::needs_ticket);
+  CHECK(reply_with([](ticket& given) { given.time -= 14'999; }) == reply_type::answered);
+  at.now.steady += 60'000;  // That drops the receipt with the sequence 1.
+  CHECK(reply_with([](ticket& given) { given.sequence = 0; }) == reply_type::forgotten);
+  CHECK(reply_with([](ticket& given) { given.sequence = 1; }) == reply_type::answered);
+}
+
+TEST_CASE("A holder reports a record that is older than its last save, and a null tenant") {
+  holder_fixture at;
+  at.ask("a");
+  const state_record backup = at.stored;
+  at.ask("b");
+  at.stored = backup;
+  at.machine->notices().clear();
+  at.now.rollbacks = 1;  // So the tenant is loaded again, once.
+  CHECK(at.read().text == "a");
+  CHECK(at.machine->notices().at(0).type == holder::notice::kind::rollback);
+  CHECK(at.machine->read_at_once("", at.now));
+
+  at.make = [](const std::string&, std::string_view) { return nullptr; };
+  at.now.rollbacks = 2;
+  CHECK(at.read().text.ends_with("\"acme\": the tenant_factory has returned null"));
+  at.make = make_tenant<notebook>;
+  at.stored = {};
+  at.machine->notices().clear();
+  CHECK(at.read().text == "");
+  CHECK(at.machine->notices().empty());  // The operator has erased the record that was unreadable.
+}
+
+/// Runs one request, to which this member and the member "b" always give the same replies. Returns
+/// the milliseconds and the address of each attempt, followed by the result.
+std::string attempts_for(const reply& local, const std::optional<reply>& remote,
+                         milliseconds timeout) {
+  caller calls(1, 1 << 20);
+  const std::uint64_t number = calls.begin({operation::change, "acme"}, timeout, {});
+  std::string text;
+  for (time_point now{}; calls.out().results.empty(); calls.advance(now)) {
+    for (const caller::attempt& each : std::exchange(calls.out().attempts, {})) {
+      text += std::to_string(now.time_since_epoch() / 1ms) + each.address + ' ';
+      if (!each.address.empty() && !remote) continue;
+      reply got = each.address.empty() ? local : *remote;
+      if (got.caller == 0) got.caller = 1;
+      got.number = number;
+      calls.handle_reply(number, each.address, got, now);
+    }
+    if (calls.out().results.empty()) now = calls.next_deadline();
+  }
+  const result<std::string>& outcome = calls.out().results[0].second;
+  return text + (outcome ? outcome.value : outcome.message.substr(outcome.message.find(": ") + 2));
+}
+
+TEST_CASE("A caller repeats after silence, pauses after errors, and says why it has timed out") {
+  const reply to_b{reply_type::redirect, "b"}, no_lease{reply_type::retry, "no lease"};
+  const std::pair<std::string, std::string> cases[] = {
+      {attempts_for(to_b, reply{reply_type::answered, "yes"}, 1s), "0 0b yes"},
+      {attempts_for(to_b, std::nullopt, 2s), "0 0b 1000 1000b b has not answered"},
+      {attempts_for(to_b, reply{reply_type::in_progress}, 2s),
+       "0 0b 1000 1000b it is busy or on the move"},
+      {attempts_for(no_lease, std::nullopt, 201ms), "0 20 60 120 200 no lease"},
+      {attempts_for(to_b, no_lease, 60ms), "0 0b 20 20b no lease"},
+      {attempts_for(to_b, to_b, 21ms),
+       "0 0b 0b 0b 0b 0b 0b 20 20b 20b 20b 20b 20b 20b the members disagree about its holder"},
+      {attempts_for(to_b, reply{reply_type::answered, "yes", {}, 2}, 20ms),
+       "0 0b b has sent the reply to another request"}};
+  for (const auto& [actual, expected] : cases)
+    CHECK(actual == expected);
+}
+
+TEST_CASE("Each reply that ends a request has the error code that the header names") {
+  const std::pair<reply_type, std::error_code> cases[] = {
+      {reply_type::rejected, make_error_code(std::errc::invalid_argument)},
+      {reply_type::too_large, errc::message_too_large},
+      {reply_type::full, errc::busy},
+      {reply_type::undecodable, make_error_code(std::errc::bad_message)},
+      {reply_type::forgotten, errc::not_found}};
+  for (const auto& [type, code] : cases)
+    CHECK(result_of({type, "why"}).error == code);
+}
+
+TEST_CASE("A caller limits the requests for one tenant and for all, until they end") {
+  caller calls(1, 2048);
+  const auto refusal_for = [&](const std::string& key) {
+    calls.out() = {};
+    calls.begin({operation::read, key}, 1s, {});
+    return calls.out().results.empty() ? "" : calls.out().results[0].second.message;
+  };
+  CHECK(refusal_for("acme") + refusal_for("acme") == "");
+  CHECK(refusal_for("acme") == "too many requests wait for \"acme\"; queue_max is 2048");
+  for (int key = 2; key < 128; ++key)
+    REQUIRE(refusal_for(std::to_string(key)) == "");
+  CHECK(refusal_for("new") == "too many requests wait for all tenants together; queue_max is 2048");
+  calls.end(1, {});
+  CHECK(refusal_for("acme") == "");
+}
+
+TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines with it") {
+  caller calls(1, 1 << 20);
+  const auto ticket_at = [&](milliseconds now) {
+    calls.begin({operation::change, "acme"}, 6400ms, time_point(now));
+    return calls.out().attempts.back().asked.change_ticket;
+  };
+  CHECK(ticket_at(20s).load_id == 0);
+  calls.handle_reply(1, "", {reply_type::answered, "", {7, 8, 500}}, time_point(20s));
+  const ticket used = ticket_at(26'400ms);
+  CHECK(std::tuple(used.load_id, used.sequence, used.time) == std::tuple(7U, 8U, 500U + 12'600));
+  CHECK(ticket_at(29'999ms).load_id == 7);
+  CHECK(ticket_at(30s).load_id == 0);
 }
 
 }  // namespace

@@ -169,6 +169,7 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
       through.calls->begin({history_[index].type, "acme", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
+    trace.add(now_, got.message, got.value);
     const bool is_final = got || got.error == std::errc::invalid_argument;
     if (!is_final && tries > 1) return after(1, [=, this] { ask(index, has_key, tries - 1); });
     // An earlier try may have ended otherwise than by its timeout.
@@ -197,8 +198,10 @@ void simulator::drive(member& from) {
 }
 
 void simulator::transmit(member& from, caller::attempt made) {
+  trace.add(now_, made.address, encode(made.asked));
   const auto handle_reply = [this, &from, life = from.life, made](std::uint64_t delay,
                                                                   const reply& got) {
+    trace.add(encode(got));
     if (from.life != life) return;
     at_member(from, delay, [this, &from, made, got] {
       from.calls->handle_reply(made.asked.number, made.address, got, time_at(from));
@@ -275,6 +278,9 @@ void simulator::proceed(member& at, const std::shared_ptr<tenure>& held, holder:
 
 void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save) {
   const state_write write = held->machine.write();
+  if (is_save) trace.add(write.bytes, write.new_version);
+  for (const holder::notice& each : std::exchange(held->machine.notices(), {}))
+    trace.add(each.type, each.text);
   const auto seen = std::make_shared<std::optional<state_record>>();
   const std::uint64_t delay = some_delay();
   const auto take_effect = [=, this, bytes = std::string(write.bytes)] {

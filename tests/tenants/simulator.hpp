@@ -14,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "support/recorded_traces.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/holder.hpp"
 
@@ -63,6 +64,8 @@ class simulator {
   /// Runs for five minutes of virtual time, and returns the verdict of check().
   std::string run();
   std::size_t successes() const;
+
+  trace_checksum trace;  ///< Of all attempts, replies, results and saves.
 
  private:
   using respond = std::function<void(reply)>;

@@ -15,6 +15,7 @@
 
 #include "notebook.hpp"
 #include "support/catch.hpp"
+#include "support/log_memory.hpp"
 #if defined(LIFERING_SQLITE)
 #include <lifering/tenants/sqlite.hpp>
 
@@ -61,7 +62,11 @@ struct group {
   test_member& add(const std::string& name, tenants_options given = {},
                    std::shared_ptr<keyring> keys = nullptr) {
     options settings = network.options(name);
-    settings.service = name;
+    if (has_addresses) settings.service = name;
+    settings.log = [this](log_level level, std::string_view line) {
+      log.sink()(level, std::string(to_string(level)).append(" ").append(line));
+    };
+    settings.level = log_level::warning;
     settings.keys = std::move(keys);
     test_member& made = members.emplace_back(settings);
     made.member.start();
@@ -88,6 +93,8 @@ struct group {
     return *each.books;
   }
 
+  bool has_addresses = true;
+  log_memory log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<hooked_store> states = std::make_shared<hooked_store>();
@@ -138,8 +145,127 @@ TEST_CASE("Bad options and requests get an error that names the value") {
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
   CHECK(tenants_options{}.validate().value().text.starts_with("tenants_options::send is empty"));
-  CHECK_THROWS(all.add("c", {.idle_timeout = 50ms}));
+  CHECK(
+      books.change(std::string(1024, 'k'), std::string(65536, 'x'), {std::string(255, 'k'), 120s}));
+  const tenants_options good{.send = [](auto&&...) {}, .name = "other"};
+  cluster& member = all.members.front().member;
+  CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
+  CHECK_THROWS(tenants(member, all.leases, all.states, nullptr, good));
   CHECK_THROWS_WITH(all.add("b", {.state_max = 1}), "state_max is 1; it must be 1024 to 268435456");
+}
+
+TEST_CASE("The options have the ranges that the header names") {
+  const auto has_range = [](auto option, auto least, auto most) {
+    const auto is_valid = [&](auto value) {
+      tenants_options given{.send = [](auto&&...) {}};
+      given.*option = value;
+      return !given.validate();
+    };
+    return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
+  };
+  using given = tenants_options;
+  for (const auto size :
+       {&given::request_max, &given::state_max, &given::queue_max, &given::answers_max})
+    CHECK(has_range(size, 1U << 10, 256U << 20));
+  CHECK(has_range(&given::lease, 100ms, 60'000ms));
+  CHECK(has_range(&given::idle_timeout, 2000ms, 31'556'952'000ms));
+  CHECK(has_range(&given::idempotency_time, 1000ms, 2'592'000'000ms));
+  CHECK(has_range(&given::store_timeout, 10ms, 60'000ms));
+  CHECK(has_range(&given::store_threads, 1U, 256U));
+}
+
+/// Whether a short read eventually times out for this reason.
+bool comes_to_fail(tenants& books, const std::string& reason) {
+  return eventually(
+      [&] { return books.read("acme", "", {.timeout = 100ms}).message.ends_with(reason); });
+}
+
+TEST_CASE("Each fault of the state store is counted, logged and reported while it lasts") {
+  std::atomic<bool> refuses = true;
+  group all;
+  all.states->on_save = [&](std::vector<state_write>& writes) {
+    if (refuses.exchange(false)) writes[0].old_version = 99;
+  };
+  auto& a = all.add("a");
+  tenants& books = *a.books;
+  const auto is_logged = [&](const char* line) {
+    return eventually([&] { return all.log.says(line); });
+  };
+  CHECK(books.change("first", "1", patient));
+  CHECK(is_logged("warning tenants: the state store fails for \"first\": its record is locked"));
+  CHECK(books.status().trouble == "");
+
+  all.states->memory.stop();
+  CHECK(comes_to_fail(books, "the store in memory was stopped"));
+  CHECK(is_logged("warning tenants: the state store fails for \"acme\""));
+  CHECK(eventually([&] { return is_degraded(a.member); }));
+  all.states->memory.start();
+  CHECK(books.change("acme", "1", patient));
+  CHECK(books.status().trouble == "");
+  CHECK(eventually([&] { return !is_degraded(a.member); }));
+
+  const state_write junk{"junk", 0, 1, "junk"};
+  CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
+  CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
+  CHECK(is_logged("error tenants: the state store has a record that can't be decoded"));
+  CHECK(eventually([&] {
+    const tenants_status is = books.status();
+    std::map<std::string, std::uint64_t> metrics;
+    for (const metric& each : extension(a.member).component_metrics()) {
+      if (each.name.starts_with("tenants_"))
+        metrics[each.name.substr(8)] = static_cast<std::uint64_t>(each.value);
+    }
+    return is.saves == 2 && is.conflicts == 1 && is.store_errors > 0 && is.undecodable > 0 &&
+           is.timeouts > 0 &&
+           metrics == decltype(metrics){{"saves", 2},
+                                        {"conflicts", 1},
+                                        {"store_errors", is.store_errors},
+                                        {"undecodable", is.undecodable},
+                                        {"rollbacks", 0},
+                                        {"timeouts", is.timeouts},
+                                        {"bad_messages", 0}};
+  }));
+  a.books.reset();
+  CHECK(extension(a.member).component_metrics().empty());
+  CHECK(extension(a.member).component_reports().empty());
+}
+
+TEST_CASE("A request that can't reach its holder says why") {
+  std::latch gate(1);
+  std::atomic<bool> is_saving = false, send_throws = false;
+  group all;
+  all.has_addresses = GENERATE(true, false);
+  all.states->on_save = [&](const auto&) {
+    is_saving = true;
+    gate.wait();
+  };
+  all.intercept = [&](const auto&, const auto&) {
+    if (send_throws) throw std::runtime_error("no route");
+    return false;
+  };
+  tenants& a = *all.add("a", {.queue_max = 1024}).books;
+  CHECK(a.read("acme", "", patient));
+  tenants& b = group::outsider(all.add("b"));
+  if (!all.has_addresses) {
+    CHECK(comes_to_fail(b, "its holder \"a\" has no address; set options::service there"));
+    return;
+  }
+  send_throws = true;
+  CHECK(comes_to_fail(b, "no valid reply from a: no route"));
+  send_throws = false;
+  a.change("acme", "1", patient, [](const auto&) {});
+  CHECK(eventually([&] { return is_saving.load(); }));
+  CHECK(comes_to_fail(b, "its queue at the holder has reached queue_max"));
+  gate.count_down();
+  CHECK(b.read("acme", "", patient).or_throw() == "1");
+}
+
+TEST_CASE("After the last member has left, its requests end at once") {
+  group all;
+  auto& a = all.add("a", {.on_request = [](const std::string&) { throw 7; }});
+  CHECK(a.books->change("acme", "1", patient));
+  static_cast<void>(a.member.leave(120s));
+  CHECK(a.books->change("acme", "2", patient).error == errc::stopped);
 }
 
 TEST_CASE("Open requests have a limit, and end when they are canceled or the object goes") {
@@ -224,6 +350,8 @@ TEST_CASE("A store that goes back is reported without a request, and costs only 
   CHECK(a.books->read("acme", "", patient).or_throw() == "1");
   CHECK(a.books->change("new", "3", patient).or_throw() == "1");
   CHECK(a.books->status().rollbacks == 1);
+  CHECK(eventually(
+      [&] { return all.log.says("error tenants: the state store has lost acknowledged"); }));
 }
 
 TEST_CASE("With a cluster key, messages are secret and can't be forged, also during a rotation") {
@@ -290,11 +418,28 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
     CHECK(faults() > 0);
   }
   store->on_save = nullptr;
+  store->memory.stop();
+  CHECK(faults() == 6);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
   const scratch_folder folder;
   CHECK(testing::check_state_store([&] { return sqlite_state_store(folder / "db"); }) ==
         std::vector<std::string>{});
+  const auto opened = sqlite_state_store(folder / "db");
+  CHECK(opened->load("g", "k", 30s));
+  CHECK(std::filesystem::exists(folder / "db-wal"));  // So loads don't wait for saves.
+  const auto save_often = [&](const char* key) {      // Each save waits for the other's lock.
+    const auto own = sqlite_state_store(folder / "db");
+    for (std::int64_t version = 0; version < 20; ++version) {
+      const state_write write{key, version, version + 1, "bytes"};
+      own->save("g", {&write, 1}, 120s).or_throw();
+    }
+  };
+  auto other = std::async(std::launch::async, save_often, "a");
+  save_often("b");
+  other.get();
+  for (const char* path : {"", ":memory:"})
+    CHECK_THROWS(sqlite_state_store(path));
   CHECK(sqlite_state_store(folder / "none/db")
             ->load("g", "k", 1s)
             .message.ends_with("unable to open database file"));
