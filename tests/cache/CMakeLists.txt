@@ -24,8 +24,9 @@ endif()
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
-  set(cases binary_protocol bootstrap_expect greedy_client protocol rolling_restart statistics
-    values_are_never_commands web_requests)
+  set(short_cases binary_protocol binary_replies exit_codes service_manager statistics text_replies values_are_never_commands)
+  set(cases ${short_cases} bootstrap_expect delayed_flush greedy_client protocol rolling_restart split_input unreachable_owner
+    web_requests)
   if(NOT LIFERING_SANITIZE)
     list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
       pymemcache slow_clients translated_addresses waiting_for_memory)
@@ -34,9 +35,13 @@ if(LIFERING_PYTHON AND TARGET lifering-cache-server)
     list(APPEND cases changed_address drain metrics pins)
   endif()
   foreach(case IN LISTS cases)
+    set(labels process)
+    if(NOT case IN_LIST short_cases)
+      list(APPEND labels long)
+    endif()
     lifering_add_test(cache.${case}
       COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/program_test.py $<TARGET_FILE:lifering-cache-server> ${case}
-      LABELS process long WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
+      LABELS ${labels} WAITS PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
   endforeach()
 
   if(NOT LIFERING_SANITIZE AND TARGET lifering-cli)

@@ -8,6 +8,7 @@ import os
 import pathlib
 import random
 import re
+import resource
 import shutil
 import select
 import signal
@@ -23,7 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 import namespaces
-from servers import HOST, PATIENCE, eventually
+from servers import HOST, PATIENCE, eventually, freeze
 
 MIB = 1 << 20
 
@@ -48,9 +49,19 @@ def talk(n, commands):
         return connection.makefile(newline="").read()
 
 
+def talk_until_closed(n, sent):
+    """Like talk(), for bytes after which the member has to close the connection by itself."""
+    with socket.create_connection(client_address(n), PATIENCE) as connection:
+        connection.sendall(sent if isinstance(sent, bytes) else sent.encode())
+        return connection.makefile("rb").read()
+
+
+def all_stats(n, group=""):
+    return dict(re.findall(r"STAT (\S+) (\S+)\r\n", talk(n, f"stats {group}\r\n")))
+
+
 def stat(n, name):
-    words = talk(n, "stats\r\n").split()
-    return int(words[words.index(name) + 1])
+    return int(all_stats(n)[name])
 
 
 class Members(dict):
@@ -60,12 +71,12 @@ class Members(dict):
         self.count = count
         self.options = ["--peer-timeout", "60000", "--threads", "2", *options]
 
-    def start(self, n, *more, files=None, wait=True, clients=None, host=HOST):
+    def start(self, n, *more, files=None, wait=True, clients=None, host=HOST, stderr=None):
         clients = clients or f"{HOST}:1130{n}"
         command = f"--name {n} --cluster test --clients {clients} --peers {host}:1131{n} --bind {host}:1132{n}"
         command += "".join(f" --join {HOST}:1132{other}" for other in self if other != n)
         limit = ["prlimit", f"--nofile={files}"] if files else []
-        self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE)
+        self[n] = subprocess.Popen([*limit, sys.argv[1], *command.split(), *self.options, *more], stdout=subprocess.PIPE, stderr=stderr)
         if wait:
             expect(self[n].stdout.readline(), b"ready\n")
 
@@ -113,8 +124,6 @@ def protocol():
                 expect(talk(n, commands.replace("|", "\r\n")), replies.replace("|", "\r\n"))
         expect(talk(0, "set a 0 0 1\r\nx\r\nflush_all 1\r\n"), "STORED\r\nOK\r\n")
         eventually(lambda: talk(1, "get a\r\n") == "END\r\n")
-    wrong = subprocess.run([sys.argv[1], "--replicas", "0"], capture_output=True, text=True)
-    expect((wrong.returncode, wrong.stderr), (2, 'lifering-cache: --replicas takes a whole number from 1 to 8, not "0"\n'))
 
 
 def values_are_never_commands():
@@ -146,15 +155,15 @@ def meta_commands():
         return f"ms {key.replace(' b', '')} {len(value)} {'b' if ' b' in key else ''} {flags}\r\n{value}"
 
     def any_command(key):
-        # CURRENT stands for the entry's unique. Lifetimes are far apart, so that no reply depends on the second.
-        unique = chance.choice(["", "", "", "CCURRENT", f"C{2**63}"])
+        # CURRENT stands for the entry's CAS id. Lifetimes are far apart, so that no reply depends on the second.
+        cas_id = chance.choice(["", "", "", "CCURRENT", f"C{2**63}"])
         return chance.choice([
             f"mg {key} {some('v f c k q s Oo1 Ppath Lpath')}",
             f"mg {key} v f {some('T5000 k s')} t",
             f"mg {key} v f c {chance.choice(['N1000', 'R3000', 'N5000 R3000'])} t",
-            store(key, f"{some('c F7 T1000 q k Oo2')} {unique} M{chance.choice('SSSRAP')}"),
+            store(key, f"{some('c F7 T1000 q k Oo2')} {cas_id} M{chance.choice('SSSRAP')}"),
             store(key, f"{some('c F9 T5000 q')} ME"),
-            f"md {key} {unique} {some('q k Oo3')}",
+            f"md {key} {cas_id} {some('q k Oo3')}",
             f"md {key} I {some('T1000 q')}",
             f"ma {key} v {some('D5 Oo4')} {chance.choice(['', 'q', 'J3 N0', 'N1000'])} {chance.choice(['', 'CCURRENT'])} M{chance.choice('ID')}",
         ])
@@ -234,9 +243,9 @@ def pymemcache():
         expect(clients[0].get("count"), b"150")
 
 
-def binary(opcode, key=b"", extras=b"", value=b"", unique=0):
+def binary(opcode, key=b"", extras=b"", value=b"", cas_id=0):
     body = extras + key + value
-    return struct.pack(">BBHBxxxIIQ", 0x80, opcode, len(key), len(extras), len(body), opcode, unique) + body
+    return struct.pack(">BBHBxxxIIQ", 0x80, opcode, len(key), len(extras), len(body), opcode, cas_id) + body
 
 
 def talk_binary(n, *packets):
@@ -264,7 +273,7 @@ def binary_protocol():
             expect(talk_binary(n, binary(putq, b"a", flags + forever, big), binary(getkq, b"b"), binary(getkq, b"a"),
                                binary(gat, b"a", long_ago), binary(getkq, b"a"), binary(noop)),
                    [(getkq, 0, flags, b"a", big), (gat, 0, flags, b"", big), (noop, 0, b"", b"", b"")])
-            expect(statuses(binary(put, b"a", flags + forever), binary(touch, b"a", forever), binary(0x04, b"a", unique=1),
+            expect(statuses(binary(put, b"a", flags + forever), binary(touch, b"a", forever), binary(0x04, b"a", cas_id=1),
                             binary(put, b"a", flags + forever, big + b"x"), binary(get, b"a"),
                             binary(incr, b"a", struct.pack(">QQi", 1, 0, -1)), binary(sasl, b"PLAIN", value=b"x"), binary(noop)),
                    [0, 0, 2, 3, 1, 1, 0x81, 0])
@@ -273,16 +282,277 @@ def binary_protocol():
             expect(statuses(binary(noop), b"flush_all\r\n" * 3), [0])
 
 
+# Commands and their replies, in which | stands for a line break. Each paragraph begins with an empty cache. CAS stands for the id in the
+# last reply that had one. Times to live are rounded to thousands of seconds, so that no reply depends on the speed of the machine.
+BAD_FORMAT, BAD_FLAG, BAD_TOKEN = (f"CLIENT_ERROR {text}" for text in (
+    "bad command line format", "invalid flag", "bad token in command line format"))
+LONGEST_KEY, DAYS_30 = "k" * 250, 30 * 24 * 3600
+TEXT_DIALOGUES = f"""
+replace k 0 0 1|x|append k 0 0 1|x|prepend k 0 0 1|x|cas k 0 0 1 1|x -> NOT_STORED|NOT_STORED|NOT_STORED|NOT_FOUND
+incr k 1|decr k 1|touch k 1|delete k|gat 1 k -> NOT_FOUND|NOT_FOUND|NOT_FOUND|NOT_FOUND|END
+add k 1 1000 1|a|add k 2 0 1|b|mg k f t v -> STORED|NOT_STORED|VA 1 f1 t1000|a
+replace k 3 2000 1|c|append k 4 0 1|d|prepend k 5 0 1|b|mg k f t v -> STORED|STORED|STORED|VA 3 f3 t2000|bcd
+gets k -> VALUE k 3 3 CAS|bcd|END
+touch k 3000|mg k t|cas k 0 0 1 0|x|cas k 6 0 1 CAS|e|cas k 0 0 1 CAS|x -> TOUCHED|HD t3000|EXISTS|STORED|EXISTS
+gats 4000 k|mg k t -> VALUE k 6 1 CAS|e|END|HD t4000
+incr k 1 -> CLIENT_ERROR cannot increment or decrement non-numeric value
+delete k 0|get k -> DELETED|END
+
+set n 7 1000 2|10|incr n 5|decr n 3|mg n f t v|decr n 100 -> STORED|15|12|VA 2 f7 t1000|12|0
+incr n 2 noreply|touch n 0 noreply|add n 0 0 1 noreply|x|verbosity 1 noreply|mg n t v -> VA 1 t-1|2
+delete n noreply|incr n x noreply|get n -> END
+
+set k 0 {DAYS_30} 1|x|mg k t -> STORED|HD t{DAYS_30}
+set k 0 {DAYS_30 + 1} 1|x|get k -> STORED|END
+set k 0 NOW+5000 1|x|mg k t -> STORED|HD t5000
+set k 0 NOW+0 1|x|get k -> STORED|END
+set {LONGEST_KEY} 0 0 1|x|get {LONGEST_KEY}|mg {LONGEST_KEY} -> STORED|VALUE {LONGEST_KEY} 0 1|x|END|HD
+get {LONGEST_KEY}k {LONGEST_KEY}|delete {LONGEST_KEY}k|mg {LONGEST_KEY}k|mg -> {BAD_FORMAT}|{BAD_FORMAT}|{BAD_FORMAT}|{BAD_FORMAT}
+set k 0 0 {MIB - 1}|{'x' * (MIB - 1)}|append k 0 0 1|x|append k 0 0 1|x|mg k s -> STORED|STORED|NOT_STORED|HD s{MIB}
+add k 0 0 {MIB + 1}|{'x' * (MIB + 1)}|mg k s -> SERVER_ERROR object too large for cache|HD s{MIB}
+set k 0 0 3000|{'y' * 3000}|mg k v -> STORED|VA 3000|{'y' * 3000}
+
+verbosity 1|verbosity|verbosity x|version extra|flush_all 0 -> OK|ERROR|{BAD_FORMAT}|VERSION 1.6.18|OK
+delete|delete k 1|incr k|touch k|gat 1|stats noreply|nonsense k -> ERROR|ERROR|ERROR|ERROR|ERROR|ERROR|ERROR
+touch k x|gat x k|flush_all x -> {'|'.join(['CLIENT_ERROR invalid exptime argument'] * 3)}
+incr k x|set k x 0 1|x|set k 0 x 1|x -> CLIENT_ERROR invalid numeric delta argument|{BAD_FORMAT}|{BAD_FORMAT}
+delete k   |get   a   b  -> NOT_FOUND|END
+
+mg k|mg k q|mg k k s Oabc Ppath Lpath|md k|md k q|ma k|ms k 1 MR|x|ms k 1 MA|x|ms k 1 C1|x -> EN|EN kk Oabc|NF|NF|NF|NS|NS|NF
+ms k 1 ME F7 T1000|b|ms k 1 ME|x|ms k 1 MA q|c|ms k 1 MP|a|mg k s f t k v -> HD|NS|HD|VA 3 s3 f7 t1000 kk|abc
+mg k t T2000|mg k T3000 t|mg k q -> HD t2000|HD t3000|HD
+ms k 1 MR c|d -> HD cCAS
+ms k 1 C1|x|ms k 1 C1 MR|x|ms k 1 C1 MA|x|md k C1|md k C0|mg k c v -> EX|EX|EX|EX|EX|VA 1 cCAS|d
+md k CCAS q|mg k -> EN
+ms k 1|x|mg k h u|mg k h|mg k h|mg k h u T1000|mg k h -> HD|HD h0|HD h0|HD h1|HD h1|HD h1
+ms YQ== 1 b k|1|ms YWI= 1 b k|2|ms YWJj 1 b k|3|get a ab abc -> HD kYQ== b|HD kYWI= b|HD kYWJj b|VALUE a 0 1|1|VALUE ab 0 1|2|VALUE abc 0 1|3|END
+
+ma n N1000 J5 q|ma n v t|ma n D10 M+ v|ma n MD v|ma n M- D2 v T2000 t|ma n MI q|ma n C1 -> HD|VA 1 t1000|6|VA 2|16|VA 2|15|VA 2 t2000|13|EX
+ma m N1000 T3000 t v|mg n v -> VA 1 t3000|0|VA 2|14
+
+mg k N1000 t v c|mg k N1000 v -> VA 0 t1000 cCAS W||VA 0 Z|
+ms k 1 T2000 F7|a|mg k R1000|mg k R3000|mg k R3000|touch k 2000|mg k -> HD|HD|HD W|HD Z|TOUCHED|HD Z
+ms k 1 MA|b|mg k c -> HD|HD cCAS
+md k I T1000|mg k t f v|mg k -> HD|VA 2 t1000 f7 X W|ab|HD Z X
+ms k 1 I CCAS|c|mg k t v c -> HD|VA 1 t1000 cCAS Z X|c
+ms k 1 I C{2**63}|x|ms k 1 I CCAS F7|d|mg k v|md k x|mg k f v -> EX|HD|VA 1|d|HD|VA 0 f0|
+
+mg k x|ms k 1 v|x|md k v|ma k f|mg k v v -> {BAD_FLAG}|{BAD_FLAG}|{BAD_FLAG}|{BAD_FLAG}|CLIENT_ERROR duplicate flag
+mg k Tx q|mg k Nx|mg k Rx|ma k Dx|ma k Jx|md k Cx|ms k 1 Fx|x -> {'|'.join([BAD_TOKEN] * 7)}
+ma k MS|ma k M|ma k MII|ms k 1 MI|x|ms k 1 MX|x -> {'|'.join(['CLIENT_ERROR invalid mode for M token'] * 5)}
+mg YQ b|mg Y!== b|mg Y=== b -> {'|'.join(['CLIENT_ERROR error decoding key'] * 3)}
+mg k O{'o' * 31}|mg k O{'o' * 32} -> EN O{'o' * 31}|CLIENT_ERROR opaque token too long
+ms k 1|x|ma k q -> HD|CLIENT_ERROR cannot increment or decrement non-numeric value
+"""
+
+
+def text_replies():
+    """Each text command gets memcached's exact reply, from the key's owner and from a member that forwards it."""
+    with Members(count=2) as members:
+        for n, paragraph in itertools.product(members, TEXT_DIALOGUES.strip().split("\n\n")):
+            expect(talk(n, "flush_all\r\n"), "OK\r\n")
+            cas_id = ""
+            for dialogue in paragraph.split("\n"):
+                commands, replies = (part.replace("|", "\r\n") + "\r\n" for part in dialogue.split(" -> "))
+                commands = re.sub(r"NOW\+(\d+)", lambda found: str(int(time.time()) + int(found[1])), commands)
+                actual = talk(n, commands.replace("CAS", cas_id) + "mn\r\n")
+                actual = re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", actual)
+                cas_id = (re.findall(r"\d{10,}", actual) or [cas_id])[-1]
+                expect((dialogue[:60], actual), (dialogue[:60], replies.replace("CAS", cas_id) + "MN\r\n"))
+
+        for command, reply in ("delete k", "NOT_FOUND"), ("mg k", "EN"):
+            expect(talk(0, command.ljust(2046) + "\r\n"), reply + "\r\n")
+            expect(talk_until_closed(0, command.ljust(2048)), b"CLIENT_ERROR line too long\r\n")
+        expect(talk_until_closed(0, "quit\r\nversion\r\n"), b"")
+
+
+def split_input():
+    """A command may arrive in pieces of any size."""
+    text = b"set key 0 0 3\r\nabc\r\nget key key\r\nset key x 0 2\r\nxx\r\nquit\r\n"
+    text_reply = b"STORED\r\n" + b"VALUE key 0 3\r\nabc\r\n" * 2 + b"END\r\nCLIENT_ERROR bad command line format\r\n"
+    packets = binary(0x11, b"key", bytes(8), b"def") + binary(0x17)
+    with Members(count=1):
+        for sent, reply in (text, text_reply), (packets, b""):
+            with socket.create_connection(client_address(0), PATIENCE) as connection:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                for byte in sent:
+                    connection.sendall(bytes([byte]))
+                    time.sleep(0.002)  # Makes it likely that the server reads each byte by itself.
+                expect(connection.makefile("rb").read(), reply)
+        expect(talk(0, "get key\r\n"), "VALUE key 0 3\r\ndef\r\nEND\r\n")
+
+
+def binary_replies():
+    """Each opcode gets memcached's exact reply, and its quiet form leaves out only the usual one."""
+    def number(value, size=4):
+        return value.to_bytes(size, "big")
+
+    def failure(status, text):
+        return status, b"", b"", text
+
+    get, put, add, replace, delete, incr, decr, quit_, flush, noop, version, getk, append, prepend, stats = (
+        0x00, 0x01, 0x02, 0x03, 0x04, 0x05, 0x06, 0x07, 0x08, 0x0A, 0x0B, 0x0C, 0x0E, 0x0F, 0x10)
+    verbosity, touch, gat, gatk = 0x1B, 0x1C, 0x1D, 0x23
+    quiet_forms = {get: 0x09, getk: 0x0D, gat: 0x1E, gatk: 0x24, put: 0x11, add: 0x12, replace: 0x13, delete: 0x14, incr: 0x15,
+                   decr: 0x16, flush: 0x18, append: 0x19, prepend: 0x1A}
+    ok, missing, exists = (0, b"", b"", b""), failure(1, b"Not found"), failure(2, b"Data exists for key.")
+    flags, forever, key = number(7), number(0), b"k" * 250
+    by_two_from_five = number(2, 8) + number(5, 8) + forever
+    script = [
+        (flush, [], ok), (get, [key], missing), (getk, [key], (1, b"", key, b"")), (gat, [key, forever], missing),
+        (touch, [key, forever], missing), (delete, [key], missing), (replace, [key, flags + forever, b"x"], missing),
+        (append, [key, b"", b"x"], failure(5, b"Not stored.")), (put, [key, flags + forever, b"x", 1], missing),
+        (add, [key, flags + forever, b"a"], ok), (add, [key, flags + forever, b"x"], exists),
+        (put, [key, flags + forever, b"x", 1], exists), (replace, [key, flags + forever, b"x", 1], exists),
+        (replace, [key, flags + forever, b"c"], ok), (append, [key, b"", b"d"], ok), (prepend, [key, b"", b"b"], ok),
+        (append, [key, b"", b"x", 1], exists), (touch, [key, forever], (0, flags, b"", b"")), (get, [key], (0, flags, b"", b"bcd")),
+        (gatk, [key, forever], (0, flags, key, b"bcd")),
+        (incr, [key, by_two_from_five], failure(6, b"Non-numeric server-side value for incr or decr")), (delete, [key], ok),
+        (incr, [key, by_two_from_five], (0, b"", b"", number(5, 8))), (incr, [key, by_two_from_five], (0, b"", b"", number(7, 8))),
+        (decr, [key, by_two_from_five], (0, b"", b"", number(5, 8))), (getk, [key], (0, forever, key, b"5")),
+        (flush, [b"", forever], ok), (get, [key], missing),
+        (incr, [key, by_two_from_five[:16] + number(10**9)], (0, b"", b"", number(5, 8))), (get, [key], missing),
+        (put, [key, flags + forever, bytes(MIB + 1)], failure(3, b"Too large.")), (0x21, [], failure(0x81, b"Unknown command")),
+        (version, [], (0, b"", b"", b"1.6.18")), (verbosity, [b"", forever], ok), (noop, [], ok)]
+    with Members(count=2) as members:
+        for n, forms in itertools.product(members, ({}, quiet_forms)):
+            omitted = lambda opcode, status: opcode in forms and status == (1 if opcode in (get, getk, gat, gatk) else 0)
+            expect(talk_binary(n, *(binary(forms.get(opcode, opcode), *fields) for opcode, fields, _ in script)),
+                   [(forms.get(opcode, opcode), *reply) for opcode, _, reply in script if not omitted(opcode, reply[0])])
+
+        settings = [(name.decode(), value.decode()) for _, _, _, name, value in talk_binary(0, binary(stats, b"settings"))]
+        expect(settings, [*all_stats(0, "settings").items(), ("", "")])
+        stored = talk_until_closed(0, binary(put, b"a", flags + forever) + binary(quit_))
+        cas_id = int.from_bytes(stored[16:24], "big")
+        expect(talk(0, "gets a\r\n"), f"VALUE a 7 0 {cas_id}\r\n\r\nEND\r\n")
+        expect((stored[5], stored[24:26]), (0, bytes([0x81, quit_])))
+        expect(talk_binary(0, binary(put, b"a", flags + forever, cas_id=cas_id)), [(put, *ok)])
+        expect(talk_binary(0, binary(noop, b"a")), [(noop, *failure(4, b"Invalid arguments"))])
+
+
 def statistics():
-    """What the Prometheus exporter can't do without, and a version that every client can parse."""
-    with Members():
+    """`stats` has all numbers that the Prometheus exporter reads, and counts each command by its outcome."""
+    with Members("--memory", "128", count=1) as members:
         expect(talk(0, "version\r\nstats slabs\r\nstats items\r\nstats nonsense\r\n"), "VERSION 1.6.18\r\nEND\r\nEND\r\nERROR\r\n")
-        settings = talk(0, "stats settings\r\n")
-        assert f"STAT maxconns {stat(0, 'max_connections')}\r\n" in settings and f"STAT maxbytes {256 * MIB}\r\n" in settings
-        talk(0, "set a 0 0 1|1|get a b c|cas a 0 0 1 0|1|cas b 0 0 1 0|1|incr a 1|delete b|".replace("|", "\r\n"))
-        counts = dict(cmd_get=3, get_hits=1, get_misses=2, cmd_set=3, cas_hits=0, cas_badval=1, cas_misses=1, incr_hits=1,
-                      delete_misses=1)
-        expect({name: stat(0, name) for name in counts}, counts)
+        commands = ("flush_all|set a 0 0 1|1|add a 0 0 1|1|replace a 0 0 1|1|append a 0 0 1|1|prepend a 0 0 1|1|get a b c|gat 0 a b|"
+                    "cas a 0 0 1 0|1|cas b 0 0 1 0|1|cas b 0 0 1 0|1|" + "incr a 1|" * 3 + "incr b 1|" * 4 + "decr a 1|" * 5 +
+                    "decr b 1|" * 6 + "touch a 0|" * 7 + "touch b 0|" * 8 + "delete b|" * 9 + "set c 0 0 0||delete c|")
+        talk(0, commands.replace("|", "\r\n"))
+        wanted = dict(
+            version="1.6.18", pid=members[0].pid, threads=2, rejected_connections=0, cmd_get=5, cmd_set=9, cmd_touch=15, cmd_flush=1,
+            get_hits=2, get_misses=3, delete_hits=1, delete_misses=9, incr_hits=3, incr_misses=4, decr_hits=5, decr_misses=6,
+            touch_hits=7, touch_misses=8, cas_hits=0, cas_misses=2, cas_badval=1, curr_items=1, limit_maxbytes=128 * MIB, evictions=0,
+            serving=1, balanced=1, nodes=1, shards_owned=1024, shards_held=1024, shards_moving=0, shards_lost=0, entries_sent=0,
+            entries_received=0, forwarded=0, redirected=0, shared_reads=0, backup_reads=0, failed=0, resets=0)
+        stats = all_stats(0)
+        expect({name: stats.pop(name) for name in wanted}, {name: str(value) for name, value in wanted.items()})
+        expect(sorted(stats), ["bytes", "curr_connections", "max_connections", "time", "total_connections", "uptime"])
+        expect(stats["total_connections"], "3")
+        assert abs(int(stats["time"]) - time.time()) < PATIENCE and int(stats["bytes"]) > 0
+        descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        clients_max = min(4096, descriptors_max - min(descriptors_max // 2, 2048))
+        expect(int(stats["max_connections"]), clients_max)
+        expect(all_stats(0, "settings"), dict(
+            evictions="on", cas_enabled="yes", binding_protocol="auto-negotiate", maxbytes=str(128 * MIB), maxconns=str(clients_max),
+            tcpport="11300", udpport="0", num_threads="2", item_size_max=str(MIB)))
+        eventually(lambda: stat(0, "curr_connections") == 1)
+
+
+def delayed_flush():
+    """A later flush_all replaces a delayed one. A member that leaves flushes at once, since nobody else knows of the delay."""
+    with Members(count=2) as members:
+        expect(talk(0, "flush_all 1\r\nflush_all 0\r\nset a 0 0 1\r\nx\r\n"), "OK\r\nOK\r\nSTORED\r\n")
+        expect(talk(1, "flush_all 1\r\nflush_all 1000\r\n"), "OK\r\nOK\r\n")
+        eventually(lambda: int(talk(0, "mg a l u\r\n").removeprefix("HD l")) >= 2)
+        members[1].terminate()
+        expect(members[1].wait(PATIENCE), 0)
+        expect(talk(0, "mg a\r\n"), "EN\r\n")
+
+        # A delayed flush that has happened isn't repeated when its member leaves.
+        members.start(1)
+        talk(1, "set a 0 0 1\r\nx\r\nflush_all 1\r\n")
+        eventually(lambda: all(stat(n, "curr_items") == 0 for n in members))
+        eventually(lambda: talk(0, "set a 0 0 1\r\nx\r\n") and time.sleep(0.2) is None and talk(0, "mg a\r\n") == "HD\r\n")
+        members[1].terminate()
+        expect(members[1].wait(PATIENCE), 0)
+        expect(talk(0, "mg a\r\n"), "HD\r\n")
+
+
+def exit_codes():
+    """A start that fails says why in one line, and its exit code tells a service manager whether to try again."""
+    def run(*options):
+        words = f"--name 1 --cluster test --clients {HOST}:11301 --peers {HOST}:11311 --bind {HOST}:11321 --log off".split()
+        ended = subprocess.run([sys.argv[1], *words, *options], capture_output=True, text=True, timeout=PATIENCE)
+        return ended.returncode, ended.stdout, ended.stderr
+
+    with Members(count=1):
+        for options, code, reason in (
+                ("--clients nonsense", 2, '--clients takes IP:PORT or [IPV6]:PORT, not "nonsense"'),
+                (f"--clients {HOST}:0", 2, "with a port other than 0"),
+                ("--advertise-peers 0.0.0.0:1", 2, "0.0.0.0:1"),
+                ("--replicas 9", 2, "from 1 to 8"),
+                ("--weight 0.001", 2, "0.001"),
+                ("--encryption require", 2, "--encryption require"),
+                ("--key-file /nonexistent", 75, "/nonexistent"),
+                (f"--clients {HOST}:11300", 75, f"{HOST}:11300"),
+                (f"--peers {HOST}:11310", 75, f"{HOST}:11310"),
+                (f"--bind {HOST}:11320", 75, f"{HOST}:11320"),
+                ("--clients 192.0.2.1:11211", 75, "192.0.2.1:11211"),
+                (f"--join {HOST}:11320 --name 0", 76, "name"),
+                (f"--join {HOST}:11320 --cluster other", 1, "cluster")):
+            status, printed, errors = run(*options.split())
+            expect((options, status, printed), (options, code, ""))
+            assert re.fullmatch(f"lifering-cache: .*{re.escape(reason)}.*\n", errors), errors
+    status, printed, _ = run("--help")
+    assert status == 0 and all(part in printed for part in ("Usage: lifering-cache", "--replicas R", "--join", "Exit codes")), printed
+
+
+def service_manager():
+    """systemd hears READY, the watchdog and STOPPING. SIGHUP reads the key file again, and SIGINT makes the member leave."""
+    with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        def await_state(state):
+            while manager.recv(100) != state:
+                pass
+
+        key, log = pathlib.Path(folder, "key"), pathlib.Path(folder, "log")
+        key.touch(0o600)
+        key.write_text(os.urandom(32).hex())
+        manager.bind(f"\0{HOST}")
+        manager.settimeout(PATIENCE)
+        os.environ.update(NOTIFY_SOCKET=f"@{HOST}", WATCHDOG_USEC="1000000")
+        with Members("--key-file", str(key), count=0) as members, open(log, "w") as errors:
+            members.start(0, wait=False, stderr=errors)
+            await_state(b"READY=1")
+            await_state(b"WATCHDOG=1")
+            members[0].send_signal(signal.SIGHUP)
+            expect(talk(0, "mn\r\n"), "MN\r\n")
+            key.write_text("broken")
+            members[0].send_signal(signal.SIGHUP)
+            eventually(lambda: "the keys stay as they were" in log.read_text(), log.read_text)
+            expect(talk(0, "mn\r\n"), "MN\r\n")
+            with socket.create_connection(client_address(0), PATIENCE) as idle:
+                idle.sendall(b"mn\r\n")
+                expect(idle.recv(100), b"MN\r\n")
+                members[0].send_signal(signal.SIGINT)
+                await_state(b"STOPPING=1")
+                expect(idle.recv(100), b"")
+            expect(members[0].wait(PATIENCE), 0)
+        assert "not all entries" not in log.read_text()
+
+
+def unreachable_owner():
+    """While a key's owner is frozen, a get is a miss, and a change fails with a reason."""
+    with Members("--peer-timeout", "100", "--tolerated-outage", "600000") as members:
+        fill("a")
+        key = next(key for key in map("k{}".format, range(500))
+                   if (before := stat(2, "curr_items"), talk(0, f"delete {key}\r\n")) and stat(2, "curr_items") < before)
+        talk(0, f"set {key} 0 0 1\r\nx\r\n")
+        freeze(members[2], True)
+        replies = talk(0, f"get {key}\r\ndelete {key}\r\n")
+        freeze(members[2], False)
+        # If the others have taken the frozen member's shards in time, the entry is simply gone.
+        assert replies in ("END\r\nSERVER_ERROR a member doesn't answer\r\n", "END\r\nNOT_FOUND\r\n"), replies
+        print(replies)
 
 
 def web_requests():

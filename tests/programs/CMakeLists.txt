@@ -40,6 +40,13 @@ lifering_test(process
 runs_programs(process_test hello_cluster)
 target_compile_definitions(process_test PRIVATE $<$<BOOL:${LIFERING_CONTROL}>:LIFERING_CONTROL>)
 
+foreach(case Commands Flags Service)
+  string(TOLOWER ${case} name)
+  lifering_add_test(agent.${name}
+    COMMAND python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/agent_process_test.py $<TARGET_FILE:lifering-agent> ${case}
+    LABELS process WAITS)
+endforeach()
+
 if(TARGET tenant_router AND TARGET PkgConfig::lifering_httplib)
   lifering_test(tenant_router SOURCES tenant_router_test.cpp LINKS lifering_agents PkgConfig::lifering_httplib LABELS process long WAITS)
   runs_programs(tenant_router_test tenant_router)

@@ -179,7 +179,7 @@ void add_encryption_key(lifering::keyring& keys, std::string_view key_or_path) t
   lifering::wipe(path);  // It is no path, so it may be an encryption key.
   keys.add(key_or_path);
 } catch (const std::system_error& error) {
-  if (!std::string_view(error.what()).starts_with("this is no key")) throw;
+  if (!std::string_view(error.what()).starts_with("this is not a key")) throw;
   throw bad_command(
       "this is neither a key, which is 64 hexadecimal digits or 44 characters of base64, nor an "
       "existing file");

@@ -1,0 +1,259 @@
+"""lifering-agent as its service manager and a script see it: agent_process_test.py AGENT [CASE...]
+
+Answers and help texts are compared whole, so that no field is lost unnoticed.
+"""
+import json
+import os
+import pathlib
+import re
+import resource
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+from servers import HOST, PATIENCE, eventually, freeze
+
+AGENT = sys.argv.pop(1)
+OPTIONS = ["--name", "a", "--cluster", "c", "--bind", f"{HOST}:0", "--profile", "local", "--tolerated-outage", "600000"]
+NO_SEED = f"{HOST}:1"
+
+
+def run(*words, **options):
+    return subprocess.run([AGENT, *words], input="quit\n", capture_output=True, text=True, timeout=PATIENCE, **options)
+
+
+class Agent:
+    """A running agent. `states` collects what it tells its service manager."""
+
+    def __init__(self, case, name, *options, prefix=(), **variables):
+        self.stdout, self.stderr, notify_path = (case.folder / f"{name}.{kind}" for kind in ("out", "err", "notify"))
+        self.manager, self.states = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM), []
+        case.addCleanup(self.manager.close)
+        self.manager.bind(str(notify_path))
+        self.manager.setblocking(False)
+        with open(self.stdout, "w") as stdout, open(self.stderr, "w") as stderr:
+            self.process = subprocess.Popen([*prefix, AGENT, *OPTIONS, "--name", name, *options], stdin=subprocess.PIPE, stdout=stdout,
+                                            stderr=stderr, text=True, env={**os.environ, "NOTIFY_SOCKET": str(notify_path), **variables})
+        case.addCleanup(self.quit)
+        self.ready = eventually(self.printed, self.stderr.read_text)[0]
+        self.address = self.ready["address"]
+
+    def quit(self):
+        if self.process.poll() is None:
+            freeze(self.process, False)
+        self.process.communicate("quit\n" if self.process.poll() is None else None, PATIENCE)
+
+    def printed(self):
+        return [json.loads(line) for line in self.stdout.read_text().split("\n")[:-1]]
+
+    def answers(self):
+        return [each for each in self.printed() if "event" not in each]
+
+    def ask(self, command):
+        count = len(self.answers())
+        print(command, file=self.process.stdin, flush=True)
+        return eventually(lambda: self.answers()[count:])[0]
+
+    def has_reported(self, state):
+        try:
+            while True:
+                self.states += self.manager.recv(1000).decode().split("\n")
+        except BlockingIOError:
+            return state in self.states
+
+
+class Case(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = pathlib.Path(folder.name)
+
+    def start_two(self):
+        a = Agent(self, "a")
+        b = Agent(self, "b", "--join", a.address)
+        eventually(lambda: all(each.ask("agreement")["agreement"]["agreeing"] == 1 for each in (a, b)))
+        return a, b
+
+    def new_key_file(self):
+        path = self.folder / "key"
+        path.touch(0o600)
+        path.write_text(run("keygen").stdout)
+        return path
+
+
+class Commands(Case):
+    def test_each_mistake_has_its_own_message(self):
+        agent = Agent(self, "a")
+        owners = "owners takes a key and a number, as in: owners some key 2; not "
+        unknown = " is no command; lifering-agent --help lists them all"
+        for command, message in {
+            "x" * 24: f'"{"x" * 24}"' + unknown,
+            "x" * 25: "a text of 25 bytes" + unknown,
+            "": "an empty line" + unknown,
+            "connectivity now": "connectivity takes nothing after it",
+            "agreed": 'agreed takes a timeout in milliseconds, not ""',
+            "agreed 1s": 'agreed takes a timeout in milliseconds, not "1s"',
+            "owners 2": owners + '"2"',
+            "owners k 2x": owners + '"k 2x"',
+            "set-weight x": 'set-weight takes 0, or 0.01 to 1000000 with at most three decimals, not "x"',
+            "health x": 'health takes good or bad, not "x"',
+            "key": "key takes add, use or remove",
+            "key " + "x" * 16: f'key takes add, use or remove, not "{"x" * 16}"',
+            "key " + "x" * 17: "key takes add, use or remove",
+            "key add": "key add takes a key or the path of a key file",
+            "key add x": "this is neither a key, which is 64 hexadecimal digits or 44 characters of base64, nor an existing file",
+            "key use " + "0" * 17: "a key's id has 16 digits; see keys",
+            "x" * (2 << 20): "the line is too long",
+        }.items():
+            self.assertEqual(agent.ask(command), {"error": message})
+        self.assertEqual(agent.ask("key add " + "0" * 64), {"ok": True})
+        self.assertNotIn("neither", agent.ask("key add " + "0" * 64)["error"])
+        self.assertIn("nobody", agent.ask("suspect nobody")["error"])
+
+    def test_answers_and_events_have_all_their_fields(self):
+        a, b = self.start_two()
+        self.assertEqual({**a.ready, "t": 0}, dict(event="ready", t=0, name="a", address=a.address, bind=a.address, pid=a.process.pid))
+        fingerprint = a.ask("fingerprint")["fingerprint"]
+        self.assertEqual(list(a.ask("@7 fingerprint").items()), [("id", "7"), ("fingerprint", fingerprint)])
+        self.assertEqual(a.ask(f"agreed {PATIENCE * 1000}"), dict(agreed=True, lagging=[]))
+        self.assertEqual(a.ask("keys"), dict(keys=[], encryption="off"))
+        self.assertEqual(a.ask("suspect b"), dict(ok=True))
+
+        peer = eventually(lambda: None not in (peer := a.ask("agreement")["agreement"]["peers"][0]).values() and peer)
+        self.assertEqual({**peer, "heard_ms": 0, "round_trip_us": 0},
+                         dict(name="b", heard_ms=0, round_trip_us=0, fingerprint=fingerprint, agrees=True))
+        stats = a.ask("stats")["stats"]
+        self.assertEqual((stats["ring_fingerprint"], stats["members_alive"], stats["connectivity_joined"]), (fingerprint, 2, 1))
+        self.assertEqual([name for name in stats if name.endswith("_seconds") or name.startswith("build_info")], [])
+        eventually(lambda: a.ask("stats")["stats"]["round_trip_microseconds"] > 0)
+
+        self.assertEqual(b.ask("send-reliably a"), dict(ok=True))
+        message = eventually(lambda: [each for each in a.printed() if each.get("event") == "message"])[0]
+        self.assertEqual({**message, "t": 0}, {"event": "message", "t": 0, "from": "b", "kind": "reliable", "text": ""})
+        b.ask("set-service 10.0.0.9:80")
+        eventually(lambda: a.ask("members")["members"][1]["service"] == "10.0.0.9:80")
+        self.assertEqual(b.ask("@bye leave"), dict(id="bye", left=True, acknowledged=1))
+
+    def test_a_member_that_does_not_answer_is_named_as_lagging(self):
+        a, b = self.start_two()
+        freeze(b.process, True)
+        a.ask("set-weight 2")
+        self.assertEqual(a.ask("agreed 10"), dict(agreed=False, lagging=["b"]))
+        answer = a.ask("leave")
+        self.assertEqual((answer["acknowledged"], answer["lagging"], "error" in answer), (0, ["b"], True))
+
+
+class Service(Case):
+    def test_a_member_is_ready_when_it_has_joined_or_serves_alone(self):
+        first = Agent(self, "first")
+        for agent in first, Agent(self, "unanswered", "--join", NO_SEED), Agent(self, "joiner", "--join", first.address):
+            eventually(lambda: agent.has_reported("READY=1"))
+        eventually(lambda: first.has_reported("STATUS=joined"))
+
+    def test_a_member_that_may_not_serve_alone_is_ready_only_when_it_bootstraps(self):
+        waiting = Agent(self, "waiting", "--no-serve-alone", "--join", NO_SEED)
+        own_seed = Agent(self, "own-seed", "--no-serve-alone", "--bind", f"{HOST}:7946", "--join", f"{HOST}:7946")
+        eventually(lambda: own_seed.has_reported("READY=1"))
+        eventually(lambda: NO_SEED in waiting.stderr.read_text(), waiting.stderr.read_text)
+        waiting.quit()
+        self.assertFalse(waiting.has_reported("READY=1"))
+
+    def test_only_the_watched_process_feeds_the_watchdog(self):
+        other = Agent(self, "other", WATCHDOG_USEC="40000", WATCHDOG_PID="1")
+        unwatched = Agent(self, "unwatched")
+        watched = Agent(self, "watched", WATCHDOG_USEC="40000", prefix=["sh", "-c", 'WATCHDOG_PID=$$ exec "$@"', "sh"])
+        eventually(lambda: watched.has_reported("WATCHDOG=1") and watched.states.count("WATCHDOG=1") > 3)
+        self.assertFalse(other.has_reported("WATCHDOG=1") or unwatched.has_reported("WATCHDOG=1"))
+
+    def test_sighup_reads_the_key_file_again_and_sigterm_leaves(self):
+        key_file = self.new_key_file()
+        agent = Agent(self, "a", "--key-file", key_file, "--log", "info")
+        before = agent.ask("keys")["keys"]
+        self.new_key_file()
+        agent.process.send_signal(signal.SIGHUP)
+        eventually(lambda: "read the keys again" in agent.stderr.read_text())
+        after = agent.ask("keys")["keys"]
+        self.assertNotEqual(after, before)
+        self.assertIn(f'read the keys again: ["{after[0]}"]', agent.stderr.read_text())
+        key_file.write_text("broken")
+        agent.process.send_signal(signal.SIGHUP)
+        eventually(lambda: "the keys stay as they were" in agent.stderr.read_text())
+        self.assertEqual(agent.ask("keys")["keys"], after)
+
+        agent.process.terminate()
+        self.assertEqual(agent.process.wait(PATIENCE), 0)
+        self.assertTrue(agent.has_reported("STOPPING=1"))
+        self.assertEqual(agent.answers()[-1], dict(left=True, acknowledged=0))
+
+    def test_the_second_member_with_a_name_exits_with_76(self):
+        first = Agent(self, "first")
+        second = Agent(self, "second", "--name", "first", "--join", first.address)
+        self.assertEqual(second.process.wait(PATIENCE), 76)
+        self.assertIn(f'the member at {first.address} already has the name "first"', second.stderr.read_text())
+
+    def test_a_missing_key_file_is_exit_code_75_in_the_format_of_the_log(self):
+        ended = run(*OPTIONS, "--key-file", "/nonexistent", "--log-format", "json")
+        self.assertEqual((ended.returncode, json.loads(ended.stderr)["level"]), (75, "error"))
+
+    def test_the_limit_of_descriptors_is_raised(self):
+        agent = Agent(self, "a", prefix=["sh", "-c", 'ulimit -Sn 100 && exec "$@"', "sh"])
+        soft, hard = resource.prlimit(agent.process.pid, resource.RLIMIT_NOFILE)
+        self.assertEqual(soft, hard)
+
+    def test_no_socket_takes_the_place_of_a_closed_stdin_or_stderr(self):
+        agent = Agent(self, "a", prefix=["sh", "-c", 'exec "$@" <&- 2>&-', "sh"])
+        targets = [os.readlink(f"/proc/{agent.process.pid}/fd/{number}") for number in (0, 2)]
+        agent.process.terminate()
+        self.assertEqual((targets, agent.process.wait(PATIENCE)), (["/dev/null"] * 2, 0))
+
+    def test_a_closed_pipe_on_stdout_does_not_kill_the_agent(self):
+        reader, writer = os.pipe()
+        os.close(reader)
+        ended = subprocess.run([AGENT, *OPTIONS], input="members\nquit\n", stdout=writer, stderr=subprocess.PIPE, text=True, timeout=PATIENCE)
+        os.close(writer)
+        self.assertEqual((ended.returncode, ended.stderr.count("lines are lost")), (0, 1))
+
+
+class Flags(Case):
+    def test_help_has_two_columns_of_at_most_100_characters(self):
+        text = run("--help").stdout
+        self.assertEqual([run(*words).stdout for words in (["-h"], ["keygen", "--help"], ["--name", "a", "--help"])], [text] * 3)
+        flags = text[text.index("\n  --") + 1:text.index("  --help, --version")]
+        for line in flags.splitlines():
+            self.assertRegex(line, r"^(  --[a-z-]+( \S+)?|(  --.{17}| {21}) \S.{0,77})$")
+        self.assertIn("\n  --quit-on-eof       quit when stdin ends\n", flags)
+        helps = dict(re.findall(r"--([a-z-]+)(.*?)(?=\n  --)", "\n" + flags, re.S))
+        self.assertEqual([" ".join(helps[name].split()).endswith("; may be repeated") for name in ("join", "zone")], [True, False])
+        self.assertNotRegex(flags, r"(?m)^  --\S+( \S+)?\n  --", "a flag without a help text is listed")
+
+    def test_keygen_prints_one_new_key(self):
+        first, second = run("keygen"), run("keygen")
+        self.assertRegex(first.stdout, r"\A[A-Za-z0-9+/]{43}=\n\Z")
+        self.assertEqual((first.returncode, first.stdout == second.stdout), (0, False))
+
+    def test_wrong_words_are_refused_and_shown_without_control_characters(self):
+        unknown = " is no option; lifering-agent --help lists them all"
+        for words, message in (
+            (["keygen", "x"], "keygen takes no option"),
+            ([*OPTIONS, "-h"], '"-h"' + unknown),
+            ([*OPTIONS, "--", "--help"], '"--help"' + unknown),
+            ([*OPTIONS, "--nonsense=secret"], '"--nonsense"' + unknown),
+            ([*OPTIONS, "\x1f \x7f~\x80\x9f\xa0\u20ac\\"], '"\\x1f \\x7f~\\x80\\x9f\xa0\u20ac\\"' + unknown),
+        ):
+            ended = run(*words, encoding="utf-8")
+            self.assertEqual((ended.returncode, ended.stderr), (2, f"lifering-agent: {message}\n"))
+
+    def test_a_configuration_file_may_use_underscores_and_either_quote(self):
+        config = self.folder / "config"
+        config.write_text("""not_ready = true\nmeta = 'a "#" b'  # [::1]:1 needs no quotes here.\nservice = "[::1]:80"\n""")
+        member = Agent(self, "a", "--config", config).ask("members")["members"][0]
+        self.assertEqual((member["phase"], member["meta"], member["service"]), ("joining", 'a "#" b', "[::1]:80"))
+
+
+unittest.main(verbosity=2)
