@@ -7,6 +7,10 @@ if(LIFERING_CONTROL AND lifering_httplib_FOUND)
   lifering_program(greeter SOURCES services/greeter/greeter.cpp LINKS lifering::control PkgConfig::lifering_httplib)
 endif()
 
+if(NOT LIFERING_BUILD_SERVICES)
+  return()
+endif()
+
 # The services on Boost.Beast, which is slow to compile. Readers of the guide build them with services/CMakeLists.txt.
 find_package(Boost 1.74 CONFIG QUIET)
 if(Boost_FOUND AND NOT LIFERING_SANITIZE)

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Installs what is missing, builds, and runs tests through one ctest, whose closing lines end the run.
+# Installs what is missing, builds, and runs tests through ctest.
 #
-#   bash tests/run.sh [ctest argument...]        one tree, and every layer's tests but the long ones: minutes
-#   bash tests/run.sh all [ctest argument...]    everything there is, in four trees
+#   bash tests/run.sh [ctest argument...]             the short tests of every part, in a few minutes
+#   bash tests/run.sh all [ctest argument...]         everything there is, also under sanitizers
+#   bash tests/run.sh coverage [ctest argument...]    the lines and branches of lib/ that the tests run
 #
-# CMakePresets.json says with what each tree is built; with `all`, a warning stops the build. tests/README.md is the
-# map, and says what each part costs.
+# CMakePresets.json says how each tree is built; with `all`, a warning stops the build. tests/README.md describes the
+# tests, and says how long they take.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -13,6 +14,11 @@ jobs=$(nproc)
 cd "$root"
 
 heading() { printf '\n--- %s, after %d s ---\n' "$1" "$SECONDS"; }
+
+install_packages() {
+  heading "Packages"
+  bash cmake/install-deps.sh "$@"
+}
 
 # build TREE "TARGET..." [cmake argument...]
 build() {
@@ -23,41 +29,65 @@ build() {
   cmake --build --preset "$tree" --parallel "$jobs" --target "${targets[@]}"
 }
 
-heading "Packages"
-if [[ ${1:-} == all ]]; then
-  shift
-  bash cmake/install-deps.sh build test all
-  build dev "all all_tests" -D LIFERING_WERROR=ON -D LIFERING_BUILD_BENCHMARKS=ON
-  build asan all_tests
-  build tsan all_tests
-  build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
-  trees=(dev asan tsan)
-  chosen=()
-else
-  bash cmake/install-deps.sh build test
-  build dev short_tests -D LIFERING_WERROR=OFF # A newer compiler's warning must not stop a user.
-  trees=(dev)
-  chosen=(--label-exclude long)
-fi
+# run_tests "TREE..." [ctest argument...]: one ctest runs the tests of all these trees, so that there is one result.
+run_tests() {
+  local trees runner=()
+  read -ra trees <<<"$1"
+  mkdir -p build/tests
+  printf 'subdirs("%s")\n' "${trees[@]/#/$root/build/}" >build/tests/CTestTestfile.cmake
 
-# One ctest over all trees, so that there is one result.
-mkdir -p build/tests
-printf 'subdirs("%s")\n' "${trees[@]/#/$root/build/}" >build/tests/CTestTestfile.cmake
+  # ThreadSanitizer of g++ 12 can't map its shadow where the kernel spreads addresses wide, so they aren't randomised.
+  if setarch -R true 2>/dev/null; then
+    runner=(setarch -R)
+  fi
 
-# ThreadSanitizer of g++ 12 can't map its shadow where the kernel spreads addresses wide, so they aren't randomised.
-runner=()
-if setarch -R true 2>/dev/null; then
-  runner=(setarch -R)
-fi
-
-# Each processor runs one test that computes, beside four that mostly wait (WAITS in cmake/testing.cmake).
-cat >build/tests/resources.json <<EOF
+  # Each processor runs one test that computes, beside four that mostly wait (WAITS in cmake/testing.cmake).
+  cat >build/tests/resources.json <<END
 {
   "version": {"major": 1, "minor": 0},
   "local": [{"processors": [{"id": "0", "slots": $jobs}], "waiting": [{"id": "0", "slots": $((4 * jobs))}]}]
 }
-EOF
+END
 
-heading "Testing"
-"${runner[@]}" ctest --test-dir build/tests --output-on-failure --no-tests=error \
-  --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${chosen[@]}" "$@"
+  heading "Testing"
+  "${runner[@]}" ctest --test-dir build/tests --output-on-failure --no-tests=error \
+    --parallel "$((5 * jobs))" --resource-spec-file "$root/build/tests/resources.json" "${@:2}"
+}
+
+# count_coverage NAME [gcovr argument...]: writes what the tests have run so far to build/coverage/NAME.json.
+count_coverage() {
+  heading "Counting"
+  gcovr --root "$root" --filter lib/ --exclude-throw-branches --exclude-unreachable-branches -j "$jobs" \
+    --json-summary "build/coverage/$1.json" "${@:2}" build/coverage/lib
+}
+
+case ${1:-} in
+  all)
+    install_packages build test all
+    build dev "all all_tests" -D LIFERING_BUILD_BENCHMARKS=ON
+    build asan all_tests
+    build tsan all_tests
+    build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
+    run_tests "dev asan tsan" "${@:2}"
+    ;;
+  coverage)
+    install_packages build test all
+    build coverage "all all_tests"
+    find build/coverage -name '*.gcda' -delete # The counts of earlier runs.
+    status=0
+    run_tests coverage --label-exclude long "${@:2}" || status=$?
+    count_coverage short
+    run_tests coverage --label-regex long --label-exclude 'cross|sweep' "${@:2}" || status=$?
+    mkdir -p build/coverage/report
+    count_coverage all --html-details build/coverage/report/index.html
+    heading "The result, which build/coverage/report/index.html shows line by line"
+    python3 -B tests/coverage.py build/coverage/{short,all}.json
+    ((status == 0)) || echo "Some tests have failed; see above." >&2
+    exit "$status"
+    ;;
+  *)
+    install_packages build test
+    build short short_tests
+    run_tests short --label-exclude long "$@"
+    ;;
+esac
