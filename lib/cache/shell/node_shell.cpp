@@ -206,11 +206,12 @@ void node_shell::start_machine(rejoin_state carried_over) {
   identity_.id = random_number() | node_id{1} << 63;
   identity_.secret = random_number();
   identity_.has_group = false;
-  node_record self{.id = identity_.id,
-                   .name = monitor(cluster_).settings().name,
-                   .zone = monitor(cluster_).settings().zone,
-                   .address = gossip_.own_address,
-                   .commitment = commitment_to(identity_.secret)};
+  node_record self;
+  self.id = identity_.id;
+  self.name = monitor(cluster_).settings().name;
+  self.zone = monitor(cluster_).settings().zone;
+  self.address = gossip_.own_address;
+  self.commitment = commitment_to(identity_.secret);
   machine_.emplace(machine_context{settings(), store_, *this, counters_, clock_now(), source_},
                    std::move(self), std::move(carried_over));
   machine_->observe(gossip_);
