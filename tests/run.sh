@@ -77,7 +77,8 @@ case ${1:-} in
     status=0
     run_tests coverage --label-exclude long "${@:2}" || status=$?
     count_coverage short
-    run_tests coverage --label-regex long --label-exclude 'cross|sweep' "${@:2}" || status=$?
+    # Builds for other processors count nothing, and the simulators' sweeps repeat the same lines for many minutes.
+    run_tests coverage --label-regex long --label-exclude '^(cross|sim)$' --exclude-regex '_machine[.]long$' "${@:2}" || status=$?
     mkdir -p build/coverage/report
     count_coverage all --html-details build/coverage/report/index.html
     heading "The result, which build/coverage/report/index.html shows line by line"
