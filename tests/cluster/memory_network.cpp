@@ -127,7 +127,7 @@ std::shared_ptr<transport_stream> memory_network::open_stream(const lifering::en
                                                               const lifering::endpoint& to) {
   std::shared_ptr<transport_stream> opened;
   untapped_transport(from)->async_connect(to,
-                                          [&](std::error_code, auto opened) { opened = opened; });
+                                          [&](std::error_code, auto stream) { opened = stream; });
   return opened;
 }
 
