@@ -115,9 +115,8 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
       source_(source),
       identity_{monitor(members).settings().cluster, std::move(given),
                 monitor(members).settings().keys},
-      bound_(bind_address(members, identity_.settings)),
-      network_(io_, monitor(members).settings(), bound_, identity_, *this) {
-  bound_ = network_.address();
+      network_(io_, monitor(members).settings(), bind_address(members, settings()), identity_,
+               *this) {
   gossip_.own_address = own_address();
   const auto bits = extension(cluster_).set_segment_bits(settings().name, settings().shard_bits);
   if (bits.error == errc::too_many_claims) bits.or_throw();
@@ -194,8 +193,9 @@ void node_shell::publish_address(const std::string& address) const try {
 
 std::string node_shell::own_address() const {
   if (!settings().advertise.empty()) return endpoint::parse(settings().advertise)->to_string();
-  endpoint at = bound_.is_unspecified() ? cluster_.self().address : bound_;
-  at.port = bound_.port;
+  const endpoint bound = network_.address();
+  endpoint at = bound.is_unspecified() ? cluster_.self().address : bound;
+  at.port = bound.port;
   return at.to_string();
 }
 

@@ -148,7 +148,6 @@ class node_shell final : effects, part, network::listener {
   memory_store& store_;  ///< Used only under the lock.
   const entry_source source_;
   credentials identity_;
-  endpoint bound_;
   lifering::listener listener_;
 
   // Used on our thread only.

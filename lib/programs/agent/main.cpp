@@ -37,7 +37,7 @@ constexpr auto leave_timeout = 4500ms;
 /// Bounds the time from SIGTERM to the exit even if a thread or a disk is stuck.
 constexpr auto exit_timeout = 8s;
 
-enum class wakeup : char { none, terminate, reload, leave, quit };
+enum class wakeup : char { terminate, reload, leave, quit };
 
 /// Signal handlers and other threads wake the main thread by writing a `wakeup` to this pipe.
 std::array<int, 2> wake_pipe{-1, -1};
@@ -46,13 +46,13 @@ void wake(wakeup reason) {
   [[maybe_unused]] const auto written = ::write(wake_pipe[1], &reason, 1);
 }
 
-/// Waits for the next call of wake(), and returns its reason. Returns `none` if a signal has
-/// interrupted the wait.
+/// Waits for the next call of wake(), and returns its reason.
 wakeup wait_for_wakeup() {
   pollfd readable{wake_pipe[0], POLLIN, 0};
-  auto reason = wakeup::none;
-  if (poll(&readable, 1, -1) <= 0) return reason;
-  return ::read(wake_pipe[0], &reason, 1) == 1 ? reason : wakeup::none;
+  wakeup reason{};
+  while (::read(wake_pipe[0], &reason, 1) != 1)
+    poll(&readable, 1, -1);
+  return reason;
 }
 
 extern "C" void on_signal(int signal) {
@@ -118,7 +118,6 @@ class agent {
   void print_placement_warnings();
   void print_ready();
   void join();
-  void run_until_exit(console& input);
   void reload_keys();
   void leave(std::string_view id);
   void log(log_level level, std::string_view line) const {
@@ -230,28 +229,13 @@ int agent::run() {
   console input(cluster_, out_, arguments_.quit_on_eof, [](next_step step) {
     wake(step == next_step::leave ? wakeup::leave : wakeup::quit);
   });
-  run_until_exit(input);
+  wakeup reason{};
+  while ((reason = wait_for_wakeup()) == wakeup::reload)
+    reload_keys();
+  if (reason == wakeup::terminate) input.close();
+  if (reason != wakeup::quit) leave(reason == wakeup::leave ? input.last_id() : "");
   cluster_.stop();  // Delivers the last events.
   return name_taken_ ? exit_name_taken : exit_ok;
-}
-
-void agent::run_until_exit(console& input) {
-  for (;;) {
-    switch (wait_for_wakeup()) {
-      case wakeup::reload:
-        reload_keys();
-        break;
-      case wakeup::none:
-        break;
-      case wakeup::terminate:
-        input.close();
-        return leave({});
-      case wakeup::leave:
-        return leave(input.last_id());
-      case wakeup::quit:
-        return;
-    }
-  }
 }
 
 void agent::reload_keys() {

@@ -38,8 +38,7 @@ void output::stop_blocking() noexcept {
 
 bool output::write(std::string_view lines) {
   const std::lock_guard lock(mutex_);
-  if (is_mid_line_ && !write_all("\n")) return false;
-  if (!write_all(lines)) return false;
+  if ((is_mid_line_ && !write_all("\n")) || !write_all(lines)) return false;
   has_warned_ = false;
   return true;
 }

@@ -4,7 +4,6 @@
 #include <asio/defer.hpp>
 #include <bit>
 #include <cstring>
-#include <functional>
 #include <utility>
 
 namespace memcache {
@@ -183,15 +182,15 @@ void connection::refuse(operation& current) {
 
 void connection::run_keyless_command(operation& current) {
   const command& request = current.request;
-  std::string text;
-  if (request.name == verb::version) {
-    text = protocol_version;
-  } else if (request.name == verb::stats) {
+  if (request.name == verb::version)
+    return complete(current, encode(answer{.data = protocol_version}));
+  if (request.name == verb::stats) {
     const auto stats = server_.stats(request.key);
-    if (!stats) return complete(current, encode(answer{outcome::unknown_command}));
-    text = *stats;
     work_done_ += work_before_yield;
-  } else if (request.name == verb::flush) {
+    return complete(current,
+                    encode(stats ? answer{.data = *stats} : answer{outcome::unknown_command}));
+  }
+  if (request.name == verb::flush) {
     const auto delay = std::max<std::int64_t>(seconds_until(request.expiry), 0);
     server_.schedule_flush(std::chrono::seconds{delay});
     if (delay == 0) {
@@ -203,14 +202,13 @@ void connection::run_keyless_command(operation& current) {
       return server_.node().clear({}, posted_to(socket_.get_executor(), std::move(done)));
     }
   }
-  complete(current, encode(answer{.data = text}));
+  complete(current, encode(answer{}));
 }
 
 void connection::execute(operation& current) {
-  std::string body = encode(current.request);
-  if (!current.request.stores()) return submit(current, std::move(body));
+  if (!current.request.stores()) return submit(current, encode(current.request));
   to_receive_ = static_cast<std::size_t>(current.request.data_size);
-  current.bytes = std::move(body);
+  current.bytes = encode(current.request);
   current.bytes.resize(current.bytes.size() + to_receive_);
   current.state = stage::receiving;
   receiving_since_ = std::chrono::steady_clock::now();

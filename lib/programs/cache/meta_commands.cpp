@@ -156,11 +156,10 @@ std::optional<std::string> reply_flag_value(std::string_view flag, const command
   if (flag[0] == 'O') return std::string(flag.substr(1));
   if (flag[0] == 'k')
     return request.meta->has_encoded_key ? to_base64(request.key) + " b" : request.key;
-  if (flag[0] == 'c' && request.stores()) return std::to_string(response.cas_id);
+  if (flag[0] == 'c' && (request.stores() || response.details))
+    return std::to_string(response.cas_id);
   if (!response.details) return std::nullopt;
   switch (flag[0]) {
-    case 'c':
-      return std::to_string(response.cas_id);
     case 'f':
       return std::to_string(response.flags);
     case 'h':
@@ -218,8 +217,7 @@ bool append_meta_reply(const command& request, const answer& response, std::stri
     if (response.details->must_recache) output.append(" W");
   }
   if (code == "VA") {
-    // Without this, appending the final "\r
-    // " could double the capacity of a large string.
+    // Without this, appending the final CRLF could double the capacity of a large string.
     output.reserve(output.size() + response.data.size() + 16);
     output.append("\r\n").append(response.data);
   }

@@ -89,11 +89,10 @@ void server::start() {
 }
 
 server::~server() {
-  if (!has_left_) static_cast<void>(leave({}));
+  if (io_threads_[0].thread.joinable()) static_cast<void>(leave({}));
 }
 
 lifering::result<> server::leave(std::chrono::milliseconds timeout) {
-  has_left_ = true;
   lifering::extension(node_.member()).detach(*this);
   asio::post(acceptor_.get_executor(), std::packaged_task<void()>([this] {
                acceptor_.close();
@@ -128,13 +127,10 @@ std::size_t server::client_count() const {
   return total;
 }
 
-worker& server::next_worker() {
-  if (workers_[0].clients < node_thread_clients_max) return workers_[accepted_ % threads_];
-  return workers_[1 + accepted_ % io_threads_.size()];
-}
-
 void server::accept() {
-  worker& chosen = next_worker();
+  const bool node_has_room = workers_[0].clients < node_thread_clients_max;
+  worker& chosen =
+      workers_[node_has_room ? accepted_ % threads_ : 1 + accepted_ % io_threads_.size()];
   acceptor_.async_accept(chosen.io, [this, &chosen](std::error_code error, client_socket socket) {
     if (!acceptor_.is_open()) return;
     if (error) {  // Most likely the process is out of descriptors.

@@ -58,7 +58,6 @@ class server : lifering::part {
   };
 
   void accept();
-  worker& next_worker();
   std::size_t client_count() const;
   /// How many commands of these kinds all workers have answered with `result`, or with any outcome.
   std::uint64_t count_commands(std::initializer_list<verb> verbs,
@@ -77,7 +76,6 @@ class server : lifering::part {
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.
   /// The worker of the cache node's thread, followed by one for each of `io_threads_`.
   std::deque<worker> workers_;
-  bool has_left_ = false;
 
   // The remaining fields are used only on the first of `io_threads_`.
   asio::ip::tcp::acceptor acceptor_;

@@ -50,10 +50,9 @@ void parse_arguments(std::string_view rest, command& parsed) {
     parsed.expiry = take_argument<std::int32_t>(rest, parsed, outcome::bad_expiry);
   } else if (parsed.name == verb::verbosity) {
     take_argument<std::uint64_t>(rest, parsed);
-  } else if (parsed.name == verb::version) {
-    rest = {};  // memcached ignores arguments since 1.6, and memccapable checks that.
-  } else if (parsed.name == verb::erase && rest == " 0") {
-    rest = {};  // Old clients send "delete KEY 0", where 0 is an obsolete hold time.
+  } else if (parsed.name == verb::version || (parsed.name == verb::erase && rest == " 0")) {
+    // memcached ignores the arguments of `version`, and the obsolete hold time in "delete KEY 0".
+    rest = {};
   }
   if (parsed.key.size() > key_size_max) parsed.refusal = outcome::bad_format;
   if (!take_word(rest).empty() || (parsed.has_key() && parsed.key.empty())) {
@@ -179,8 +178,7 @@ class text_protocol final : public protocol {
           .append(std::to_string(response.flags));
       output.append(" ").append(std::to_string(response.data.size()));
       if (request.shows_cas_id) output.append(" ").append(std::to_string(response.cas_id));
-      // Without this, appending the final "\r
-      // " could double the capacity of a large string.
+      // Without this, appending the final CRLF could double the capacity of a large string.
       output.reserve(output.size() + response.data.size() + 16);
       output.append("\r\n").append(response.data);
     } else if (request.is_arithmetic()) {

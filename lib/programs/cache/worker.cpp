@@ -1,6 +1,5 @@
 #include "worker.hpp"
 
-#include <asio/post.hpp>
 #include <numeric>
 #include <utility>
 
@@ -32,8 +31,7 @@ void worker::borrow(std::size_t bytes, std::chrono::steady_clock::time_point dea
                     std::function<void(bool)> done) {
   waiters_.push_back({bytes, deadline, std::move(done)});
   give_back(0);  // Grants the memory at once if there is enough.
-  refuse_overdue_waiters();
-  if (!waiters_.empty()) schedule_stall_check();
+  check_waiters();
 }
 
 void worker::give_back(std::size_t bytes) {
@@ -46,12 +44,13 @@ void worker::give_back(std::size_t bytes) {
   });
 }
 
-void worker::refuse_overdue_waiters() {
+void worker::check_waiters() {
   waiters_.remove_if([this, now = std::chrono::steady_clock::now()](waiter& each) {
     if (now < each.deadline) return false;
     asio::post(io, std::bind_front(std::move(each.done), false));
     return true;
   });
+  if (!waiters_.empty()) schedule_stall_check();
 }
 
 void worker::schedule_stall_check() {
@@ -65,8 +64,7 @@ void worker::schedule_stall_check() {
     for (connection* each : connections) {
       if (each->is_stalled_since(now - stall_limit)) each->shut_down();
     }
-    refuse_overdue_waiters();
-    if (!waiters_.empty()) schedule_stall_check();
+    check_waiters();
   });
 }
 

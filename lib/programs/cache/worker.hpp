@@ -72,7 +72,8 @@ class alignas(64) worker {
   };
 
   void schedule_stall_check();
-  void refuse_overdue_waiters();
+  /// Refuses the waiters whose deadline has passed, and schedules a stall check if others remain.
+  void check_waiters();
 
   const std::size_t memory_;
   std::size_t lent_ = 0;

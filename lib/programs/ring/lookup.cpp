@@ -1,4 +1,5 @@
 // The commands `lifering ring owner` and `lifering ring slot`, which print one line for each key.
+#include <algorithm>
 #include <iostream>
 #include <utility>
 
@@ -18,9 +19,7 @@ struct key_list {
   /// The flags --keys-file and --hex, which store their values in this object.
   std::vector<flag> flags() {
     const auto read_file = [this](const flag_value& path) {
-      for (std::string& line : read_lines(path.text)) {
-        keys.push_back(std::move(line));
-      }
+      std::ranges::move(read_lines(path.text), std::back_inserter(keys));
       has_file = true;
     };
     return {{"keys-file", "F", "", read_file}, {"hex", "", "", programs::store(is_hex)}};
@@ -77,8 +76,7 @@ void run_owner(arguments args) {
       {"nodes-file", "F", "", [&](const flag_value& given) { set_nodes(read_nodes(given.text)); }},
       {"replicas", "R", "", [&](const flag_value& given) { replicas = given.number(1); }},
   };
-  for (flag& row : list.flags())
-    flags.push_back(std::move(row));
+  std::ranges::move(list.flags(), std::back_inserter(flags));
   const auto words = read_arguments(args, flags, placement, /*takes_words=*/true);
   if (!words) return;
   // With Kafka's placement and no nodes, we print the keys' partitions instead of their owners.

@@ -51,15 +51,9 @@ void draw_sector(std::ostream& out, double from, double to, double inner, double
       << "Z'/>\n";
 }
 
-const lifering::ring_node* busiest_node(const lifering::ring_table& ring) {
-  const auto shares = ring.shares();
-  const auto most = std::ranges::max_element(shares);
-  if (most == shares.end() || *most == 0) return nullptr;
-  return ring.nodes()[static_cast<std::size_t>(most - shares.begin())];
-}
-
 void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
-  const auto* busiest = busiest_node(ring);
+  const auto shares = ring.shares();
+  const auto busiest = std::ranges::max_element(shares) - shares.begin();
   const auto owner_of = [&ring](int i) {
     const double hash = (i + 0.5) / sectors * 4294967296.0;
     return ring.owner_at(static_cast<std::uint32_t>(hash));
@@ -76,7 +70,7 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
     // Hues are the golden angle apart, so that neighbours in the list of nodes differ clearly.
     const double hue = std::fmod(static_cast<double>(index) * 222.49, 360.0);
     draw_sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
-    if (owner == busiest) {
+    if (index == busiest) {
       draw_sector(out, from, to, 196, 216, "#c0392b");
     }
     i = end;

@@ -67,9 +67,9 @@ double build_milliseconds(const lifering::placement_options& placement,
 
 /// The standard deviation of a node's share, relative to its fair share, that theory predicts.
 ///
-/// With `slots`, S segments and N nodes, the number of a node's segments has the variance S (N - 1)
-/// / (N (2 N - 1)). For all other placements we assume random points, as Karger et al. and Lamping
-/// and Veach do.
+/// With `slots`, S segments and N nodes, the number of a node's segments has the variance
+/// S (N - 1) / (N (2 N - 1)). For all other placements we assume random points, as Karger et al.
+/// and Lamping and Veach do.
 double expected_deviation(const lifering::ring_table& ring) {
   const auto nodes = static_cast<double>(ring.size());
   const auto points = static_cast<double>(ring.points());
