@@ -7,6 +7,8 @@ endif()
 lifering_test(cache_basics SOURCES basics_test.cpp shell_test.cpp LINKS lifering::cache WAITS)
 lifering_test(cache SOURCES loader_test.cpp members_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_callbacks SOURCES callbacks_test.cpp LINKS lifering::cache LABELS long WAITS)
+# This test replaces malloc_trim(), so it needs a program of its own.
+lifering_test(cache_drivers SOURCES network_test.cpp node_shell_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
@@ -24,15 +26,16 @@ endif()
 # Debian's python3-pymemcache is installed for /usr/bin/python3.
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_PYTHON AND TARGET lifering-cache-server)
-  set(short_cases binary_protocol binary_replies exit_codes service_manager statistics text_replies values_are_never_commands)
+  set(short_cases binary_protocol binary_replies borrowed_memory exit_codes service_manager statistics text_replies
+    values_are_never_commands)
   set(cases ${short_cases} bootstrap_expect delayed_flush greedy_client protocol rolling_restart split_input unreachable_owner
     web_requests)
   if(NOT LIFERING_SANITIZE)
-    list(APPEND cases descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
+    list(APPEND cases client_limit descriptors failures fragmentation memcaslap memccapable memory meta_commands pinned_pages
       pymemcache slow_clients translated_addresses waiting_for_memory)
   endif()
   if(LIFERING_CONTROL)
-    list(APPEND cases changed_address drain metrics pins)
+    list(APPEND cases changed_address drain metrics pins readiness)
   endif()
   foreach(case IN LISTS cases)
     set(labels process)

@@ -320,7 +320,7 @@ delete k   |get   a   b  -> NOT_FOUND|END
 
 mg k|mg k q|mg k k s Oabc Ppath Lpath|md k|md k q|ma k|ms k 1 MR|x|ms k 1 MA|x|ms k 1 C1|x -> EN|EN kk Oabc|NF|NF|NF|NS|NS|NF
 ms k 1 ME F7 T1000|b|ms k 1 ME|x|ms k 1 MA q|c|ms k 1 MP|a|mg k s f t k v -> HD|NS|HD|VA 3 s3 f7 t1000 kk|abc
-mg k t T2000|mg k T3000 t|mg k q -> HD t2000|HD t3000|HD
+mg k t T2000|mg k T3000 t|mg k q -> HD t1000|HD t3000|HD
 ms k 1 MR c|d -> HD cCAS
 ms k 1 C1|x|ms k 1 C1 MR|x|ms k 1 C1 MA|x|md k C1|md k C0|mg k c v -> EX|EX|EX|EX|EX|VA 1 cCAS|d
 md k CCAS q|mg k -> EN
@@ -360,7 +360,7 @@ def text_replies():
                 cas_id = (re.findall(r"\d{10,}", actual) or [cas_id])[-1]
                 expect((dialogue[:60], actual), (dialogue[:60], replies.replace("CAS", cas_id) + "MN\r\n"))
 
-        for command, reply in ("delete k", "NOT_FOUND"), ("mg k", "EN"):
+        for command, reply in ("delete absent", "NOT_FOUND"), ("mg absent", "EN"):
             expect(talk(0, command.ljust(2046) + "\r\n"), reply + "\r\n")
             expect(talk_until_closed(0, command.ljust(2048)), b"CLIENT_ERROR line too long\r\n")
         expect(talk_until_closed(0, "quit\r\nversion\r\n"), b"")
@@ -490,6 +490,7 @@ def exit_codes():
                 ("--clients nonsense", 2, '--clients takes IP:PORT or [IPV6]:PORT, not "nonsense"'),
                 (f"--clients {HOST}:0", 2, "with a port other than 0"),
                 ("--advertise-peers 0.0.0.0:1", 2, "0.0.0.0:1"),
+                ("--peer-timeout 9", 2, "peer_timeout"),
                 ("--replicas 9", 2, "from 1 to 8"),
                 ("--weight 0.001", 2, "0.001"),
                 ("--encryption require", 2, "--encryption require"),
@@ -541,18 +542,17 @@ def service_manager():
 
 
 def unreachable_owner():
-    """While a key's owner is frozen, a get is a miss, and a change fails with a reason."""
-    with Members("--peer-timeout", "100", "--tolerated-outage", "600000") as members:
-        fill("a")
-        key = next(key for key in map("k{}".format, range(500))
-                   if (before := stat(2, "curr_items"), talk(0, f"delete {key}\r\n")) and stat(2, "curr_items") < before)
-        talk(0, f"set {key} 0 0 1\r\nx\r\n")
-        freeze(members[2], True)
-        replies = talk(0, f"get {key}\r\ndelete {key}\r\n")
-        freeze(members[2], False)
-        # If the others have taken the frozen member's shards in time, the entry is simply gone.
-        assert replies in ("END\r\nSERVER_ERROR a member doesn't answer\r\n", "END\r\nNOT_FOUND\r\n"), replies
-        print(replies)
+    """While the cluster can't execute commands, a get is a miss, and a change fails with a reason."""
+    with Members("--peer-timeout", "100", "--tolerated-outage", "600000", count=2) as members, ThreadPoolExecutor(3) as pool:
+        expect(talk(1, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
+        freeze(members[0], True)
+        eventually(lambda: not stat(1, "serving"))
+        replies = [pool.submit(talk, 1, "get a\r\ndelete a\r\n"), pool.submit(talk, 1, "flush_all\r\n"),
+                   pool.submit(talk_binary, 1, binary(0x04, b"a"))]
+        error = "SERVER_ERROR a member doesn't answer\r\n"
+        expect([each.result() for each in replies], ["END\r\n" + error, error, [(0x04, 0x86, b"", b"", b"a member doesn't answer")]])
+        freeze(members[0], False)
+        eventually(lambda: all(stat(n, "serving") for n in members))
 
 
 def web_requests():
@@ -564,6 +564,86 @@ def web_requests():
             with contextlib.suppress(ConnectionResetError):
                 talk(0, f"{start}\r\n\r\nflush_all\r\ndelete a\r\n")
             expect(talk(1, "get a\r\n"), "VALUE a 0 1\r\nx\r\nEND\r\n")
+
+
+def borrowed_memory():
+    """A thread lends memory for four of the largest values. Clients give it back, or are disconnected when another needs it."""
+    store, value = f"set big 0 0 {MIB}\r\n", "x" * MIB + "\r\n"
+
+    def begin(commands):
+        """A connection on which the member has read the commands."""
+        connection = stack.enter_context(socket.create_connection(client_address(0), PATIENCE))
+        connection.sendall(f"mn\r\n{commands}".encode())
+        expect(connection.recv(4), b"MN\r\n")
+        return connection
+
+    def converse(connection, commands, replies):
+        connection.sendall(commands.encode())
+        expect(connection.makefile("rb").read(len(replies)), replies.encode())
+
+    with contextlib.ExitStack() as stack, Members("--memory", "64", "--threads", "1", count=1):
+        lasting = begin("")
+        for _ in range(6):
+            converse(lasting, f"{store}{value}get big\r\nmg big v\r\n", f"STORED\r\nVALUE big 0 {MIB}\r\n{value}END\r\nVA {MIB}\r\n{value}")
+            begin(store + value[:1000]).close()
+            begin("get big big big\r\n").close()
+        eventually(lambda: stat(0, "curr_connections") == 2)
+
+        silent = [begin(store) for _ in range(3)]
+        expect(talk(0, store + value), "STORED\r\n")
+        for each in silent:
+            converse(each, value, "STORED\r\n")
+        began = time.monotonic()
+        silent = [begin(store) for _ in range(4)]
+        expect(talk(0, store + value), "STORED\r\n")
+        assert time.monotonic() >= began + 1
+        expect(silent[0].recv(1), b"")
+        for each in silent:
+            each.close()
+
+        eventually(lambda: stat(0, "curr_connections") == 5)
+        for _ in range(6):  # These clients never read.
+            begin("get" + " big" * 100 + "\r\n")
+        eventually(lambda: stat(0, "curr_connections") < 11)
+        converse(lasting, "mn\r\n", "MN\r\n")
+        for _ in range(6):  # Neither kind of client delays the exit.
+            begin(store)
+
+
+def client_limit():
+    """Clients get half of the descriptors, and the node's thread at most 128 of them. A lack of descriptors only delays a client."""
+    def sockets_by_thread():
+        counts = {}
+        for path in pathlib.Path(f"/proc/{members[0].pid}/fdinfo").iterdir():
+            with contextlib.suppress(OSError):
+                counts[path.name] = path.read_text().count("tfd:")  # Each thread has an epoll descriptor, which lists its sockets.
+        return counts
+
+    def ask(connection, command):
+        connection.sendall(f"{command}\r\nmn\r\n".encode())
+        return b"".join(iter(connection.makefile("rb").readline, b"MN\r\n")).decode()
+
+    def connect(address=client_address(0)):
+        return stack.enter_context(socket.create_connection(address, PATIENCE))
+
+    for threads, shares in ("1", [72, 128]), ("2", [100, 100]):
+        with Members("--threads", threads, count=0) as members, contextlib.ExitStack() as stack:
+            log = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()), "log")
+            members.start(0, files=400, stderr=stack.enter_context(open(log, "w")))
+            before = sockets_by_thread()
+            clients = [connect() for _ in range(200)]
+            expect(connect().recv(100), b"ERROR Too many open connections\r\n")
+            stats = ask(clients[-1], "stats")
+            assert "curr_connections 200\r\nSTAT total_connections 200\r\nSTAT rejected_connections 1\r\n" in stats, stats
+            eventually(lambda: sorted(count - before.get(name, 0) for name, count in sockets_by_thread().items())[-2:] == shares)
+
+            clients.pop().close()
+            eventually(lambda: "curr_connections 199" in ask(clients[0], "stats"))
+            resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (3, 400))
+            delayed, _ = connect(), connect((HOST, 11310))
+            eventually(lambda: "can't accept connections from other nodes" in log.read_text(), log.read_text)
+            resource.prlimit(members[0].pid, resource.RLIMIT_NOFILE, (400, 400))
+            expect(ask(delayed, "mg k"), "EN\r\n")
 
 
 def memory():
@@ -876,6 +956,25 @@ def metrics():
         wanted = dict(cache_hits_total=1, cache_misses_total=2, shards_entries=1, shards_evictions_total=0,
                       shards_moved_entries_total=0)
         expect({name: figures[f"lifering_{name}"] for name in wanted}, wanted)
+
+
+def readiness():
+    """A member is ready only once its clients' port is open. Its cluster ring has a segment for each shard."""
+    def fetch(path):
+        control = http.client.HTTPConnection(HOST, 11330, timeout=PATIENCE)
+        with contextlib.suppress(ConnectionError):
+            control.request("GET", path)
+            return control.getresponse().read().decode()
+        return ""
+
+    with Members("--bootstrap-expect", "2", count=0) as members:
+        members.start(0, "--control", f"{HOST}:11330", wait=False)
+        eventually(lambda: 'it waits for \\"clients\\"' in fetch("/ready"))
+        members.start(1)
+        eventually(lambda: '"ready":true' in fetch("/ready"))
+        with socket.create_connection(client_address(0), PATIENCE):
+            eventually(lambda: "\nlifering_cache_clients 1\n" in fetch("/metrics"))
+        assert "\nlifering_ring_points 1024\n" in fetch("/metrics")
 
 
 def drain():
