@@ -140,6 +140,26 @@ class Commands(Case):
         eventually(lambda: a.ask("members")["members"][1]["service"] == "10.0.0.9:80")
         self.assertEqual(b.ask("@bye leave"), dict(id="bye", left=True, acknowledged=1))
 
+    def test_each_change_shows_in_the_answers(self):
+        a, b = self.start_two()
+        self.assertEqual(sorted(a.ask("owners some key 9")["owners"]), ["a", "b"])
+        self.assertEqual([a.ask("health good"), a.ask("drain")], [dict(ok=True)] * 2)
+        self.assertEqual(a.ask("owner some key"), dict(key="some key", owner="b"))
+        self.assertEqual(a.ask("owners some key 2"), dict(key="some key", owners=["b"]))
+        self.assertEqual([a.ask(command) for command in ("ready", "set-meta new", "broadcast hello")], [dict(ok=True)] * 3)
+        eventually(lambda: any(each.get("text") == "hello" for each in b.printed()))
+        self.assertEqual([a.ask("members")["members"][0][field] for field in ("phase", "meta")], ["serving", "new"])
+        b.ask("leave")
+        eventually(lambda: [each["name"] for each in a.ask("tombstones")["tombstones"]] == ["b"])
+        self.assertIn("nobody", a.ask("forget nobody")["error"])
+
+        for command in f"key add {self.new_key_file()}", "key add " + "0" * 64, "encryption accept":
+            self.assertEqual(a.ask(command), dict(ok=True))
+        first, second = a.ask("keys")["keys"]
+        self.assertEqual([a.ask(f"key use {second}"), a.ask(f"key remove {first}")], [dict(ok=True)] * 2)
+        self.assertEqual(a.ask("keys"), dict(keys=[second], encryption="accept"))
+        self.assertEqual(a.ask("encryption on"), dict(error='encryption takes off, accept or require, not "on"'))
+
     def test_a_member_that_does_not_answer_is_named_as_lagging(self):
         a, b = self.start_two()
         freeze(b.process, True)

@@ -79,7 +79,7 @@ while IFS=$tab read -r id scheme points nodes; do
   awk -F'\t' -v id="$id" '$1 == id && $2 != "" { print $2 }' "$oracles/crc32-node-hash-i.tsv" >escaped
   awk -F'\t' -v id="$id" '$1 == id && $2 != "" { print $2 "\t" $3 }' "$oracles/crc32-node-hash-i.tsv" >expected
   # Escapes to hexadecimal, which --hex takes; and back from hexadecimal for the comparison.
-  while IFS= read -r key; do printf '%b' "$key" | od -An -v -tx1 | tr -d ' \n'; echo; done <escaped >hex
+  python3 -c 'import sys; [print(line[:-1].decode("unicode_escape").encode("latin-1").hex()) for line in sys.stdin.buffer]' <escaped >hex
   "$program" ring owner --placement classic --nodes-file nodes --keys-file hex --hex --vnodes "${points#replicas=}" --label "${scheme#scheme=}" |
     cut -f2 >owners
   paste escaped owners >answers
