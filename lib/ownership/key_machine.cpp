@@ -358,7 +358,6 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
     if (now < shard.no_move_before) return shard.no_move_before;
     set_phase(id, shard_phase::not_held, now);
     shard.term = 0;
-    exhausted_.erase(id);
     leases_.released(id);
     return base::never;
   }
