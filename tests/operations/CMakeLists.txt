@@ -12,7 +12,7 @@ set(python ${LIFERING_PYTHON} -B)
 set(here ${CMAKE_CURRENT_SOURCE_DIR})
 set(may_be_skipped LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: ")
 
-# The lock keeps this test and ownership.kubernetes from installing the servers into one folder at the same time.
+# The lock keeps this test and ownership.kubernetes.servers from installing the servers into one folder at the same time.
 lifering_add_test(operations.manifests COMMAND ${python} ${here}/manifests_test.py ${PROJECT_BINARY_DIR}/kubernetes
   ${may_be_skipped} RESOURCE_LOCK kubernetes)
 

@@ -5,8 +5,12 @@ if(NOT LIFERING_OWNERSHIP)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(ownership_machine SOURCES key_machine_test.cpp large_group_test.cpp leases_test.cpp records_test.cpp simulator.cpp
-    LAYERS base ring ownership_machine LABELS unit long)
+  set(subjects key_machine large_group leases random_runs records)
+  list(TRANSFORM subjects APPEND _test.cpp OUTPUT_VARIABLE sources)
+  lifering_test_program(ownership_machine_test SOURCES ${sources} simulator.cpp LAYERS base ring ownership_machine)
+  foreach(subject IN LISTS subjects)
+    lifering_add_cases(ownership_machine.${subject} ownership_machine_test "[#${subject}_test]" ${subject}_test.cpp LABELS unit long)
+  endforeach()
   target_compile_definitions(ownership_machine_test PRIVATE LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/traces.txt")
 endif()
 
@@ -19,13 +23,22 @@ endif()
 
 lifering_program(store_client SOURCES store_client.cpp LINKS lifering::ownership ${CMAKE_DL_LIBS})
 target_include_directories(store_client PRIVATE ${PROJECT_SOURCE_DIR}/tests)
-foreach(case Postgres Kubernetes Etcd)
-  string(TOLOWER ${case} store)
+
+# store_tests(<store> <class of servers_test.py> <suffix of the ctest entry> [<property> <value>...])
+function(store_tests store class suffix)
+  lifering_add_test(ownership.${store}${suffix}
+    COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/servers_test.py
+      $<TARGET_FILE:store_client> ${PROJECT_BINARY_DIR}/${store} ${class}
+    LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " ${ARGN})
+endfunction()
+
+foreach(class Postgres Kubernetes Etcd)
+  string(TOLOWER ${class} store)
   if(TARGET lifering::${store})
     target_link_libraries(store_client PRIVATE lifering::${store})
-    lifering_add_test(ownership.${store}
-      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/servers_test.py
-        $<TARGET_FILE:store_client> ${PROJECT_BINARY_DIR}/${store} ${case}
-      LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_EXPRESSION "SKIPPED: " RESOURCE_LOCK ${store})
+    store_tests(${store} ${class} "")
+    store_tests(${store} ${class}Timeouts .timeouts)
+    # The lock keeps two tests from installing the servers into one folder at the same time.
+    store_tests(${store} ${class}Servers .servers RESOURCE_LOCK ${store})
   endif()
 endforeach()

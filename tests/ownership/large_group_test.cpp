@@ -221,7 +221,7 @@ void inject_faults_into_a_rollout(simulator& world, int size, member_options opt
         [&] { for_a_while(some.hears_notifications, false); },
         [&] { for_a_while(some.side, 1); },
         [&] { some.weight = 1 + any(3); },
-        [&] { some.claims.pins["job-" + std::to_string(any(24))] = world.random.below(100); },
+        [&] { world.pin_some_job(some); },
         [&] { for_a_while(world.stores[0].is_down, true); },
         [&] { for_a_while(world.stores[0].latency, 1300ms); },
         [&] { for_a_while(world.stores[0].lost_percent, 30U); }};

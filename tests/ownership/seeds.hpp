@@ -12,7 +12,8 @@
 
 namespace lifering_test::holders {
 
-/// At its end it checks that the members have done what traces.txt has recorded for this case.
+/// At its end it checks that the members have done what traces.txt has recorded for this case. So
+/// never draw two random numbers in the arguments of one call, whose order depends on the compiler.
 class traced_simulator : public simulator {
  public:
   explicit traced_simulator(std::uint64_t seed) : simulator(seed), seed_(seed) {}

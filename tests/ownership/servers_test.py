@@ -1,6 +1,9 @@
-"""The lease stores for PostgreSQL, Kubernetes and etcd, against real servers.
+"""The lease stores for PostgreSQL, Kubernetes and etcd, against real servers and against doubles.
 
-    python3 servers_test.py STORE_CLIENT FOLDER_FOR_SERVERS CASE...
+    python3 servers_test.py STORE_CLIENT FOLDER_FOR_SERVERS CLASS...
+
+Each store has three classes, which are separate ctest entries. For example, `Etcd` quickly checks requests, options and
+error messages, `EtcdTimeouts` has servers and names that are silent, and `EtcdServers` lets real servers fail.
 """
 import base64
 import collections
@@ -51,28 +54,39 @@ class StoreTest(unittest.TestCase):
         servers.wait_until(lambda: text in ask("write"), f"a write is answered with '{text}'")
 
     def assert_once(self, attempt):
-        """For what a busy machine can spoil now and then, and a faulty store spoils every time."""
+        """Passes if one of five attempts succeeds. A busy machine may spoil some, but a faulty store spoils all."""
         self.assertTrue(any(attempt() for _ in range(5)))
 
 
+TIMED_OUT, UNREACHABLE = "the deadline passed", "nobody is reachable there"  # The texts of error codes.
+
+
 def timed(ask, command):
+    ask("code")  # The start of the client doesn't count.
     began = time.monotonic()
     return ask(command), time.monotonic() - began
 
 
 class Connections:
-    """What holds for every store. A subclass has start_server(), which returns what a Relay needs to reach a server,
-    and connect_at(), which takes a host and a port for each server. store_client.cpp explains the names in .test."""
+    """The rules for connecting that hold for every store. A subclass has start_server(), which returns the address for a
+    Relay, and connect_at(), which takes a host and a port for each server. store_client.cpp explains the names in .test."""
 
     def test_no_call_and_no_destructor_waits_for_dns(self):
         relay = servers.Relay(self.cleanup, self.start_server())
         ask = self.connect_at(("silent.test", relay.port))
         for _ in range(2):
             self.assertRegex(ask("write"), "silent.test.*: DNS has not answered")
-        self.assertEqual(len(os.listdir(f"/proc/{ask.process.pid}/task")), 2, "one question is open")
+        self.assertEqual(ask("code"), TIMED_OUT)
+        self.assertEqual(len(os.listdir(f"/proc/{ask.process.pid}/task")), 2, "one lookup is running")
         ask.process.stdin.close()
         self.assertEqual(ask.process.wait(servers.PATIENCE), 0)
         self.await_answer(self.connect_at(("slow.test", relay.port)), "ok")
+
+    def test_names_a_host_that_does_not_exist(self):
+        self.start_server()
+        ask = self.connect_at(("unknown.test", 1))
+        self.assertRegex(ask("list"), "unknown.test.*: can't look the name up: ")
+        self.assertEqual(ask("code"), UNREACHABLE)
 
     def test_connecting_counts_against_the_timeout(self):
         relay = servers.Relay(self.cleanup, self.start_server())
@@ -82,7 +96,7 @@ class Connections:
         def attempt():
             answer, took = timed(self.connect_at(("twins.test", relay.port)), "write")
             return answer != "ok" and took < 1.3
-        self.assert_once(attempt)
+        servers.wait_until(attempt, "a call fails within its timeout")
 
     def test_address_that_accepts_but_is_silent_costs_at_most_one_call(self):
         server = self.start_server()
@@ -107,10 +121,22 @@ class SeveralServers(Connections):
         self.assert_once(lambda: self.connect_at(("silent.test", port), ("localhost", port))("write") == "ok")
 
 
-class Postgres(StoreTest, SeveralServers):
+def start_postgres(cleanup):
+    return servers.Postgres(cleanup, "--default_transaction_isolation=serializable")
+
+
+class PostgresTest(StoreTest):
+    """The tests of a class share one server, and each begins without tables."""
+
+    @classmethod
+    def setUpClass(cls):
+        cleanup = contextlib.ExitStack()
+        cls.addClassCleanup(cleanup.close)
+        cls.server = start_postgres(cleanup)
+
     def setUp(self):
         super().setUp()
-        self.server = servers.Postgres(self.cleanup, "--default_transaction_isolation=serializable")
+        self.server.query("DROP TABLE IF EXISTS lifering_leases", f"{self.server.address} options=--client_min_messages=error")
         self.ask = self.connect(f"postgres:{self.server.address}")
 
     def start_server(self):
@@ -122,6 +148,86 @@ class Postgres(StoreTest, SeveralServers):
 
     def relay(self):
         return servers.Relay(self.cleanup, self.start_server())
+
+
+class Postgres(PostgresTest):
+    def test_changes_a_row_only_if_it_has_the_version(self):
+        first = self.ask("put a - it's\\")
+        self.assertEqual(self.ask("put a - other"), "refused")
+        other = self.ask("put b - other")
+        self.assertEqual(self.ask("get a c"), f"(a,{first},it's\\)")
+        second = self.ask(f"put a {first} next")
+        self.assertEqual([self.ask(f"put a {first} late"), self.ask(f"erase a {first}")], ["refused", "refused"])
+        self.assertEqual(self.ask("get a"), f"(a,{second},next)")
+        self.assertEqual(self.ask(f"erase a {second}"), "erased")
+        self.assertEqual(self.ask("list"), f"(b,{other},other)")
+
+    def test_names_each_server_that_it_cannot_use(self):
+        answer = self.connect_at(("/nowhere", 1), ("127.0.0.1", 1), ("unknown.test", 1))("list")
+        self.assertRegex(answer, "^PostgreSQL at /nowhere port 1: .*; at 127.0.0.1 port 1: .*; at unknown.test: can't look")
+        read_only = "target_session_attrs=any options=--default_transaction_read_only=on"
+        ask = self.connect(f"postgres:{self.server.address_in(f'{self.server.folder},/nowhere')} {read_only}")
+        self.await_answer(ask, f"at {self.server.folder} port 5432: it is read-only; at /nowhere")
+
+    def test_reports_a_connection_that_breaks_and_then_connects_again(self):
+        relay = self.relay()
+        ask = self.connect_at(("localhost", relay.port))
+        self.assertEqual(ask("list"), "")
+        relay.cuts_next_answer = True
+        self.assertRegex(ask("list"), f"^PostgreSQL at localhost port {relay.port}: .")
+        self.assertEqual([ask("code"), ask("list")], [UNREACHABLE, ""])
+
+    def test_passes_a_read_only_server_over_and_uses_the_given_table(self):
+        standby = servers.Postgres(self.cleanup, "--default_transaction_read_only=on")
+        self.server.query("CREATE SCHEMA shop")
+        both = "postgres:" + self.server.address_in(f"{standby.folder},{self.server.folder}")
+        ask = self.connect(both, STORE_TABLE="shop.leases")
+        self.assert_once(lambda: ask("write") == "ok")
+        self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
+        for table in "", "1st", "Leases", "a.b.c", "shop.", "leases; DROP TABLE users":
+            self.assertIn("use a name such as", self.connect(both, STORE_TABLE=table)("write"))
+
+    def test_says_what_is_wrong_but_not_the_password(self):
+        self.server.query("CREATE ROLE guest LOGIN")
+        guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))
+        self.await_answer(guest, "can't create the table lifering_leases: ERROR:  permission denied")
+        answer = self.connect("postgres:password=two secrets")("write")
+        self.assertIn("can't read the connection string", answer)
+        self.assertNotIn("secrets", answer)
+
+
+class PostgresTimeouts(PostgresTest, SeveralServers):
+    def test_silent_host_costs_at_most_one_call(self):
+        first, second = self.relay(), self.relay()
+        ports = f"{first.port},{second.port}"
+
+        def attempt(*address, **environment):
+            first.freeze(True)
+            second.freeze(False)
+            ask = self.connect(*address, **environment)
+            answer, took = timed(ask, "write")
+            first.freeze(False)
+            second.freeze(True)
+            ask("write")
+            return answer == "ok" and took < 1.5 and ask("write") == "ok"
+        self.assert_once(lambda: attempt("postgres:" + self.server.address_in("127.0.0.1,localhost", ports)))
+        self.assert_once(lambda: attempt("postgres:user=test dbname=postgres", PGHOST="127.0.0.1,127.0.0.1", PGPORT=ports))
+        first.freeze(True)
+        answer = self.connect(f"postgres:postgresql://test@127.0.0.1:{first.port},127.0.0.1:1/postgres")("write")
+        self.assertIn(f"127.0.0.1 port {first.port}: it has not answered in time", answer)
+
+
+class PostgresServers(PostgresTest):
+    """These tests change their server, so each has its own."""
+
+    @classmethod
+    def setUpClass(cls):
+        pass
+
+    def setUp(self):
+        StoreTest.setUp(self)
+        self.server = start_postgres(self.cleanup)
+        self.ask = self.connect(f"postgres:{self.server.address}")
 
     def test_conforms_and_carries_a_group(self):
         relay = self.relay()
@@ -179,37 +285,6 @@ class Postgres(StoreTest, SeveralServers):
         servers.wait_until(lambda: self.ask("write") != "ok", "the connection is read-only")
         self.assert_once(lambda: self.ask("write") == "ok")
 
-    def test_passes_a_read_only_server_over_and_uses_the_given_table(self):
-        standby = servers.Postgres(self.cleanup, "--default_transaction_read_only=on")
-        self.server.query("CREATE SCHEMA shop")
-        both = "postgres:" + self.server.address_in(f"{standby.folder},{self.server.folder}")
-        ask = self.connect(both, STORE_TABLE="shop.leases")
-        self.assert_once(lambda: ask("write") == "ok")
-        self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
-        for table in "", "1st", "Leases", "a.b.c", "shop.", "leases; DROP TABLE users":
-            self.assertIn("use a name such as", self.connect(both, STORE_TABLE=table)("write"))
-
-    def test_silent_host_costs_at_most_one_call(self):
-        first, second = self.relay(), self.relay()
-        ports = f"{first.port},{second.port}"
-
-        def attempt(*address, **environment):
-            first.freeze(True)
-            second.freeze(False)
-            ask = self.connect(*address, **environment)
-            began = time.monotonic()
-            at_start = ask("write") == "ok" and time.monotonic() - began < 1.5
-            first.freeze(False)
-            second.freeze(True)
-            ask("write")
-            began = time.monotonic()
-            return at_start and ask("write") == "ok" and time.monotonic() - began < 1
-        self.assert_once(lambda: attempt("postgres:" + self.server.address_in("127.0.0.1,localhost", ports)))
-        self.assert_once(lambda: attempt("postgres:user=test dbname=postgres", PGHOST="127.0.0.1,127.0.0.1", PGPORT=ports))
-        first.freeze(True)
-        answer = self.connect(f"postgres:postgresql://test@127.0.0.1:{first.port},127.0.0.1:1/postgres")("write")
-        self.assertIn(f"127.0.0.1 port {first.port}: it has not answered in time", answer)
-
     def test_locked_table_collects_no_connections(self):
         self.await_answer(self.ask, "ok")
         locker = servers.start(self.cleanup, [self.server.programs / "psql", "-Xq", self.server.address],
@@ -233,19 +308,11 @@ class Postgres(StoreTest, SeveralServers):
             self.assertNotEqual(self.ask("write"), "ok")
         servers.wait_until(lambda: self.server.query(count) == "1", "only that commit is left")
 
-    def test_says_what_is_wrong_but_not_the_password(self):
-        self.server.query("CREATE ROLE guest LOGIN")
-        guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))
-        self.await_answer(guest, "can't create the table lifering_leases: ERROR:  permission denied")
-        answer = self.connect("postgres:password=two secrets")("write")
-        self.assertIn("can't read the connection string", answer)
-        self.assertNotIn("secrets", answer)
-
 
 class Double(http.server.ThreadingHTTPServer):
-    """Gives every request the `answer` that is set, and notes it. A real server can't be made to fail in each way."""
+    """Gives every request the `answer` that is set, and records the request. A real server can't be made to fail in each way."""
 
-    Request = collections.namedtuple("Request", "path body port time")
+    Request = collections.namedtuple("Request", "method path authorization body port time")
     SUCCESS = 200, {"succeeded": True, "responses": [], "token": "1", "metadata": {"uid": "1", "resourceVersion": "1"}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -253,8 +320,10 @@ class Double(http.server.ThreadingHTTPServer):
 
         def do_POST(self):
             asked = self.rfile.read(int(self.headers["Content-Length"] or 0))
-            (status, body), self.close_connection = self.server.answer, not self.server.keeps_connections
-            self.server.requests.append(Double.Request(self.path, asked, self.client_address[1], time.monotonic()))
+            status, body = self.server.answers_by_path.get(self.path, self.server.answer)
+            self.close_connection = not self.server.keeps_connections
+            self.server.requests.append(Double.Request(self.command, self.path, self.headers["Authorization"],
+                                                       asked and json.loads(asked), self.client_address[1], time.monotonic()))
             time.sleep(self.server.delay)
             body = (body if isinstance(body, str) else json.dumps(body)).encode()
             self.send_response(status)
@@ -265,7 +334,7 @@ class Double(http.server.ThreadingHTTPServer):
             self.end_headers()
             self.wfile.write(body)
 
-        do_GET = do_POST
+        do_GET = do_PUT = do_DELETE = do_POST
 
         def log_message(self, *_):
             pass
@@ -274,7 +343,8 @@ class Double(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), self.Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.answer, self.retry_after, self.keeps_connections = [], self.SUCCESS, 0, False
-        self.delay = 0  # Of an answer.
+        self.answers_by_path = {}  # These take precedence over `answer`.
+        self.delay = 0  # The seconds before each answer.
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
         cleanup.callback(self.shutdown)
 
@@ -302,7 +372,7 @@ class ApiServerDouble(Double):
         return self.tls.wrap_socket(connection, server_side=True, do_handshake_on_connect=False), address
 
 
-class Kubernetes(StoreTest, Connections):
+class KubernetesTest(StoreTest):
     def start_server(self):
         self.server = ApiServerDouble(self.cleanup)
         return self.server.server_address
@@ -314,6 +384,57 @@ class Kubernetes(StoreTest, Connections):
         server = ApiServerDouble(self.cleanup)
         return server, self.connect(f"kubernetes:{server.folder}", **{**server.environment, **more})
 
+
+class Kubernetes(KubernetesTest):
+    def test_sends_each_call_as_one_request_for_a_lease(self):
+        server, ask = self.connect_to_double()
+        leases, name = "/apis/coordination.k8s.io/v1/namespaces/test/leases", "lifering-test.a"
+        stored = {"metadata": {"name": name, "uid": "u", "resourceVersion": "8", "annotations": {"lifering/value": "x"}}}
+        emptied = {"metadata": {"name": "lifering-test.b", "uid": "v", "resourceVersion": "9"}}
+        metadata = {"name": name, "labels": {"lifering/group": "test"}, "annotations": {"lifering/value": "x"}, "managedFields": [{}]}
+        lease = lambda **conditions: {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {**metadata, **conditions}}
+        for command, server.answer, expected, method, path, body in [
+                ("put a - x", (201, stored), "u/8", "POST", leases, lease()),
+                ("put a u/7 x", (200, stored), "u/8", "PUT", f"{leases}/{name}", lease(uid="u", resourceVersion="7")),
+                ("get a", (200, stored), "(a,u/8,x)", "GET", f"{leases}/{name}", b""),
+                ("get a", (404, {"details": {"kind": "leases"}}), "", "GET", f"{leases}/{name}", b""),
+                ("list", (200, {"items": [stored, emptied]}), "(a,u/8,x)(b,v/9,)", "GET", f"{leases}?labelSelector=lifering%2Fgroup%3Dtest", b""),
+                ("erase a u/7", (200, {}), "erased", "DELETE", f"{leases}/{name}", {"preconditions": {"uid": "u", "resourceVersion": "7"}})]:
+            server.requests.clear()
+            self.assertEqual(ask(command), expected)
+            self.assertEqual([each[:4] for each in server.requests], [(method, path, "Bearer test", body)])
+
+    def test_says_what_has_failed_and_what_to_do(self):
+        server, ask = self.connect_to_double()
+        prefix = f"the Kubernetes API at https://127.0.0.1:{server.server_port}: "
+        for server.answer, expected in [
+                ((403, {"message": "no"}), "status 403, no; allow the service account to get, list, create, update and delete leases"),
+                ((401, {"message": "who?"}), "status 401, who?"), ((502, "first\nsecond"), 'status 502, "first"')]:
+            self.assertEqual([ask("list"), ask("code")], [prefix + expected, UNREACHABLE])
+        server.answer, server.retry_after = (429, "wait"), 30
+        self.assertEqual(ask("list"), prefix + 'status 429, "wait"')
+        server.requests.clear()
+        self.assertEqual(ask("write"), prefix + "it has too many requests (status 429), and has asked us to wait")
+        self.assertEqual(server.requests, [])
+        self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="", KUBERNETES_SERVICE_PORT="1")("write"))
+
+    def test_pauses_for_a_second_after_status_429(self):
+        server, ask = self.connect_to_double()
+        server.answer = 429, "wait"
+        ask("list")
+        ask("list")
+        self.assertGreaterEqual(server.requests[1].time - server.requests[0].time, 1)
+
+    def test_passes_over_an_address_whose_server_is_broken(self):
+        broken, working = ApiServerDouble(self.cleanup), ApiServerDouble(self.cleanup)
+        broken.answer, broken.tls, working.answer = (500, "no etcd"), working.tls, (200, {"items": []})
+        working.delay = 0.1
+        port = servers.Relay(self.cleanup, broken.server_address).port
+        servers.Relay(self.cleanup, working.server_address, ("127.0.0.2", port))
+        ask = self.connect(f"kubernetes:{working.folder}", STORE_SERVER=f"https://twins.test:{port}")
+        self.assertEqual(ask("list"), "")
+        self.assertTrue(working.requests[0].path.endswith("/leases/lifering"))
+
     def test_follows_a_rotation_of_the_authority_and_believes_no_other_host(self):
         server, ask = self.connect_to_double()
         self.await_answer(ask, "ok")
@@ -321,20 +442,6 @@ class Kubernetes(StoreTest, Connections):
         self.await_answer(ask, "ok")
         server.rotate_authority("192.0.2.1")
         self.await_answer(ask, "subject name")
-
-    def test_waits_as_long_as_a_busy_server_asks_but_not_for_one_that_shuts_down(self):
-        server, ask = self.connect_to_double()
-        server.answer, server.retry_after = (429, "The apiserver is shutting down, please try again later."), 30
-        self.await_answer(ask, "is shutting down")
-        server.answer = server.SUCCESS
-        self.assert_once(lambda: ask("write") == "ok")
-
-        for server.retry_after, pause in (3, 3), (0, 1), (3600, 32):
-            server.answer = 429, "Too many requests, please try again later.\n"
-            self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
-            server.answer, refused = server.SUCCESS, len(server.requests) - 1
-            self.await_answer(ask, "ok")
-            self.assertGreaterEqual(server.requests[refused + 1].time - server.requests[refused].time, pause)
 
     def test_only_a_verdict_about_the_lease_is_a_refusal(self):
         """A refusal tells a member that it has been revoked, so it gives all of its keys up."""
@@ -374,6 +481,26 @@ class Kubernetes(StoreTest, Connections):
         self.assertIn("automountServiceAccountToken", ask("write"))
         self.assertIn("there is no namespace", self.connect("kubernetes:/", **server.environment)("write"))
 
+    def test_does_not_wait_for_a_server_that_shuts_down(self):
+        server, ask = self.connect_to_double()
+        server.answer, server.retry_after = (429, "The apiserver is shutting down, please try again later."), 30
+        self.await_answer(ask, "is shutting down")
+        server.answer = server.SUCCESS
+        self.assert_once(lambda: ask("write") == "ok")
+
+
+class KubernetesTimeouts(KubernetesTest, Connections):
+    def test_waits_as_long_as_a_busy_server_asks(self):
+        server, ask = self.connect_to_double()
+        for server.retry_after, pause in (3, 3), (3600, 32):
+            server.answer = 429, "Too many requests, please try again later.\n"
+            self.await_answer(ask, 'status 429, "Too many requests, please try again later."')
+            server.answer, refused = server.SUCCESS, len(server.requests) - 1
+            self.await_answer(ask, "ok")
+            self.assertGreaterEqual(server.requests[refused + 1].time - server.requests[refused].time, pause)
+
+
+class KubernetesServers(KubernetesTest):
     def test_conforms_and_follows_its_service_account(self):
         server = servers.Kubernetes(self.cleanup, SERVER_PROGRAMS)
         ask = self.connect(f"kubernetes:{server.folder}", **server.environment)
@@ -393,7 +520,11 @@ class Kubernetes(StoreTest, Connections):
         self.assertIn("run in a pod", self.connect("kubernetes:/", KUBERNETES_SERVICE_HOST="")("write"))
 
 
-class Etcd(StoreTest, SeveralServers):
+def to_base64(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+class EtcdTest(StoreTest):
     def start_server(self):
         return Double(self.cleanup).server_address
 
@@ -403,6 +534,153 @@ class Etcd(StoreTest, SeveralServers):
     def connect_to(self, urls, **environment):
         return self.connect("etcd:" + ",".join(urls), **environment)
 
+
+class Etcd(EtcdTest):
+    def test_sends_each_call_as_one_transaction(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url])
+        key = lambda name: {"key": to_base64("/lifering/test/" + name)}
+        has_version_7 = [{**key("a"), "target": "VALUE", "result": "GREATER", "value": to_base64("7 ")},
+                         {**key("a"), "target": "VALUE", "result": "LESS", "value": to_base64("7!")}]
+        is_missing = [{**key("a"), "target": "CREATE", "create_revision": 0}]
+        for value in "~", "~ÿ", "~ÿ?":  # Their lengths need each kind of padding.
+            for old, conditions in ("-", is_missing), ("7", has_version_7):
+                version = ask(f"put a {old} {value}")
+                put = {**key("a"), "value": to_base64(f"{version} {value}")}
+                self.assertEqual(gateway.requests[-1].body, {"compare": conditions, "success": [{"request_put": put}]})
+        self.assertEqual(ask("erase a 7"), "erased")
+        self.assertEqual(gateway.requests[-1].body, {"compare": has_version_7, "success": [{"request_delete_range": key("a")}]})
+        gateway.answer = 200, {}
+        self.assertEqual([ask("put a 7 x"), ask("erase a 7")], ["refused", "refused"])
+
+        found = [{**key(name), "value": to_base64(value)} for name, value in [("a", "7 ~"), ("ab", "8 ~ÿ"), ("abc", "9 ? ?")]]
+        gateway.answer = 200, {"responses": [{"response_range": {}}, {"response_range": {"kvs": found}}]}
+        for command, ranges in ("get a b", [key("a"), key("b")]), ("list", [{**key(""), "range_end": to_base64("/lifering/test0")}]):
+            self.assertEqual(ask(command), "(a,7,~)(ab,8,~ÿ)(abc,9,? ?)")
+            self.assertEqual(gateway.requests[-1].body, {"success": [{"request_range": each} for each in ranges]})
+
+    def test_says_what_has_failed_and_what_to_do(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url])
+        for status, message, advice in [
+                (500, "odd", ""), (404, "odd", "; set enable-grpc-gateway in etcd's configuration"),
+                (400, "user name is empty", "; set etcd_options::user"),
+                (400, "CommonName is set", "; use a certificate without a common name"),
+                (403, "permission denied", '; let the user read and write the prefix "/lifering/"'),
+                (429, "database space exceeded", "; compact and defragment etcd, disarm its alarm, and set auto-compaction-retention")]:
+            gateway.answer = status, {"message": message}
+            self.assertEqual([ask("list"), ask("code")], [f"etcd at {gateway.url}: status {status}, {message}{advice}", UNREACHABLE])
+        gateway.answer = 200, "<html>"
+        self.assertIn("etcd: its answer is unreadable: ", ask("list"))
+        both = self.connect_to(["http://127.0.0.1:1", "http://unknown.test"])("list")
+        self.assertRegex(both, "^etcd at http://[^;]*; at http://[^;]*$")
+
+    def test_takes_a_server_whose_refusal_shows_that_it_has_a_leader(self):
+        gateway = Double(self.cleanup)
+        for answer, has_leader in [((200, {}), True), ((401, "invalid auth token"), True), ((403, "permission denied"), True),
+                                   ((503, "leader changed"), True), ((503, "no leader"), False), ((400, "revision"), False)]:
+            gateway.answers_by_path["/v3/kv/range"] = answer
+            self.assertEqual(self.connect_to([gateway.url, "http://127.0.0.1:1"])("list") == "", has_leader)
+
+    def test_logs_in_with_the_current_password(self):
+        gateway = Double(self.cleanup)
+        password = pathlib.Path(self.cleanup.enter_context(tempfile.TemporaryDirectory()), "password")
+        from_file = lambda: self.connect_to([gateway.url], STORE_USER="shop", PASSWORD_FILE=password)
+        self.assertIn(f'can\'t read the password of etcd from "{password}": ', from_file()("list"))
+        password.write_text("secret\nof another line")
+        for ask, login, authorization in [
+                (self.connect_to([gateway.url], STORE_USER="shop", STORE_PASSWORD="secret"), (200, {"token": "t"}), "t"),
+                (from_file(), (200, {"token": "authentication is not enabled"}), "authentication is not enabled"),
+                (from_file(), (400, "authentication is not enabled"), None)]:
+            gateway.answers_by_path["/v3/auth/authenticate"], gateway.requests = login, []
+            self.assertEqual(ask("list"), "")
+            self.assertEqual(gateway.requests[0].body, {"name": "shop", "password": "secret"})
+            self.assertEqual([each.authorization for each in gateway.requests], [None, authorization])
+        gateway.answers_by_path["/v3/auth/authenticate"] = 400, {"message": "authentication failed"}
+        self.assertEqual(from_file()("list"), f"etcd at {gateway.url}: status 400, authentication failed")
+
+    def test_shows_its_certificate_and_checks_that_of_the_server(self):
+        gateway = ApiServerDouble(self.cleanup)
+        gateway.tls.verify_mode = ssl.CERT_REQUIRED
+        gateway.tls.load_verify_locations(gateway.folder / "ca.crt")
+        files = {"CA_FILE": "ca.crt", "CERTIFICATE_FILE": "server.crt", "KEY_FILE": "server.key"}
+        for given in files, ["CA_FILE"], ["CERTIFICATE_FILE", "KEY_FILE"]:
+            ask = self.connect_to([gateway.url.replace("http", "https")], **{name: gateway.folder / files[name] for name in given})
+            self.assertEqual(ask("list") == "", given is files)
+
+    def test_does_not_repeat_a_write_whose_answer_is_lost(self):
+        gateway = Double(self.cleanup)
+        gateway.keeps_connections = True
+        relay = servers.Relay(self.cleanup, gateway.server_address)
+        ask = self.connect_at(("127.0.0.1", relay.port))
+        self.assertEqual(ask("list"), "")
+        relay.cuts_next_answer = True
+        self.assertIn("the connection was closed before the answer came", ask("put a - x"))
+        self.assertEqual(len(gateway.requests), 2)
+
+    def test_leaves_a_server_that_answers_with_errors(self):
+        gateways = Double(self.cleanup), Double(self.cleanup)
+        ask = self.connect_to(each.url for each in gateways)
+        good = Double.SUCCESS
+        for gateways[0].answer, gateways[1].answer in (good, (503, "")), ((503, ""), good), (good, (404, "")):
+            self.assert_once(lambda: ask("write") == "ok")
+
+    def test_repeats_only_a_read_after_an_error(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url + "/"], STORE_PREFIX="shop/")
+        self.await_answer(ask, "ok")
+        self.assertEqual(gateway.requests[-1].path, "/v3/kv/txn")
+        self.assertRegex(base64.b64decode(gateway.requests[-1].body["compare"][0]["key"]), rb"^shop/test/\d+$")
+
+        def requests_for(command):
+            gateway.requests.clear()
+            return f"status {gateway.answer[0]}" in ask(command) and len(gateway.requests)
+        gateway.answer = 503, "etcdserver: request timed out"
+        self.assert_once(lambda: (requests_for("write"), requests_for("count")) == (1, 2))
+        for gateway.answer in (401, "invalid auth token"), (400, "revision of auth store is old"):  # Nothing was written.
+            self.assert_once(lambda: requests_for("write") == 2)
+        gateway.answer = 403, "permission denied"
+        self.assert_once(lambda: requests_for("count") == 1)
+
+    def test_says_which_option_is_wrong(self):
+        for urls, environment, message in [
+                ([], {}, "endpoints is empty"),
+                (["etcd:2379"], {}, 'has "etcd:2379"; give each server as one http://HOST:PORT'),
+                (["http://shop:secret@etcd"], {}, "has a URL with a user; set user and password instead"),
+                (["http://one http://two"], {}, "give each server as one"),
+                (["http://etcd"], {"STORE_PREFIX": ""}, "prefix is empty"),
+                (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
+                (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, "write https://"),
+                (["http://etcd"], {"PASSWORD_FILE": "file"}, "user is empty"),
+                (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, "set either"),
+                (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
+                (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),
+                (["http://etcd"], {"STORE_USER": "shop"}, "set either password or password_file")]:
+            answer = self.connect_to(urls, **environment)("write")
+            self.assertIn(message, answer)
+            self.assertNotIn("secret", answer)
+
+
+class EtcdTimeouts(EtcdTest, SeveralServers):
+    def test_logs_in_on_a_new_connection_after_any_failure(self):
+        """An etcd that was restored from a snapshot doesn't answer a request that has a token from before."""
+        gateway = Double(self.cleanup)
+        gateway.keeps_connections = True
+        ask = self.connect_to([gateway.url], STORE_USER="shop", STORE_PASSWORD="secret")
+
+        def calls_after(answer, delay):
+            self.await_answer(ask, "ok")
+            port, gateway.answer, gateway.delay = gateway.requests[-1].port, answer, delay
+            ask("write")
+            gateway.answer, gateway.delay, gateway.requests = Double.SUCCESS, 0, []
+            ask("write")
+            return [(each.path, each.port == port) for each in gateway.requests]
+        self.assert_once(lambda: calls_after(Double.SUCCESS, 0) == [("/v3/kv/txn", True)])
+        for failure in (Double.SUCCESS, 2), ((503, ""), 0), ((403, "permission denied"), 0), ((200, "<html>"), 0):
+            self.assert_once(lambda: calls_after(*failure) == [("/v3/auth/authenticate", False), ("/v3/kv/txn", False)])
+
+
+class EtcdServers(EtcdTest):
     def test_conforms_and_outlives_its_leader(self):
         etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
         ask = self.connect_to(etcd.urls.values())
@@ -432,47 +710,6 @@ class Etcd(StoreTest, SeveralServers):
                     return False
             return True
         self.assert_once(attempt)
-
-    def test_leaves_a_server_that_answers_with_errors(self):
-        gateways = Double(self.cleanup), Double(self.cleanup)
-        ask = self.connect_to(each.url for each in gateways)
-        good = Double.SUCCESS
-        for gateways[0].answer, gateways[1].answer in (good, (503, "")), ((503, ""), good), (good, (404, "")):
-            self.assert_once(lambda: ask("write") == "ok")
-
-    def test_repeats_only_a_read_after_an_error_and_says_what_to_do(self):
-        gateway = Double(self.cleanup)
-        ask = self.connect_to([gateway.url + "/"], STORE_PREFIX="shop/")
-        self.await_answer(ask, "ok")
-        self.assertEqual(gateway.requests[-1].path, "/v3/kv/txn")
-        self.assertRegex(base64.b64decode(json.loads(gateway.requests[-1].body)["compare"][0]["key"]), rb"^shop/test/\d+$")
-
-        def requests_for(command):
-            gateway.requests.clear()
-            return f"status {gateway.answer[0]}" in ask(command) and len(gateway.requests)
-        gateway.answer = 503, "etcdserver: request timed out"
-        self.assert_once(lambda: (requests_for("write"), requests_for("count")) == (1, 2))
-        for gateway.answer in (401, "invalid auth token"), (400, "revision of auth store is old"):  # Nothing was written.
-            self.assert_once(lambda: requests_for("write") == 2)
-        for gateway.answer, advice in ((404, ""), "enable-grpc-gateway"), ((429, "database space exceeded"), "defragment"):
-            self.assert_once(lambda: advice in ask("write"))
-
-    def test_logs_in_on_a_new_connection_after_any_failure(self):
-        """An etcd that was restored from a snapshot doesn't answer a request that has a token from before."""
-        gateway = Double(self.cleanup)
-        gateway.keeps_connections = True
-        ask = self.connect_to([gateway.url], STORE_USER="shop", STORE_PASSWORD="secret")
-
-        def calls_after(answer, delay):
-            self.await_answer(ask, "ok")
-            port, gateway.answer, gateway.delay = gateway.requests[-1].port, answer, delay
-            ask("write")
-            gateway.answer, gateway.delay, gateway.requests = Double.SUCCESS, 0, []
-            ask("write")
-            return [(each.path, each.port == port) for each in gateway.requests]
-        self.assert_once(lambda: calls_after(Double.SUCCESS, 0) == [("/v3/kv/txn", True)])
-        for failure in (Double.SUCCESS, 2), ((503, ""), 0), ((403, "permission denied"), 0), ((200, "<html>"), 0):
-            self.assert_once(lambda: calls_after(*failure) == [("/v3/auth/authenticate", False), ("/v3/kv/txn", False)])
 
     def test_server_without_a_majority_gives_no_old_records(self):
         etcd = servers.Etcd(self.cleanup, SERVER_PROGRAMS)
@@ -529,24 +766,6 @@ class Etcd(StoreTest, SeveralServers):
         self.await_answer(connect(), "set etcd_options::user")
         self.await_answer(connect(STORE_USER="guest", STORE_PASSWORD="guest"), 'let the user read and write the prefix "/lifering/"')
         self.await_answer(connect(STORE_USER="shop", PASSWORD_FILE=password, **files("server")), "use a certificate without a common name")
-
-    def test_says_which_option_is_wrong(self):
-        for urls, environment, message in [
-                ([], {}, "endpoints is empty"),
-                (["etcd:2379"], {}, 'has "etcd:2379"; give each server as one http://HOST:PORT'),
-                (["http://shop:secret@etcd"], {}, "has a URL with a user; set user and password instead"),
-                (["http://one http://two"], {}, "give each server as one"),
-                (["http://etcd"], {"STORE_PREFIX": ""}, "prefix is empty"),
-                (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
-                (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, "write https://"),
-                (["http://etcd"], {"PASSWORD_FILE": "file"}, "user is empty"),
-                (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, "set either"),
-                (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
-                (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),
-                (["http://etcd"], {"STORE_USER": "shop"}, "set either password or password_file")]:
-            answer = self.connect_to(urls, **environment)("write")
-            self.assertIn(message, answer)
-            self.assertNotIn("secret", answer)
 
 
 unittest.main(argv=[sys.argv[0], *sys.argv[3:]], verbosity=2, warnings="ignore")

@@ -9,8 +9,14 @@
 //     enter    lets a member that stays enter a key, and answers with the fencing token
 //     hold     lets one member hold a key and leave, and another take it over
 //
+// These commands make one call, whose timeout is a minute. "-" stands for the empty version.
+//     list     get KEY...     put KEY VERSION VALUE     erase KEY VERSION
+//
+// The command `code` answers with the text of the error code of the last `write` or of these calls.
+//
 // It replaces the system's resolver, also for libpq and libcurl, so that there are these names:
 //     silent.test    gets no answer
+//     unknown.test   doesn't exist
 //     slow.test      is 127.0.0.1, after 1.5 s
 //     twins.test     is 127.0.0.1 and 127.0.0.2
 #include <dlfcn.h>
@@ -19,6 +25,7 @@
 #include <iostream>
 #include <lifering/testing.hpp>
 #include <optional>
+#include <sstream>
 #include <thread>
 
 #include "support/named_store.hpp"
@@ -53,6 +60,28 @@ struct lasting_member {
   std::optional<lifering::ownership> keys;
 };
 
+/// Makes one call of the store, whose arguments are the rest of the line. Returns its outcome.
+lifering::result<std::string> call(lifering::lease_store& store, const std::string& command) {
+  std::string text;
+  std::getline(std::cin, text);
+  std::istringstream line(std::exchange(text, {}));
+  std::vector<std::string> words;
+  for (std::string each; line >> each;)
+    words.push_back(each == "-" ? "" : each);
+  if (command == "put") {
+    const auto written = store.write("test", {words.at(0), words.at(1), words.at(2)}, 1min);
+    return {written, written.value.value_or("refused")};
+  }
+  if (command == "erase") {
+    const auto erased = store.erase("test", words.at(0), words.at(1), 1min);
+    return {erased, erased.value ? "erased" : "refused"};
+  }
+  const auto found = command == "get" ? store.get("test", words, 1min) : store.list("test", 1min);
+  for (const lifering::lease_record& each : found.value)
+    text += '(' + each.key + ',' + each.version + ',' + each.value + ')';
+  return {found, text};
+}
+
 void freeze(bool is_frozen) {
   std::string done;
   std::cout << (is_frozen ? "freeze" : "thaw") << std::endl;
@@ -67,6 +96,7 @@ extern "C" int getaddrinfo(const char* host, const char* port, const addrinfo* h
   const std::string_view name = host != nullptr ? host : "";
   if (!name.ends_with(".test") || (hints != nullptr && (hints->ai_flags & AI_NUMERICHOST) != 0))
     return ask(host, port, hints, found);
+  if (name == "unknown.test") return EAI_NONAME;
   if (name == "silent.test") std::this_thread::sleep_for(1h);
   if (name == "slow.test") std::this_thread::sleep_for(1500ms);
   const int status = ask("127.0.0.1", port, hints, found);
@@ -78,6 +108,7 @@ int main(int argc, char** argv) try {
   const std::string address = argc == 2 ? argv[1] : "";
   const auto store = lifering_test::named_store(address);
   std::optional<lasting_member> lasting;
+  std::error_code code;
   for (std::string command; std::cin >> command; std::cout << std::endl) {
     if (command == "hold") {
       std::cout << hold(address);
@@ -85,6 +116,13 @@ int main(int argc, char** argv) try {
       const auto now = std::chrono::steady_clock::now().time_since_epoch().count();
       const auto written = store->write("test", {std::to_string(now), "", "value"}, 1s);
       std::cout << (written && !written.value ? "refused" : to_string(written));
+      code = written.error;
+    } else if (command == "code") {
+      std::cout << code.message();
+    } else if (command == "list" || command == "get" || command == "put" || command == "erase") {
+      const auto outcome = call(*store, command);
+      std::cout << (outcome ? outcome.value : outcome.message);
+      code = outcome.error;
     } else if (command == "count") {
       const auto all = store->list("test", 1s);
       std::cout << (all ? std::to_string(all.value.size()) : all.message);
