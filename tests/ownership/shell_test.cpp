@@ -1,6 +1,8 @@
-// The shell of lifering::ownership gives its machines each input and option, and carries out each
-// of their effects. The simulator has an I/O driver of its own, so it can't show that.
+// The I/O driver of lifering::ownership gives its state machines each input and option, and
+// performs each of their effects. The simulator has an I/O driver of its own, so it can't show
+// that.
 #include <atomic>
+#include <ctime>
 #include <future>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/routing.hpp>
@@ -22,6 +24,16 @@ bool comes_to_hold(test_member& member, const std::string& key) {
 bool comes_to_pin(test_member& asker, const std::string& to) {
   const lifering::routing pins(asker.member, "ownership");
   return eventually([&] { return bool(pins.pin("key", to, patience)); }, patience);
+}
+
+/// Adds services until the member has no room for another.
+void fill_services(lifering::cluster& member) {
+  int name = 0;
+  for (const std::size_t size : {200U, 10U, 1U}) {
+    const std::string filler(size, 'x');
+    while (!thrown_by([&] { member.update({.services = {{std::to_string(++name), filler}}}); }))
+      REQUIRE(name < 1000);
+  }
 }
 
 TEST_CASE("a new member waits for one lease, and its fencing tokens begin at the wall clock") {
@@ -298,11 +310,10 @@ TEST_CASE("a member on a copy of the store learns that from the answers of the h
   world here;
   test_member a(here, "a", {});
   REQUIRE(comes_to_hold(a, "key"));
-  const std::string group = "test-ownership-9d4fa54b";  // See store_group().
-  const auto head = here.store->get(group, {"head"}, patience);
+  const auto head = here.store->get(group_in_store, {"head"}, patience);
   REQUIRE(head.value.size() == 1);
   here.store_of_next = std::make_shared<lifering::testing::memory_lease_store>();
-  REQUIRE(here.store_of_next->write(group, {"head", "", head.value[0].value}, patience));
+  REQUIRE(here.store_of_next->write(group_in_store, {"head", "", head.value[0].value}, patience));
   test_member b(here, "b", {});
   CHECK(eventually([&] { return b.keys->status().trouble.find("a copy") != std::string::npos; },
                    patience));
@@ -352,14 +363,46 @@ TEST_CASE("an object that is destroyed or can't be announced leaves nothing in i
   CHECK(host.component_metrics().empty());
   a.keys.emplace(a.member, here.store, lifering::ownership_handlers{});
   a.keys.reset();
-  int name = 0;
-  for (const std::size_t size : {200U, 10U}) {
-    const std::string filler(size, 'x');
-    while (!thrown_by([&] { a.member.update({.services = {{std::to_string(++name), filler}}}); }))
-      REQUIRE(name < 1000);
-  }
+  fill_services(a.member);
   CHECK(thrown_by([&] { return lifering::ownership(a.member, here.store, {}).status(); }));
   CHECK(host.component_reports().empty());
+}
+
+TEST_CASE("an announcement that has outgrown the member's services is logged") {
+  world here;
+  here.store->stop();
+  test_member a(here, "a", {});
+  fill_services(a.member);
+  here.store->start();
+  CHECK(eventually([&] { return here.log.says("error ownership: The other members can't be"); }));
+}
+
+// The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.
+TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sleep") {
+  world here;
+  test_member a(here, "a", {}, {.shard_bits = 2, .lease = 2s});
+  const auto time_of_ten = [](const std::function<void(int)>& step) {
+    const auto began = std::chrono::steady_clock::now();
+    for (int count = 0; count < 10; ++count)
+      step(count);
+    return std::chrono::steady_clock::now() - began;
+  };
+  lifering::ownership waiting(a.member, here.store, {}, {.name = "waiting", .lease = 1min});
+  const auto time_out = [&](int) { static_cast<void>(waiting.wait_balanced(2ms)); };
+  const auto drain_or_serve = [&](int count) {
+    const bool drains = count % 2 == 0;
+    drains ? a.member.drain() : a.member.serve();
+    CHECK(eventually([&] { return a.member.ring("ownership").size() == (drains ? 0U : 1U); }));
+    CHECK(eventually([&] { return a.keys->status().shards == (drains ? 0U : 4U); }));
+  };
+  CHECK(eventually([&] { return time_of_ten(time_out) < 1s; }));
+  REQUIRE(a.keys->wait_balanced(patience));
+  CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
+  CHECK(eventually([] {
+    const std::clock_t before = std::clock();
+    std::this_thread::sleep_for(300ms);
+    return std::clock() - before < CLOCKS_PER_SEC / 50;
+  }));
 }
 
 TEST_CASE("the metrics are the counters of the status") {

@@ -45,6 +45,7 @@ struct flawed_store final : lifering::lease_store {
   result<std::optional<std::string>> write(const std::string& group, const lease_record& record,
                                            milliseconds timeout) override {
     before(group, timeout);
+    if (refuses_writes) return {};
     if (has == flaw::split_erase) std::this_thread::sleep_for(round_trip);
     auto written = inner.write(group, record, timeout);
     const bool creates = record.version.empty();
@@ -57,6 +58,7 @@ struct flawed_store final : lifering::lease_store {
   result<bool> erase(const std::string& group, const std::string& key, const std::string& version,
                      milliseconds timeout) override {
     before(group, timeout);
+    if (refuses_next_erase.exchange(false)) return {};
     const records now = inner.get(group, {key}, timeout);
     if (has == flaw::split_erase && !now.value.empty() && now.value[0].version == version) {
       std::this_thread::sleep_for(round_trip);
@@ -70,6 +72,7 @@ struct flawed_store final : lifering::lease_store {
 
   memory_lease_store inner;
   flaw has;
+  std::atomic<bool> refuses_writes = false, refuses_next_erase = false;
   /// Sees each call first, and may throw or block.
   std::function<void(const std::string&, milliseconds)> before = [](auto&&...) {};
 };
@@ -157,6 +160,37 @@ TEST_CASE("the store in a file removes the drafts of crashed writers, and doesn'
   CHECK(lifering::file_lease_store(folder.path)->list("group", patience).or_throw().size() == 2);
   std::ofstream(group / "current.9.second") << "";
   CHECK(store->list("group", 1ms).error == errc::timed_out);
+}
+
+TEST_CASE("the store in a file reports a folder that it can't read, and leaves no draft behind") {
+  namespace fs = std::filesystem;
+  const scratch_folder folder;
+  const auto store = lifering::file_lease_store(folder.path);
+  const auto names_the_cause = [&](const char* group, std::errc cause) {
+    const auto listed = store->list(group, patience);
+    return listed.error == cause && listed.message.starts_with("can't use " + (folder / group));
+  };
+  std::ofstream(folder / "file") << "";
+  CHECK(names_the_cause("file", std::errc::not_a_directory));
+  fs::create_directories(folder / "group/records.1.a");
+  CHECK(store->list("group", 1ms).error == errc::timed_out);
+  CHECK(std::distance(fs::directory_iterator(folder.path), {}) == 2);
+  std::ofstream(folder / "group/current.1.a") << "";
+  CHECK(names_the_cause("group", std::errc::is_a_directory));
+}
+
+TEST_CASE("a store that always refuses is reported, and a refused erasure is repeated") {
+  world here;
+  const auto store = std::make_shared<flawed_store>();
+  store->refuses_writes = store->refuses_next_erase = true;
+  here.store_of_next = store;
+  test_member a(here, "a", {});
+  CHECK(eventually([&] { return here.log.says("fails: it refuses writes whose condition"); }));
+  store->refuses_writes = false;
+  REQUIRE(a.keys->wait_balanced(patience));
+  CHECK(a.member.leave(patience));
+  const auto left = store->inner.list(group_in_store, patience).or_throw();
+  CHECK((left.size() == 1 && left[0].key == "head"));
 }
 
 TEST_CASE("the name and shard_bits reach the ring and the store, which gets a timeout each time") {

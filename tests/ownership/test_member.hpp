@@ -20,6 +20,8 @@ using lines = std::vector<std::string>;
 
 constexpr std::chrono::milliseconds patience = 60s;
 constexpr std::chrono::milliseconds long_lease = 8s;
+/// What store_group() returns for the default names.
+constexpr const char* group_in_store = "test-ownership-9d4fa54b";
 
 struct world {
   world() { protocol.tolerated_outage = 30s; }

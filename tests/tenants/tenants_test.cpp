@@ -2,6 +2,7 @@
 #include <asio/io_context.hpp>
 #include <asio/use_future.hpp>
 #include <atomic>
+#include <ctime>
 #include <future>
 #include <latch>
 #include <lifering/asio.hpp>
@@ -258,6 +259,23 @@ TEST_CASE("A request that can't reach its holder says why") {
   CHECK(comes_to_fail(b, "its queue at the holder has reached queue_max"));
   gate.count_down();
   CHECK(b.read("acme", "", patient).or_throw() == "1");
+}
+
+TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
+  group all;
+  all.states->memory.stop();
+  tenants& books = *all.add("a").books;
+  CHECK(eventually([&] {
+    const auto began = std::chrono::steady_clock::now();
+    for (int count = 0; count < 10; ++count)
+      CHECK(books.read("acme", "", {.timeout = 2ms}).error == errc::timed_out);
+    return std::chrono::steady_clock::now() - began < 1s;
+  }));
+  CHECK(eventually([] {
+    const std::clock_t before = std::clock();
+    std::this_thread::sleep_for(300ms);
+    return std::clock() - before < CLOCKS_PER_SEC / 50;
+  }));
 }
 
 TEST_CASE("After the last member has left, its requests end at once") {
