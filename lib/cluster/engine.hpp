@@ -183,7 +183,6 @@ class engine : public std::enable_shared_from_this<engine> {
   void begin_stop();
   void stop_and_wait();
   void close();
-  void close_control();
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
   void run_task(const task& work);
   void schedule(net::io::timer& timer, base::time_point when, task work);

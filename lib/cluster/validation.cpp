@@ -15,29 +15,23 @@ namespace {
 /// An upper bound of the largest datagram that a member with this record must be able to send.
 std::size_t datagram_needed(const options& config, swim::record_fields record) {
   record.address = endpoint::v4({10, 0, 0, 1}, 1);
-  swim::packet empty;
-  empty.from.name = config.name;
-  swim::packet alive = empty, request = empty, accusation = empty, leave = empty;
+  swim::packet alive;
+  alive.from.name = config.name;
+  swim::packet leave = alive;
   alive.updates.emplace_back().subject = swim::make_record(record);
-  // The following packets also contain the name of a peer, so the longest possible name is assumed.
+  // A leave is a ping to a peer, whose name may be the longest possible, with an update about
+  // ourselves. That is larger than a request for an indirect probe, or a suspicion of that peer.
   const std::string longest(swim::name_max, ' ');
-  request.body = swim::ping_request{0, longest, 0, {}, 0};
-  swim::update& suspicion = accusation.updates.emplace_back();
-  suspicion.kind = swim::update_kind::suspect;
-  suspicion.name = longest;
-  suspicion.accuser = config.name;
-  suspicion.epoch = suspicion.accuser_epoch = suspicion.incarnation = ~std::uint64_t{0};
   leave.body = swim::ping{0, longest, ~std::uint64_t{0}};
-  leave.updates.push_back(suspicion);
-  leave.updates.back().kind = swim::update_kind::left;
-  leave.updates.back().name = config.name;
-  leave.updates.back().accuser.clear();
+  swim::update& left = leave.updates.emplace_back();
+  left.kind = swim::update_kind::left;
+  left.name = config.name;
+  left.epoch = left.accuser_epoch = left.incarnation = ~std::uint64_t{0};
   constexpr std::size_t envelope_max = 32;  // The header of a datagram, without the cluster id.
   const std::size_t encryption =
       config.keys ? wire::encryption_overhead + wire::vouchers_size_max : 0;
-  return std::max({swim::size_bound(alive), swim::size_bound(request), swim::size_bound(accusation),
-                   swim::size_bound(leave)}) +
-         config.cluster.size() + envelope_max + encryption;
+  return std::max(swim::size_bound(alive), swim::size_bound(leave)) + config.cluster.size() +
+         envelope_max + encryption;
 }
 
 std::optional<problem> check_own_claims(const options& config, const swim::record_fields& record) {

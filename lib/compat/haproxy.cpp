@@ -104,7 +104,7 @@ std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<
       next = 1 + crc32(servers[i].node->name) % number_mask;
     }
     while (!taken.insert(next).second) {
-      next = next < number_max ? next + 1 : 1;
+      ++next;
     }
     numbers[i] = next;
   }
@@ -196,21 +196,20 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return options().key == haproxy::keys::addr || options().key == haproxy::keys::addr_port;
   }
 
-  /// The text by which validate_nodes() detects two servers that would have the same points. A
-  /// server that is numbered automatically can't collide, so it is represented by its unique name.
+  /// The address in a server's id, with port 0 if the port doesn't affect the server's points.
+  std::optional<endpoint> address_of(const server& each) const {
+    auto address = endpoint::parse(each.id);
+    if (address && options().key == haproxy::keys::addr) address->port = 0;
+    return address;
+  }
+
+  /// The text by which validate_nodes() detects two servers that would have the same points. The
+  /// server's id must be valid. A server that is numbered automatically can't collide, so it is
+  /// represented by its unique name.
   std::string identity(const server& each) const {
-    if (uses_addresses()) {
-      auto address = endpoint::parse(each.id).value_or(endpoint{});
-      if (options().key == haproxy::keys::addr) {
-        address.port = 0;
-      }
-      return address.to_string();
-    }
-    if (uses_numbers()) {
-      const auto number = each.has_id ? read_number(each.id) : std::nullopt;
-      return number ? std::to_string(*number) : '"' + each.node->name + '"';
-    }
-    return std::string{each.id};
+    if (uses_addresses()) return address_of(each).value().to_string();
+    if (!uses_numbers()) return std::string{each.id};
+    return each.has_id ? std::to_string(read_number(each.id).value()) : '"' + each.node->name + '"';
   }
 
   /// The value from which a server's points are computed, as in HAProxy's
@@ -228,11 +227,11 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
       case haproxy::keys::addr_port:
         break;
     }
-    const auto address = endpoint::parse(each.id);
+    const auto address = address_of(each);
     if (!address) {
       return std::nullopt;
     }
-    const std::uint32_t port = options().key == haproxy::keys::addr_port ? address->port : 0;
+    const std::uint32_t port = address->port;
     const auto& bytes = address->bytes;
     if (address->is_v4()) {
       const auto word =
@@ -249,7 +248,6 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   /// hashes before it and the last owns those after it.
   static std::vector<point> with_midpoints(const std::vector<point>& original) {
     std::vector<point> points;
-    bool wraps = false;
     for (std::size_t first = 0, end = 0; first < original.size(); first = end) {
       const std::uint32_t hash = original[first].hash;
       while (end < original.size() && original[end].hash == hash) {
@@ -259,9 +257,9 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
       const std::uint32_t gap = next - hash;  // 0 if all points share one hash.
       const std::uint32_t halfway = hash + (gap == 0 ? 0x8000'0000U : gap / 2);
       points.push_back({halfway, original[end - 1].owner});
-      wraps = halfway < hash;
     }
-    if (wraps) {  // The last added point has wrapped around past hash 0, so move it to the front.
+    // If the last added point has wrapped around past hash 0, it belongs at the front.
+    if (!points.empty() && points.back().hash < original.back().hash) {
       std::rotate(points.begin(), points.end() - 1, points.end());
     }
     return points;

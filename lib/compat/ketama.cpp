@@ -52,10 +52,9 @@ std::string label_prefix(const ketama& options, const server& each) {
   if (host.starts_with('[') && host.ends_with(']')) {
     host = host.substr(1, host.size() - 2);
   }
-  if (options.spy) {
-    return '/' + std::string{host} + ':' + std::string{port};
-  }
-  return port == "11211" ? std::string{host} : std::string{host} + ':' + std::string{port};
+  const std::string with_port = std::string{host} + ':' + std::string{port};
+  if (options.spy) return '/' + with_port;
+  return port == "11211" ? std::string{host} : with_port;
 }
 
 std::uint32_t key_hash_of(const ketama& options, std::string_view key) noexcept {

@@ -17,13 +17,14 @@ std::uint32_t maglev_slot(std::string_view key, std::uint32_t size) noexcept {
   return static_cast<std::uint32_t>(xxhash64(key, 0) % size);
 }
 
+/// `number` must be at least 2.
 bool is_prime(std::uint32_t number) {
   for (std::uint32_t divisor = 2; divisor <= number / divisor; ++divisor) {
     if (number % divisor == 0) {
       return false;
     }
   }
-  return number >= 2;
+  return true;
 }
 
 /// A server's state while the table is filled. It tries the slots `slot`, `slot + skip`, and so on,

@@ -24,12 +24,9 @@ std::string hashed_name(std::string_view id) {
     return std::string{id.substr(socket.size())} + '\0';
   }
   const std::size_t colon = id.rfind(':');
-  std::string name{id};
-  if (colon != id.npos && id.find_first_not_of("0123456789", colon + 1) == id.npos) {
-    name[colon] = '\0';
-    return name;
-  }
-  return name + '\0';
+  const bool has_port =
+      colon != id.npos && id.find_first_not_of("0123456789", colon + 1) == id.npos;
+  return has_port ? std::string{id}.replace(colon, 1, 1, '\0') : std::string{id} + '\0';
 }
 
 class nginx_rule final : public system_rule<nginx_rule, nginx> {

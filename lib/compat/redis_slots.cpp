@@ -83,17 +83,15 @@ class redis_slots_rule final : public system_rule<redis_slots_rule, redis_slots>
   /// Spreads the slots evenly over the servers. Like clusterManagerCommandCreate() in redis-cli, it
   /// computes in single precision, so that the ranges end at the same slots.
   static void spread_evenly(const std::vector<server>& all, std::vector<std::uint32_t>& owners) {
+    constexpr std::int64_t last_slot = redis_slots::count - 1;
     const float slots_per_server = redis_slots::count / static_cast<float>(all.size());
     std::int64_t first = 0;
     float cursor = 0;
-    for (std::size_t i = 0; i < all.size() && first < redis_slots::count; ++i) {
+    for (std::size_t i = 0; i < all.size() && first <= last_slot; ++i) {
       const float end = cursor + slots_per_server;
       // This rounds like lround(), which we avoid because the ring doesn't use libm.
       const auto nearest = static_cast<std::int64_t>(static_cast<double>(end - 1) + 0.5);
-      std::int64_t last = std::max(nearest, first);
-      if (i + 1 == all.size() || last >= redis_slots::count) {
-        last = redis_slots::count - 1;
-      }
+      const auto last = i + 1 == all.size() ? last_slot : std::clamp(nearest, first, last_slot);
       std::fill(owners.begin() + first, owners.begin() + last + 1, all[i].owner);
       first = last + 1;
       cursor = end;

@@ -148,7 +148,6 @@ void driver::stop(std::function<void()> done) {
     carrier_->close();
     resolver_->close();
     timer_.cancel();
-    deferred_.clear();
   }
   state_ = state::stopped;
   pending_.when_idle(std::move(done));
@@ -247,11 +246,8 @@ void driver::refresh_address() {
 }
 
 void driver::carry_out(const swim::resolve_seed& effect) {
-  if (effect.seed == last_run_seed) {
-    pending_.post([this] { seed_resolved(last_run_seed, options_.peers, {}); });
-  } else {
-    resolver_->resolve(effect.seed);
-  }
+  if (effect.seed != last_run_seed) return resolver_->resolve(effect.seed);
+  pending_.post([this] { seed_resolved(last_run_seed, options_.peers, {}); });
 }
 
 void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,

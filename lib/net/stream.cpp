@@ -49,7 +49,6 @@ void stream::connected(std::error_code error) {
   if (phase_ == phase::ended) return;
   if (error) return fail(error);
   ++set_.count_.streams_opened;
-  const auto self = shared_from_this();
   if (!is_released_) {
     set_.handler_.stream_opened(id_);
     set_.handler_.batch_ended();
@@ -158,8 +157,7 @@ void stream::finish_sending() {
 
 void stream::fail(std::error_code error) {
   if (phase_ == phase::ended) return;
-  const auto self = shared_from_this();
-  end();
+  end();  // The set releases the stream, but the operation that has failed still owns it.
   if (is_released_) return;
   // A peer that has too many streams closes a new one without reading, which we see as a reset. We
   // report that as a normal close, so that the protocol tries again instead of blaming the peer.
@@ -192,7 +190,6 @@ void stream::end() {
   deadline_.cancel();
   if (connection_) connection_->close();
   set_.queued_ -= queued_.size() + in_flight_.size() + std::exchange(held_bytes_, 0);
-  queued_.clear();
   if (swim::is_accepted(id_)) set_.accepted_ended(peer_);
   set_.streams_.erase(id_);
 }

@@ -66,9 +66,9 @@ void observations::refresh_tombstones(const swim::protocol& protocol) {
   };
   if (protocol.tombstones() > 0) protocol.for_each_member(collect);
   auto unreplaced = rows.empty() ? rows : protocol.unreplaced();
-  auto hold_down_ends = protocol.damping_ends();
+  auto damping_ends = protocol.damping_ends();
   const base::unique_lock lock(mutex_);
-  flap_damping_ends_ = std::move(hold_down_ends);
+  flap_damping_ends_ = std::move(damping_ends);
   tombstones_ = std::move(rows);
   unreplaced_ = std::move(unreplaced);
 }

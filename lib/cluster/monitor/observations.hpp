@@ -30,7 +30,6 @@ class observations {
   /// Refreshes all copies. Call it again at next_deadline().
   void advance(net::driver& driver, bool is_unhealthy, base::time_point now);
   base::time_point next_deadline() const noexcept { return due_; }
-  void start(base::time_point now) { due_ = now; }
   void stop() { due_ = base::never; }
 
   void refresh_measurements(net::driver& driver, bool is_unhealthy);

@@ -1,7 +1,6 @@
 #include "cluster/routing/pins.hpp"
 
 #include <algorithm>
-#include <chrono>
 #include <utility>
 
 #include "base/system/clock_and_seed.hpp"

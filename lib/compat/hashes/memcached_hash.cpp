@@ -82,8 +82,6 @@ std::uint32_t hsieh(std::string_view bytes) noexcept {
       hash ^= hash << 10;
       hash += hash >> 1;
       break;
-    default:
-      break;
   }
   hash ^= hash << 3;
   hash += hash >> 5;

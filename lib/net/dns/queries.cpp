@@ -49,7 +49,7 @@ class dns_channel {
   /// Null if c-ares could not be set up.
   ares_channel get() const noexcept { return channel_.get(); }
 
-  /// Handles answers until `is_over()`, the timeout or the cancellation.
+  /// Handles answers until `is_done()`, the timeout or the cancellation.
   void run(const std::atomic<bool>& canceled, auto is_done) {
     constexpr int poll_milliseconds = 50;  // c-ares repeats its queries only when it is called.
     const auto deadline = std::chrono::steady_clock::now() + timeout_;
