@@ -12,7 +12,6 @@ namespace {
 
 /// Maps the system's errors for an unreachable or silent peer to our own codes.
 std::error_code to_protocol_error(std::error_code error) {
-  error = io::to_standard(error);
   if (error == std::errc::timed_out) return errc::timed_out;
   if (error == std::errc::host_unreachable || error == std::errc::network_unreachable ||
       error == std::errc::network_down) {
@@ -159,6 +158,7 @@ void stream::fail(std::error_code error) {
   if (phase_ == phase::ended) return;
   end();  // The set releases the stream, but the operation that has failed still owns it.
   if (is_released_) return;
+  error = io::to_standard(error);
   // A peer that has too many streams closes a new one without reading, which we see as a reset. We
   // report that as a normal close, so that the protocol tries again instead of blaming the peer.
   const bool is_refusal = error == std::errc::connection_reset || error == std::errc::broken_pipe;
