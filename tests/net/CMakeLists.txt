@@ -3,15 +3,28 @@ lifering_test(net
     advertise_test.cpp listening_test.cpp own_address_test.cpp
     resolver_test.cpp stream_limits_test.cpp stream_test.cpp tcp_connection_test.cpp udp_socket_test.cpp
     driver_log_test.cpp driver_stop_test.cpp driver_test.cpp handshake_disturbed_test.cpp handshake_test.cpp
-    encryption_test.cpp keyless_test.cpp transport_test.cpp
+    encryption_test.cpp keyless_test.cpp
   LAYERS base swim wire net
   WAITS)
 
 if(TARGET net_test)
   target_sources(net_test PRIVATE system_resolver_test.cpp)
   lifering_add_test(net_system_resolver
-    COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/system_resolver.sh $<TARGET_FILE:net_test>
+    COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/in_namespaces.sh $<TARGET_FILE:net_test> [system]
     WAITS PROPERTIES SKIP_RETURN_CODE 77)
+endif()
+
+# These cases are quick, but are a program of their own so that the short run needn't compile them.
+lifering_test(net_scripted
+  SOURCES carrier_test.cpp transport_test.cpp
+  LAYERS base swim wire net
+  LABELS unit long)
+
+if(TARGET net_scripted_test)
+  target_sources(net_scripted_test PRIVATE routes_test.cpp)
+  lifering_add_test(net_routes
+    COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/in_namespaces.sh $<TARGET_FILE:net_scripted_test> [routes]
+    LABELS long WAITS PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # Sanitizers have an allocator of their own.

@@ -154,6 +154,17 @@ TEST_CASE("A name that the server doesn't know is not found, and is found once i
   CHECK(asks.ask("srv:late.test").error == asio::error::host_not_found);
 }
 
+TEST_CASE("The hosts of a service are looked up anew each time", "[dns]") {
+  name_server server;
+  asker asks(server);
+  for (const std::string address : {"10.0.0.1", "10.0.0.2"}) {
+    server.clear();
+    server.add_service("shop.test", 0, 0, 7001, "a.test");
+    server.add_v4("a.test", address);
+    CHECK(asks.ask("srv:shop.test").addresses == texts{address + ":7001"});
+  }
+}
+
 TEST_CASE("A server that is not running is a temporary failure", "[dns]") {
   const auto closed = endpoint::parse("127.0.0.1:1");
   name_lookup lookup(*seed::parse("srv:a.test"), {closed, 60s});

@@ -1,4 +1,4 @@
-// Lookups with the system's configuration. system_resolver.sh runs this with its own files in /etc.
+// Lookups with the system's configuration. in_namespaces.sh runs this with its own files in /etc.
 #include <algorithm>
 #include <string>
 #include <vector>

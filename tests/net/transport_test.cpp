@@ -1,171 +1,229 @@
-// A transport of the application that answers twice, too late or never.
-#include <lifering/cluster/transport.hpp>
+// What the driver does with each report of the network, shown with a transport that the test
+// drives.
+#include <asio/executor_work_guard.hpp>
 
-#include "net/peer.hpp"
-#include "support/catch.hpp"
+#include "net/fake_transport.hpp"
+#include "support/name_server.hpp"
 #include "wire/codec.hpp"
 
-namespace lifering::net {
+namespace lifering::net::transport_test {
 namespace {
 
-using test::peer;
-using test::quick_options;
-using test::run_until;
+using namespace std::chrono_literals;
+using namespace test;
 
-class fake_stream final : public transport_stream {
- public:
-  void async_read_some(std::span<std::uint8_t> into, completion done) override {
-    into_ = into;
-    reads.push_back(std::move(done));
+std::shared_ptr<keyring> required_key(char digit) {
+  const auto keys = std::make_shared<keyring>();
+  keys->add(std::string(64, digit));
+  keys->set_mode(encryption_mode::require);
+  return keys;
+}
+
+TEST_CASE("A packet that can't be accepted is counted by its reason, and a mismatch is logged") {
+  struct row {
+    std::string sender;
+    std::string datagram_counters;
+    std::string stream_counters;
+    std::string stream_calls;
+    std::error_code rejection{};
+  };
+  const row rows[] = {
+      {"another cluster", " wrong_cluster=1", " streams_failed=1 wrong_cluster=1",
+       " read write read", errc::wrong_cluster},
+      {"another version", " wrong_version=1", " streams_failed=1 wrong_version=1",
+       " read write read", errc::wrong_version},
+      {"no key", " not_encrypted=1", " streams_failed=1 not_encrypted=1", " read write read",
+       errc::wrong_key},
+      {"another key", " cannot_decrypt=1", " streams_failed=1 cannot_decrypt=1", " read write read",
+       errc::wrong_key},
+      {"another program", " not_ours=1", " streams_failed=1 not_ours=1", " read close"},
+      {"a misplaced challenge", " repeated=1", " streams_failed=1 repeated=1", " read close"},
+      {"no challenge", " unverified=1 challenges_sent=1", " streams_failed=1 unverified=1",
+       " read close"},
+      {"a challenge", " unverified=1 challenges_sent=1", " challenges_sent=1", " read write read"},
+  };
+  const bool is_stream = GENERATE(false, true);
+  for (const row& each : rows) {
+    CAPTURE(each.sender, is_stream);
+    auto options = slow_options();
+    options.keys = required_key('a');
+    faked_member test(options);
+    wire::codec codec(
+        each.sender == "another cluster" ? "other" : "test",
+        each.sender == "no key" ? nullptr : required_key(each.sender == "another key" ? 'b' : 'a'));
+    wire::handshake_numbers numbers;  // They are odd on streams, and even in datagrams.
+    if (each.sender == "a challenge") numbers.challenge = is_stream ? 5 : 4;
+    if (each.sender == "a misplaced challenge") numbers.challenge = is_stream ? 4 : 5;
+    std::vector<std::uint8_t> bytes;
+    is_stream ? codec.encode_frame(ping_for(test.driver()), bytes, numbers)
+              : codec.encode(ping_for(test.driver()), bytes, numbers);
+    if (each.sender == "another version") bytes[2] = bytes[3] = 99;
+    if (each.sender == "another program") bytes[0] = 'G';
+
+    std::string expected;
+    if (is_stream) {
+      const auto incoming = test.network->accept_from("10.0.0.2:5");
+      run_ready(test.context);
+      incoming->receive(bytes);
+      run_ready(test.context);
+      CHECK(incoming->calls == each.stream_calls);
+      expected = " streams_accepted=1" + each.stream_counters;
+    } else {
+      test.network->receiver->datagram_received(address_of("10.0.0.2:5"), bytes);
+      run_ready(test.context);
+      if (!test.network->sent_to.empty()) expected = " datagrams_sent=1";
+      expected += " datagrams_received=1" + each.datagram_counters;
+    }
+    CHECK(nonzero_counters(test.driver().count()) == expected);
+    CHECK(test.log.says("Dropped a packet from 10.0.0.2:5: it") == bool(each.rejection));
+    const auto& rejected = test.driver().rejections().entries();
+    REQUIRE(rejected.size() == (each.rejection ? 1 : 0));
+    if (!each.rejection) continue;
+    CHECK(rejected[0].reason == each.rejection);
+    CHECK(rejected[0].address.port == (is_stream ? 0 : 5));
   }
-  void async_write(std::span<const std::uint8_t> bytes, completion done) override {
-    written += bytes.size();
-    writes.push_back(std::move(done));
+}
+
+TEST_CASE("An ack is sent and flushed in the batch of its ping, unless the sender isn't allowed") {
+  auto options = slow_options();
+  options.allow = base::allow_list({"10.0.0.0/24"});
+  faked_member test(options);
+  std::vector<std::uint8_t> bytes;
+  wire::codec("test").encode(ping_for(test.driver()), bytes);
+  for (const char* sender : {"10.0.1.2", "10.0.0.2"})
+    test.network->receiver->datagram_received(address_of(sender), bytes);
+  run_ready(test.context);
+  CHECK(test.network->sent_to == std::vector{address_of("10.0.0.2")});
+  CHECK(test.network->flushes == 1);
+  CHECK(test.driver().count().dropped_not_allowed == 1);
+}
+
+TEST_CASE(
+    "A failed send worsens the local health, unless we lack a route of the other IP version") {
+  using enum std::errc;
+  const std::tuple<std::string, std::errc, unsigned> rows[] = {
+      {"10.0.0.2:1", network_unreachable, 1},
+      {"10.0.0.2:1", host_unreachable, 1},
+      {"[2001:db8::2]:1", network_unreachable, 0},
+      {"[2001:db8::2]:1", host_unreachable, 0},
+      {"[2001:db8::2]:1", no_buffer_space, 1}};
+  for (const auto& [to, error, health] : rows) {
+    faked_member test;
+    add_members(test.driver(), {to});
+    test.network->send_error = make_error_code(error);
+    test.member->send(to, "text", /*reliable=*/false);
+    const std::string line = "Can't send to " + to + ": " + make_error_code(error).message();
+    INFO(line);
+    CHECK(test.driver().protocol().local_health() == health);
+    CHECK(test.log.lines() == std::vector{line});
   }
-  void shutdown_send() override {}
-  void close() override { ++closed; }
+}
 
-  /// Writes into the buffer of the last read, which must still be valid after a stop.
-  void fill() { std::fill(into_.begin(), into_.end(), std::uint8_t{0xff}); }
+/// Begins an inspection of the address. `found` gets its result.
+void inspect(faked_member& test, std::string_view address, std::optional<inspection>& found) {
+  test.member->on_batch = [&found](std::span<const swim::effect> effects) {
+    for (const auto& each : effects)
+      if (const auto* ended = std::get_if<swim::inspection_ended>(&each)) found = ended->found;
+  };
+  test.driver().command(swim::inspect_command{swim::command_id{1}, address_of(address)});
+}
 
-  std::vector<completion> reads;
-  std::vector<completion> writes;
-  std::size_t written = 0;
-  int closed = 0;
-
- private:
-  std::span<std::uint8_t> into_;
-};
-
-/// Keeps what it is given, for the test to do with.
-class fake_transport final : public transport {
- public:
-  result<endpoint> open(const endpoint&, std::shared_ptr<listener> told) override {
-    listening = std::move(told);
-    return {{}, *endpoint::parse("10.0.0.1:7946")};
+TEST_CASE("The protocol learns of a closed port, and of what has become of its stream") {
+  std::optional<inspection> found;
+  faked_member test;
+  inspect(test, "10.0.0.2", found);
+  test.network->receiver->peer_refused(address_of("10.0.0.2"));
+  const bool has_route = GENERATE(true, false);
+  if (has_route) {
+    const auto outgoing = std::make_shared<fake_stream>();
+    test.network->connects.at(0)({}, outgoing);
+    run_ready(test.context);
+    outgoing->receive({'H', 'T', 'T', 'P'});
+  } else {
+    test.network->connects.at(0)(make_error_code(std::errc::network_unreachable), nullptr);
   }
-  std::error_code send(const endpoint&, std::span<const std::uint8_t>) override {
-    ++sent;
-    return send_error;
+  REQUIRE(run_until(test.context, [&] { return found.has_value(); }));
+  CHECK(found->udp == errc::unreachable);
+  CHECK(found->tcp == (has_route ? errc::not_a_member : errc::unreachable));
+  CHECK(found->tcp_connected == has_route);
+}
+
+TEST_CASE("Nothing is sent to an address outside of the allowed networks") {
+  auto options = quick_options("one", "127.0.0.1:0");
+  options.allow = base::allow_list({"10.0.0.0/24"});
+  std::optional<inspection> found;
+  faked_member test(options);
+  inspect(test, "10.0.1.2", found);
+  REQUIRE(run_until(test.context, [&] { return found.has_value(); }));
+  CHECK(found->tcp == errc::invalid_address);
+  CHECK(test.network->sent_to.size() + test.network->connects.size() == 0);
+}
+
+TEST_CASE("The last incoming streams are accepted only from the hosts of members") {
+  auto options = slow_options();
+  options.protocol.limits.streams = 8;
+  faked_member test(options);
+  add_members(test.driver(), {"10.0.0.2", "10.0.0.3"});
+  for (int i = 0; i < 5; ++i)
+    test.network->accept_from("10.0.9." + std::to_string(i));
+  const auto of_stranger = test.network->accept_from("10.0.9.9");
+  const auto of_member = test.network->accept_from("10.0.0.2:50000");
+  run_ready(test.context);
+  CHECK(of_stranger->calls == " close");
+  CHECK(of_member->calls == " read");
+}
+
+TEST_CASE("A join also tries the peers of the last run") {
+  auto options = slow_options();
+  options.peers = {address_of("10.0.0.2")};
+  faked_member test(options);
+  test.member->join({});
+  REQUIRE(run_until(test.context, [&] { return !test.network->connects.empty(); }));
+  CHECK(test.network->connected_to == options.peers);
+}
+
+TEST_CASE("A seed that loses its address is logged again") {
+  lifering_test::name_server server;
+  auto options = slow_options();
+  options.name_server = endpoint::parse(server.address());
+  faked_member test(options);
+  const auto work = asio::make_work_guard(test.context);
+  for (const bool has_address : {false, true, false}) {
+    server.clear();
+    if (has_address) server.add_v4("seed.test", "10.0.0.2");
+    const auto join = test.member->join({"seed.test"});
+    REQUIRE(run_until(test.context, [&] { return test.driver().gauges().lookups_waiting == 0; }));
+    for (const auto& done : std::exchange(test.network->connects, {}))
+      done(make_error_code(std::errc::connection_refused), nullptr);
+    run_ready(test.context);
+    test.driver().command(swim::cancel_command{join});
   }
-  void flush() override { ++flushed; }
-  void async_connect(const endpoint&, connected done) override {
-    connecting.push_back(std::move(done));
-  }
-  void close() override { ++closed; }
-
-  std::shared_ptr<listener> listening;
-  std::vector<connected> connecting;
-  std::error_code send_error;
-  int sent = 0;
-  int flushed = 0;
-  int closed = 0;
-};
-
-struct member {
-  explicit member(asio::io_context& context) : transport(std::make_shared<fake_transport>()) {
-    auto options = quick_options("one", "127.0.0.1:0");
-    options.custom_transport = transport;
-    one.emplace(context, std::move(options));
-    REQUIRE_FALSE(one->driver().open());
-    one->driver().start();
-    REQUIRE(one->driver().local_address() == *endpoint::parse("10.0.0.1:7946"));
-  }
-
-  std::shared_ptr<fake_transport> transport;
-  std::optional<peer> one;
-};
-
-TEST_CASE("A second completion of the same transport operation is ignored") {
-  asio::io_context context;
-  member subject(context);
-  auto& connecting = subject.transport->connecting;
-  subject.one->join({"10.0.0.2:7946"});
-  REQUIRE(run_until(context, [&] { return !connecting.empty(); }));
-  const auto made = std::make_shared<fake_stream>();
-  const auto other = std::make_shared<fake_stream>();
-  connecting[0]({}, made);
-  connecting[0]({}, other);
-  REQUIRE(run_until(context, [&] { return !made->writes.empty() && !made->reads.empty(); }));
-  CHECK(other->reads.empty());
-  CHECK(subject.one->driver().count().streams_opened == 1);
-  const auto& count = subject.one->driver().count();
-  made->writes[0]({}, made->written);
-  made->writes[0]({}, made->written);
-  REQUIRE(run_until(context, [&] { return count.bytes_sent > 0; }));
-  CHECK(count.bytes_sent == made->written);
-
-  // The peer's orderly end, said twice.
-  made->reads[0]({}, 0);
-  made->reads[0]({}, 0);
-  CHECK(run_until(context, [&] { return made->closed == 1; }));
+  CHECK(test.log.lines().size() == 2);
 }
 
 TEST_CASE("A stop waits for no pending transport operation, and late completions are dropped") {
-  asio::io_context context;
-  member subject(context);
-  const auto transport = subject.transport;
-  subject.one->join({"10.0.0.2:7946", "10.0.0.3:7946"});
-  REQUIRE(run_until(context, [&] { return transport->connecting.size() == 2; }));
-  const auto made = std::make_shared<fake_stream>();
-  transport->connecting[0]({}, made);
-  REQUIRE(run_until(context, [&] { return made->reads.size() == 1; }));
+  faked_member test;
+  fake_transport& network = *test.network;
+  test.member->join({"10.0.0.2:7946", "10.0.0.3:7946"});
+  REQUIRE(run_until(test.context, [&] { return network.connects.size() == 2; }));
+  const auto outgoing = std::make_shared<fake_stream>();
+  network.connects[0]({}, outgoing);
+  run_ready(test.context);
 
-  subject.one->kill();
-  CHECK(made->closed == 1);
-  CHECK(transport->closed == 1);
-  made->fill();
-  made->reads[0]({}, 100);
-  made->writes[0]({}, made->written);
-  const auto late = std::make_shared<fake_stream>();
-  transport->connecting[1]({}, late);
-  const std::array<std::uint8_t, 3> bytes{};
-  transport->listening->datagram_received(*endpoint::parse("10.0.0.2:7946"), bytes);
-  transport->listening->peer_refused(*endpoint::parse("10.0.0.2:7946"));
-  transport->listening->stream_accepted(*endpoint::parse("10.0.0.2:1"), late);
-  context.restart();
-  CHECK(context.poll() == 0);
-  transport->connecting.clear();
+  test.member->kill();
+  CHECK(outgoing->calls == " read write close");
+  CHECK(network.closes == 1);
+  outgoing->receive(std::vector<std::uint8_t>(100, 0xff));  // The buffer must still be valid.
+  outgoing->complete_write();
+  const auto late = network.accept_from("10.0.0.2:1");
+  network.connects[1]({}, late);
+  network.receiver->datagram_received(address_of("10.0.0.2"), std::vector<std::uint8_t>(3));
+  network.receiver->peer_refused(address_of("10.0.0.2"));
+  test.context.restart();
+  CHECK(test.context.poll() == 0);
+  network.connects.clear();
   CHECK(late.use_count() == 1);
 }
 
-TEST_CASE("A connection that comes after its deadline is closed", "[long]") {
-  asio::io_context context;
-  member subject(context);
-  const auto transport = subject.transport;
-  subject.one->join({"10.0.0.2:7946"});
-  REQUIRE(run_until(context, [&] { return transport->connecting.size() == 1; }));
-  REQUIRE(run_until(context, [&] { return subject.one->driver().count().streams_failed == 1; }));
-  const auto late = std::make_shared<fake_stream>();
-  transport->connecting[0]({}, late);
-  CHECK(run_until(context, [&] { return late->closed == 1; }));
-}
-
-TEST_CASE("A transport that can't send counts against ourselves") {
-  asio::io_context context;
-  member subject(context);
-  const auto transport = subject.transport;
-  transport->send_error = std::make_error_code(std::errc::network_down);
-  const auto& count = subject.one->driver().count();
-  // A ping makes the member try to send an ack.
-  peer other(context, "other");
-  swim::packet packet;
-  const auto& speaker = *other.driver().protocol().self();
-  const auto& target = *subject.one->driver().protocol().self();
-  packet.from.name = speaker.name();
-  packet.from.epoch = speaker.epoch;
-  packet.body = swim::ping{1, std::string(target.name()), target.epoch};
-  packet.from.known_members = 2;
-  std::vector<std::uint8_t> bytes;
-  wire::codec("test").encode(packet, bytes);
-
-  transport->listening->datagram_received(speaker.address, bytes);
-  REQUIRE(run_until(context, [&] { return count.datagrams_received == 1; }));
-  REQUIRE(transport->sent > 0);
-  CHECK(count.send_errors == static_cast<std::uint64_t>(transport->sent));
-  CHECK(count.datagrams_sent == 0);
-  CHECK(transport->flushed > 0);
-}
-
 }  // namespace
-}  // namespace lifering::net
+}  // namespace lifering::net::transport_test

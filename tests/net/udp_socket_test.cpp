@@ -198,8 +198,26 @@ TEST_CASE("Closing ends every operation") {
 TEST_CASE("The buffers that the system granted are known") {
   asio::io_context context;
   listener one(context, "127.0.0.1:0");
-  CHECK(one.socket->receive_buffer() > 0);
-  CHECK(one.socket->send_buffer() > 0);
+  asio::ip::udp::socket plain(context, asio::ip::udp::v4());
+  asio::socket_base::receive_buffer_size receive(2 << 20);
+  asio::socket_base::send_buffer_size send(2 << 20);
+  plain.set_option(receive);
+  plain.set_option(send);
+  plain.get_option(receive);
+  plain.get_option(send);
+  CHECK(one.socket->receive_buffer() == receive.value());
+  CHECK(one.socket->send_buffer() == send.value());
+}
+
+TEST_CASE("One batch has at most 256 datagrams, and the handler is told of its end") {
+  asio::io_context context;
+  listener one(context, "127.0.0.1:0");
+  for (int i = 0; i < 300; ++i)
+    one.send(one.address, "x");
+  one.socket->flush();
+  REQUIRE(one.has_heard(1));
+  CHECK(one.arrivals.size() <= 256);
+  CHECK(one.batches >= 1);
 }
 
 /// An address where nobody listens, for as long as nobody else takes the port.

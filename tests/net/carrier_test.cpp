@@ -1,0 +1,248 @@
+// The exact calls between a transport, its carrier, and the streams on that carrier.
+#include <asio/error.hpp>
+#include <sstream>
+
+#include "net/fake_transport.hpp"
+#include "net/stream_host.hpp"
+
+namespace lifering::net::carrier_test {
+namespace {
+
+using namespace std::chrono_literals;
+using namespace test;
+
+/// A carrier on a fake_transport, with a stream_set. Each call of a handler function adds a word
+/// to `underlying->calls`, so that one text shows the order of all calls. "|" ends a batch.
+struct recorded_carrier final : stream_handler, datagram_handler {
+  explicit recorded_carrier(bool has_datagrams = false) {
+    const auto accepted = [this](std::unique_ptr<connection> incoming, const endpoint& from) {
+      streams->accept(std::move(incoming), from);
+    };
+    const carrier::settings with{strand,   pending, count, has_datagrams ? this : nullptr,
+                                 accepted, {},      1000};
+    REQUIRE_FALSE(open_transport(network, {}, with, opened));
+    streams.emplace(strand, stream_set::settings{1000, 1000, 1h}, *opened, pending, *this, count);
+    opened->start();
+    run_ready(context);
+    underlying->calls.clear();
+  }
+  ~recorded_carrier() {
+    streams->stop();
+    opened->close();
+    run_until(context, [this] { return pending.count() == 0; });
+  }
+
+  void note(const std::string& word) { underlying->calls += ' ' + word; }
+  void stream_opened(swim::stream_id) override { note("opened"); }
+  void stream_accepted(swim::stream_id id, const endpoint&) override {
+    subject = streams->find(id);
+    note("accepted");
+  }
+  std::size_t frame_max(stream&) override { return 100; }
+  void frame_received(stream&, wire::bytes_view) override { note("frame"); }
+  void frame_refused(stream& from, wire::decode_error, wire::bytes_view) override {
+    note("refused");
+    from.drop();
+  }
+  void stream_ended(swim::stream_id, std::error_code error) override {
+    end_error = error;
+    note(error ? "failed" : "ended");
+  }
+  bool has_member_at(const endpoint&) override { return true; }
+  void batch_ended() override { note("|"); }
+  void datagram_received(const endpoint&, wire::bytes_view) override { note("datagram"); }
+  void datagram_refused(const endpoint&, std::optional<wire::bytes_view>) override {
+    note("port_closed");
+  }
+  void datagram_failed(const endpoint&, std::error_code) override { note("send_failed"); }
+
+  /// Carries out steps with one stream. Those that begin with "got_" are done by the transport.
+  void run(const std::string& steps) {
+    const auto frame = frame_of("x");
+    const std::error_code reset = std::make_error_code(std::errc::connection_reset);
+    const std::map<std::string, std::function<void()>> actions{
+        {"open", [&] { subject = streams->open(swim::stream_id{1}, {}, 1h).shared_from_this(); }},
+        {"send", [&] { subject->send(frame); }},
+        {"hold", [&] { subject->hold({}); }},
+        {"send_held", [&] { subject->send_held([&](const auto&) { subject->send(frame); }); }},
+        {"close", [&] { subject->close(); }},
+        {"drop", [&] { subject->drop(); }},
+        {"abort", [&] { subject->abort(); }},
+        {"got_incoming", [&] { network->receiver->stream_accepted({}, underlying); }},
+        {"got_connected", [&] { network->connects.at(0)({}, underlying); }},
+        {"got_no_stream", [&] { network->connects.at(0)({}, nullptr); }},
+        {"got_written", [&] { underlying->complete_write(); }},
+        {"got_write_error", [&] { underlying->writes.back()(reset, 0); }},
+        {"got_frame", [&] { underlying->receive(frame); }},
+        {"got_large_frame", [&] { underlying->receive(frame_of(std::string(100, 'x'))); }},
+        {"got_one_byte", [&] { underlying->receive({frame[0]}); }},
+        {"got_end", [&] { underlying->receive({}); }},
+        {"got_asio_eof", [&] { underlying->reads.back()(asio::error::eof, 0); }},
+        {"got_reset", [&] { underlying->reads.back()(reset, 0); }}};
+    std::istringstream words(steps);
+    for (std::string step; words >> step; run_ready(context))
+      actions.at(step)();
+  }
+
+  asio::io_context context;
+  const io::executor strand{context.get_executor()};
+  pending_operations pending{strand};
+  counters count;
+  const std::shared_ptr<fake_transport> network = std::make_shared<fake_transport>();
+  const std::shared_ptr<fake_stream> underlying = std::make_shared<fake_stream>();
+  std::unique_ptr<carrier> opened;
+  std::optional<stream_set> streams;
+  std::shared_ptr<stream> subject;
+  std::error_code end_error;
+};
+
+TEST_CASE("A stream makes exactly these calls, however it ends") {
+  const std::pair<std::string, std::string> scripts[] = {
+      {"open got_connected got_frame got_end", "opened | read frame | read close ended |"},
+      {"open got_connected got_asio_eof", "opened | read close ended |"},
+      {"open got_no_stream", "failed |"},
+      {"open abort got_connected", "close"},
+      // A reset before any data is how a peer with too many streams refuses one.
+      {"open got_connected got_reset", "opened | read close ended |"},
+      {"open got_connected got_frame got_reset", "opened | read frame | read close failed |"},
+      {"got_incoming got_reset", "accepted | read close failed |"},
+      {"got_incoming got_one_byte got_end", "accepted | read | read close failed |"},
+      {"got_incoming got_large_frame", "accepted | read refused close |"},
+      {"got_incoming send got_write_error", "accepted | read write close failed |"},
+      {"got_incoming send abort got_written got_frame send", "accepted | read write close"},
+      // Closing waits for the queued frames, and then for the peer's end.
+      {"got_incoming send send send close drop got_written got_written got_frame got_end",
+       "accepted | read write write shutdown read close"},
+      {"got_incoming send close got_end got_written", "accepted | read write shutdown close"},
+      {"got_incoming close close got_reset", "accepted | read shutdown close"},
+      {"open send close got_connected got_written got_end", "read write shutdown close"},
+      {"open got_connected hold close send_held got_written got_end",
+       "opened | read write shutdown close"},
+      {"open got_connected hold send_held got_written got_end",
+       "opened | read write close ended |"},
+      {"open got_connected send send hold drop hold", "opened | read write close"},
+  };
+  for (const auto& [steps, calls] : scripts) {
+    INFO(steps);
+    recorded_carrier test;
+    test.run(steps);
+    CHECK(test.underlying->calls == ' ' + calls);
+    CHECK(test.count.streams_failed == (calls.ends_with("failed |") ? 1 : 0));
+    CHECK(test.streams->size() + test.streams->queued() + test.pending.count() == 0);
+  }
+}
+
+TEST_CASE("Streams count their bytes, and may queue exactly as many as the limit says") {
+  recorded_carrier test;
+  test.run("got_incoming send got_written got_frame got_frame");
+  CHECK(test.count.bytes_sent == frame_of("x").size());
+  CHECK(test.count.bytes_received == 2 * frame_of("x").size());
+  CHECK(test.streams->has_accepted_from({}));
+  test.subject->send(std::vector<std::uint8_t>(stream_set::queued_max));
+  CHECK(test.streams->queued() == stream_set::queued_max);
+  test.subject->send(frame_of("x"));
+  CHECK(test.streams->queued() == stream_set::queued_max);
+  test.run("got_written");
+  CHECK(test.end_error == std::errc::no_buffer_space);
+  CHECK_FALSE(test.streams->has_accepted_from({}));
+  CHECK(nonzero_counters(test.count) == " streams_accepted=1 streams_failed=1");
+}
+
+TEST_CASE("The errors of connecting are reduced to those that the protocol tells apart") {
+  using enum std::errc;
+  const std::pair<std::errc, std::error_code> errors[] = {
+      {timed_out, errc::timed_out},
+      {host_unreachable, make_error_code(host_unreachable)},
+      {network_unreachable, make_error_code(host_unreachable)},
+      {network_down, make_error_code(host_unreachable)},
+      {invalid_argument, errc::unreachable},
+      {connection_refused, errc::unreachable},
+      {address_family_not_supported, errc::unreachable},
+      {broken_pipe, {}},
+      {connection_reset, {}},
+      {permission_denied, make_error_code(permission_denied)}};
+  for (const auto& [reported, expected] : errors) {
+    recorded_carrier test;
+    test.run("open");
+    test.network->connects.at(0)({static_cast<int>(reported), asio::system_category()}, nullptr);
+    run_ready(test.context);
+    CHECK(test.end_error.message() == expected.message());
+  }
+}
+
+TEST_CASE("A second completion of the same transport operation is ignored") {
+  recorded_carrier test;
+  test.run("open got_connected got_no_stream send got_written got_written got_end got_end");
+  CHECK(test.underlying->calls == " opened | read write close ended |");
+  CHECK(test.count.bytes_sent == frame_of("x").size());
+  CHECK(nonzero_counters(test.count) == " streams_opened=1");
+}
+
+TEST_CASE("A transport's arrivals are counted, and handled in batches of 64") {
+  recorded_carrier test(/*has_datagrams=*/true);
+  auto& receiver = *test.network->receiver;
+  receiver.datagram_received({}, std::vector<std::uint8_t>(1001));
+  receiver.stream_accepted({}, nullptr);
+  std::string expected;
+  for (int i = 0; i < 63; ++i) {
+    receiver.datagram_received({}, std::vector<std::uint8_t>(1000));
+    expected += " datagram";
+  }
+  receiver.peer_refused({});
+  run_ready(test.context);
+  CHECK(test.underlying->calls == expected + " | port_closed |");
+  CHECK(nonzero_counters(test.count) == " datagrams_received=64 too_large=1 refused=1");
+  CHECK(test.count.bytes_received == 64'001);
+}
+
+TEST_CASE("At most 128 streams and 4 MiB of datagrams of a transport wait for the event loop") {
+  recorded_carrier test;
+  for (std::uint64_t round = 1; round <= 2; ++round) {
+    for (int i = 0; i < 129; ++i)
+      test.network->accept_from("10.0.0.2");
+    for (int i = 0; i < 5; ++i)
+      test.network->receiver->datagram_received({}, std::vector<std::uint8_t>(1'000'000));
+    run_ready(test.context);
+    CHECK(test.count.streams_accepted == 128 * round);
+    CHECK(test.count.dropped_no_room == 2 * round);
+  }
+}
+
+TEST_CASE("A transport is flushed only after a send, and not used after it is closed") {
+  recorded_carrier test(/*has_datagrams=*/true);
+  datagram_port& port = test.opened->datagrams();
+  const std::vector<std::uint8_t> bytes(7);
+  port.send({}, bytes);
+  port.flush();
+  port.flush();
+  for (const auto error : {std::errc::network_down, std::errc::message_size}) {
+    test.network->send_error = std::make_error_code(error);
+    port.send({}, bytes);
+  }
+  const auto waiting = test.network->accept_from("10.0.0.2");
+  test.opened->close();
+  port.send({}, bytes);
+  port.flush();
+  run_ready(test.context);
+  CHECK(test.network->flushes == 1);
+  CHECK(test.network->closes == 1);
+  CHECK(waiting->calls == " close");
+  CHECK(test.underlying->calls == " send_failed");
+  CHECK(nonzero_counters(test.count) == " datagrams_sent=1 send_errors=2");
+  CHECK(test.count.bytes_sent == 7);
+}
+
+TEST_CASE("A transport whose address no peer could reach is refused and closed") {
+  recorded_carrier test;
+  for (const char* address : {"10.0.0.1:0", "0.0.0.0:1"}) {
+    const auto other = std::make_shared<fake_transport>();
+    other->address = address_of(address);
+    std::unique_ptr<carrier> opened;
+    const carrier::settings with{test.strand, test.pending, test.count, nullptr, {}, {}, 0};
+    CHECK(open_transport(other, {}, with, opened).value().code == errc::invalid_address);
+    CHECK(other->closes == 1);
+  }
+}
+
+}  // namespace
+}  // namespace lifering::net::carrier_test
