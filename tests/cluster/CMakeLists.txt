@@ -23,6 +23,13 @@ lifering_test(cluster_facade
   LINKS lifering::lifering lifering_usage
   WAITS)
 
+# A program of its own, so that the short run needn't compile it.
+lifering_test(cluster_details
+  SOURCES engine_test.cpp
+  LINKS lifering::lifering lifering_usage
+  LABELS unit long
+  WAITS)
+
 # Has a bound in time: runs by itself, and not under a sanitizer.
 if(NOT LIFERING_SANITIZE)
   lifering_test(cluster_many

@@ -1,0 +1,249 @@
+// How the engine connects its parts: what reaches the monitor, the log and the components, and
+// when.
+#include <lifering/testing.hpp>
+
+#include "cluster/facade_support.hpp"
+#include "support/catch.hpp"
+#include "support/log_memory.hpp"
+
+namespace engine_test {
+namespace {
+
+using namespace lifering_test;
+using lifering::cluster;
+using lifering::errc;
+using lifering::extension;
+using lifering::member_phase;
+
+lifering::options logging_to(log_memory& log, lifering::options options) {
+  options.level = lifering::log_level::info;
+  options.log = log.sink();
+  return options;
+}
+
+TEST_CASE("rejected senders are listed, and an inspection finds the member at an address") {
+  auto options = member_options("seed");
+  options.placement.segments = 9;
+  cluster seed(options), other_placement(member_options("a"));
+  CHECK_THAT(other_placement.start().join(seeds_of(seed.start()), patience).message,
+             Catch::Matchers::ContainsSubstring("slots, 2^9 segments"));
+  REQUIRE(eventually([&] { return !extension(seed).rejections().empty(); }));
+  const lifering::rejection rejected = extension(seed).rejections()[0];
+  CHECK(rejected.reason == errc::wrong_placement);
+  CHECK(rejected.name == "a");
+
+  std::future<lifering::result<lifering::inspection>> found;
+  extension(seed).inspect(monitor(other_placement).local_address(), into(found));
+  REQUIRE(found.wait_for(patience) == std::future_status::ready);
+  CHECK(found.get());
+  for (const char* address : {"127.0.0.1:0", "0.0.0.0:1", "224.0.0.1:1"}) {
+    CHECK(thrown_by([&] {
+            extension(seed).inspect(*lifering::endpoint::parse(address), into(found));
+          }) == errc::invalid_address);
+  }
+}
+
+TEST_CASE("the metrics follow the protocol without any event, and are complete after stop()") {
+  event_memory events;
+  pair_of_members both(never_failing_options("b"), never_failing_options("a"));
+  cluster& member = both.first;
+  events.attach(member);
+  REQUIRE(member.agreed(patience));
+  const auto probes = stat(member, "probes");
+  CHECK(eventually([&] { return stat(member, "probes") > probes; }));
+  CHECK(stat(member, "view_digest") != 0);
+  CHECK(eventually([&] {
+    return to_prometheus(monitor(member).stats()).find("\"joined\"} 1") != std::string::npos;
+  }));
+  CHECK(stat(member, "publications") >= 2);
+  {
+    const freezer frozen(both.second);
+    CHECK(eventually([&] { return stat(member, "members_suspect") == 1; }));
+    CHECK(stat(member, "members_alive") == 1);
+    messenger(member).send_reliably("b", "text", ignore_result);
+    CHECK(eventually([&] { return stat(member, "streams_open") > 0; }));
+    member.stop();
+  }
+  CHECK(stat(member, "streams_open") == 0);
+  CHECK(stat(member, "events_delivered") >= events.all().size());
+  CHECK(events.all_of<lifering::readiness_event>().back().readiness.reason ==
+        "this member is not running");
+}
+
+TEST_CASE("the agreement is current after agreed(), and is void after a change of our ring") {
+  auto options = never_failing_options("b");
+  options.services = {{"db", "b:1"}};
+  pair_of_members both(options, never_failing_options("a"));
+  cluster& member = both.first;
+  REQUIRE(eventually([&] { return member.ring().size() == 2; }));
+  REQUIRE(member.agreed(patience));
+  CHECK(monitor(member).agreement().all_agree());
+  const lifering::peer_status peer = monitor(member).agreement().peers.at(0);
+  CHECK(peer.agrees == true);
+  CHECK(peer.heard_ago.has_value());
+  CHECK(peer.fingerprint == member.ring().fingerprint());
+  CHECK(eventually([&] { return monitor(member).agreement().peers.at(0).round_trip.has_value(); }));
+  REQUIRE(eventually([&] { return monitor(member).agreement().agreed_for > 1s; }));
+
+  const auto changed = std::chrono::steady_clock::now();
+  {
+    const freezer frozen(both.second);
+    member.update({.weight = 2});
+    CHECK(monitor(member).agreement().agreeing == 0);
+    CHECK_FALSE(monitor(member).agreement().agreed_for);
+  }
+  REQUIRE(member.agreed(patience));
+  const auto agreed_for = monitor(member).agreement().agreed_for.value();
+  CHECK(agreed_for <= std::chrono::steady_clock::now() - changed);
+}
+
+TEST_CASE("after a leave, operations say that the member has left") {
+  log_memory log;
+  pair_of_members both(never_failing_options("b"), logging_to(log, never_failing_options("a")));
+  cluster& member = both.second;
+  member.drain();
+  CHECK(eventually([&] { return log.says("\"b\" at " + seeds_of(member)[0] + ": draining."); }));
+  member.leave(patience).or_throw();
+  CHECK(member.leave().message == "this member has left");
+  CHECK(member.agreed().message == "this member has left");
+  CHECK(member.join().message.starts_with("this member has left its cluster"));
+  std::future<lifering::result<>> serving;
+  member.serve_when_joined(into(serving));
+  CHECK(serving.get().error == errc::stopped);
+
+  REQUIRE(eventually([&] { return stat(both.first, "members_left") == 1; }));
+  CHECK(stat(both.first, "members_unreplaced") == 0);
+  CHECK(monitor(member).tombstones().empty());
+  CHECK(monitor(both.first).forget("b").message.ends_with("\"b\"; tombstones() lists them"));
+}
+
+TEST_CASE("a member that is cut off logs that, and only a lease keeps it ready") {
+  log_memory log;
+  lifering::part component;
+  lifering::testing::network network;
+  auto options = logging_to(log, network.options("a"));
+  options.serve_alone = false;
+  cluster member(options), b(network.options("b")), c(network.options("c"));
+  for (cluster* each : {&member, &b, &c})
+    each->start();
+  REQUIRE(eventually([&] { return member.ring().size() == 3 && member.agreed(patience); }));
+  network.partition({"a"});
+  REQUIRE(eventually([&] { return log.says("This member is isolated: no peer answers"); }));
+  CHECK(eventually([&] { return !member.readiness() && stat(member, "local_health") > 0; }));
+  extension(member).attach(component, "leases");
+  extension(member).report(component, {{.holds_lease = true}});
+  CHECK(eventually([&] { return member.readiness().ready; }));
+}
+
+TEST_CASE("a member that must not serve alone is not ready while its failed peer is missing") {
+  auto options = member_options("b");
+  options.serve_alone = false;
+  const bool is_missing = GENERATE(true, false);
+  if (!is_missing) options.protocol.missing_time = 0ms;
+  pair_of_members both(options);
+  REQUIRE(both.second.agreed(patience));
+  both.first.stop();
+  REQUIRE(eventually([&] {
+    return extension(both.second).unreplaced().size() == 1 &&
+           monitor(both.second).connectivity() == lifering::connectivity::alone;
+  }));
+  CHECK(both.second.readiness().reason == (is_missing ? "this member is alone" : ""));
+}
+
+TEST_CASE("a bootstrap is logged only if the member had to wait for it") {
+  log_memory log;
+  auto options = logging_to(log, member_options("a"));
+  const bool waits = GENERATE(false, true);
+  options.bootstrap_expect = waits ? 1 : 0;
+  cluster member(options);
+  member.start().join().or_throw();
+  REQUIRE(eventually([&] { return member.readiness().ready; }));
+  member.stop();  // Waits for the log.
+  CHECK(log.says("Bootstrapped a new cluster.") == waits);
+  CHECK_FALSE(log.says("Owning no keys until"));
+}
+
+TEST_CASE("a join that is refused as busy doesn't end the wait for the first one") {
+  cluster seed(never_failing_options("seed")), member(never_failing_options("a"));
+  const freezer frozen(seed.start());
+  std::future<lifering::result<std::size_t>> first;
+  member.start(seeds_of(seed)[0]).join(seeds_of(seed), 1h, into(first));
+  CHECK(member.join(seeds_of(seed)).error == errc::busy);
+  CHECK_FALSE(extension(member).may_bootstrap());
+  member.stop();
+  CHECK(first.get().error == errc::canceled);
+}
+
+TEST_CASE("each change of our own record is one event") {
+  event_memory events;
+  cluster member(member_options("a"));
+  events.attach(member);
+  member.start().drain();
+  REQUIRE(member.agreed(patience));
+  member.update({.service = "a:1"});
+  member.update({.weight = 2});
+  REQUIRE(member.agreed(patience));
+  member.stop();
+  std::string seen;
+  for (const auto& each : events.all_of<lifering::member_event>())
+    seen += '(' + each.subject.service + ' ' + to_string(each.subject.weight) + ')';
+  CHECK(seen == "( 1)(a:1 1)(a:1 2)");
+}
+
+TEST_CASE("agreed() waits for the components only during a drain") {
+  lifering::part component;
+  cluster member(member_options("a"));
+  const extension host(member.start());
+  host.attach(component, "cache");
+  host.report(component, {{.settled_in = member_phase::serving}});
+  CHECK(member.agreed(patience));
+  member.drain();
+  CHECK(member.agreed(10ms).message == "\"cache\" had not handed everything over");
+  std::future<lifering::result<lifering::member_names>> agreed;
+  member.agreed(1h, into(agreed));
+  host.detach(component);
+  REQUIRE(agreed.wait_for(patience) == std::future_status::ready);
+  CHECK(agreed.get());
+}
+
+TEST_CASE("claims are sorted, and those that no ring can have are thrown") {
+  cluster member(member_options("a"));
+  const extension host(member.start());
+  REQUIRE(host.claim("", {7, 3, 7}));
+  CHECK(member.self().claims_on().segments == std::vector<std::uint32_t>{3, 7});
+  CHECK(thrown_by([&] { return host.claim("", {1U << 30}); }) == errc::invalid_claim);
+  CHECK(thrown_by([&] { return host.set_segment_bits("", 4); }) == errc::invalid_claim);
+  CHECK(thrown_by([&] { return host.set_segment_bits("db", lifering::named_ring_bits_max + 1); }) ==
+        errc::invalid_claim);
+  REQUIRE(host.set_segment_bits("db", 4));
+  CHECK(member.self().claims_on("db").segment_bits == 4);
+}
+
+TEST_CASE("the default ring needs the votes of half of the members that take keys") {
+  auto options = never_failing_options("b");
+  options.services = {{std::string(lifering::default_ring_service), "db"}};
+  pair_of_members both(options, never_failing_options("a"));
+  CHECK(extension(both.second).default_ring() == "db");
+  both.second.drain();
+  CHECK(extension(both.second).default_ring().empty());
+}
+
+TEST_CASE("the destructor of a removed listener may use the member") {
+  cluster member(member_options("a"));
+  std::shared_ptr<void> captured(nullptr,
+                                 [&](void*) { member.on_event([](const lifering::event&) {}); });
+  member.on_event([captured = std::move(captured)](const lifering::event&) {}).remove();
+  CHECK(member.start().readiness());
+}
+
+TEST_CASE("threads that members share outlive each of them") {
+  const lifering::cluster_detail::shared_threads threads;
+  const auto member = threads.make_member(member_options("a"));
+  threads.make_member(member_options("b"))->start();
+  std::future<lifering::result<>> drained;
+  member->start().drain(into(drained));
+  CHECK(drained.wait_for(patience) == std::future_status::ready);
+}
+
+}  // namespace
+}  // namespace engine_test
