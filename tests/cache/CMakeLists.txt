@@ -12,11 +12,16 @@ lifering_test(cache_drivers SOURCES network_test.cpp node_shell_test.cpp LINKS l
 lifering_test(cache_node SOURCES shards/node_test.cpp shards/transport_test.cpp LINKS lifering_cache_internals LABELS long WAITS)
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(cache_machine
-    SOURCES shards/framing_test.cpp shards/group_test.cpp shards/memory_store_test.cpp shards/simulation_test.cpp shards/simulator.cpp
-      record_test.cpp single_flight_test.cpp
-    LAYERS base ring swim wire cache_shards cache_loading LABELS unit long)
-  target_compile_definitions(cache_machine_test PRIVATE LIFERING_CODEC_CORPUS="${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/shards_codec")
+  set(sources shards/framing_test.cpp shards/group_test.cpp shards/limits_test.cpp shards/memory_store_test.cpp
+    shards/simulation_test.cpp record_test.cpp recorded_test.cpp single_flight_test.cpp)
+  lifering_test_program(cache_machine_test SOURCES ${sources} shards/simulator.cpp LAYERS base ring swim wire cache_shards cache_loading)
+  target_compile_definitions(cache_machine_test PRIVATE LIFERING_CODEC_CORPUS="${PROJECT_SOURCE_DIR}/tests/fuzz/corpus/shards_codec"
+    LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/recorded_traces.txt")
+  foreach(source IN LISTS sources)
+    cmake_path(GET source STEM file)
+    string(REGEX REPLACE "_test$" "" subject ${file})
+    lifering_add_cases(cache_machine.${subject} cache_machine_test "[#${file}]" ${source} LABELS unit long)
+  endforeach()
   if(NOT LIFERING_SANITIZE)  # The same stories run under the sanitizers in the library's mode.
     lifering_add_test(cache_machine.program COMMAND cache_machine_test --filenames-as-tags "[#simulation_test]"
       LABELS long PROPERTIES ENVIRONMENT LIFERING_CACHE_PROGRAM=1 ENVIRONMENT_MODIFICATION LIFERING_RUNS=set:12 FAIL_REGULAR_EXPRESSION "No tests ran")

@@ -146,6 +146,7 @@ class simulated_cache {
       if (fault >= loader_fault::is_slow) time = all.settings.load_timeout * 9 / 10;
       if (fault == loader_fault::hangs) time = std::chrono::hours{1};
       ++all.loader_calls;
+      all.world.trace.add(index, next.loads.size());
       for (const auto& each : next.loads) {
         ++all.loads;
         ++all.loads_at[index];
@@ -159,14 +160,15 @@ class simulated_cache {
       after(time, [this, id = next.id] { machine.on_call_returned(id); });
     }
 
-    void answer(single_flight::caller_id to, outcome found, bool) override {
+    void answer(single_flight::caller_id to, outcome found, bool is_hit) override {
+      all.world.trace.add(to, found.error.value(), found.value.size(), is_hit);
       call& answered = *all.calls.at(to - 1);
       if (answered.got) throw std::logic_error("a get was answered twice");
       --callers;
       answered.got = std::move(found);
       answered.took = all.world.now - answered.began;
     }
-    void count_failed_load() override {}
+    void count_failed_load() override { all.world.trace.add(index); }
     load_id near_version(const std::string& key) override { return near[key].first; }
     std::optional<outcome> near_value(const std::string& key, load_id version) override {
       return near[key].first == version ? std::optional(near[key].second) : std::nullopt;
@@ -191,6 +193,7 @@ class simulated_cache {
       while (!inputs.empty() && inputs.begin()->first <= all.world.now)
         inputs.extract(inputs.begin()).mapped()();
       machine.advance();
+      all.world.trace.add(machine.next_deadline().count());
     }
 
     simulated_cache& all;

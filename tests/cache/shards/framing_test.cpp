@@ -236,6 +236,87 @@ TEST_CASE("recorded frames keep their meaning, also with the fields of a later v
   CHECK(again == ours);
 }
 
+/// The error of an acceptor of the cache "shop/shards" that has been sent these bytes.
+std::string error_after(std::string bytes, node_id own_id = 2) {
+  const credentials own{"shop", {.name = "shards"}, nullptr, own_id};
+  framing acceptor(own, false);
+  std::vector<message> messages;
+  bytes.erase(0, acceptor.consume(bytes, messages));
+  acceptor.authenticate(acceptor.commitment());
+  acceptor.consume(bytes, messages);
+  return acceptor.error();
+}
+
+TEST_CASE("each fault in a handshake or a frame has its error, and each limit is exact") {
+  const std::string greeting = from_hex(recorded_greeting);
+  const std::string hello = from_hex(recorded_hello);
+  const std::string handshake = framed(greeting) + framed(hello);
+  const auto with_versions = [&](const char* versions) {
+    return framed(std::string(greeting).replace(15, 2, versions));
+  };
+  const auto length = [](std::uint64_t size) {
+    std::string bytes;
+    append_number(bytes, size);
+    return bytes;
+  };
+  const auto ping_after = [](std::size_t size) {
+    std::string bytes;
+    encode({1, response{.body = std::string(size - 9, 'x')}}, bytes);
+    encode({0, ping{}}, bytes);
+    return framed(bytes);
+  };
+  const std::string other_protocol = "it speaks another protocol";
+  const std::pair<std::string, std::string> cases[]{
+      {handshake, ""},
+      {framed(greeting.substr(0, greeting.size() - 1)), other_protocol},
+      {framed('x' + greeting), other_protocol},
+      {length(512), ""},
+      {length(513), other_protocol},
+      {handshake + length(17 << 20), ""},
+      {handshake + length((17 << 20) + 1), other_protocol},
+      {with_versions("\7\6"), ""},
+      {with_versions("\4\4"),
+       "it speaks version 4 of the nodes' protocol, and we speak version 6; upgrade through each "
+       "release in between"},
+      {framed(greeting + "key"), "it encrypts with a key that we don't hold"},
+      {framed(greeting) + framed(hello.substr(0, hello.size() - 1)),
+       R"(it runs "shop/shard", but we run "shop/shards")"},
+      {framed(greeting) + framed(length(0) + hello.substr(8)), "it is this node itself"},
+      {handshake + framed("junk"), "it sent a malformed frame"},
+      {handshake + ping_after(65'535), ""},
+      {handshake + ping_after(65'536), "it sent a malformed frame"}};
+  for (const auto& [bytes, error] : cases) {
+    CAPTURE(bytes.size());
+    CHECK(error_after(bytes) == error);
+  }
+  CHECK(error_after(handshake, 7) == "it is this node itself");
+}
+
+TEST_CASE("a frame ends at 64 KB, and an empty frame is a receipt") {
+  for (const std::size_t size : {65'535U, 65'536U}) {
+    two_ends ends(nullptr, nullptr);
+    ends.dialer.send({1, response{.body = std::string(size - 9, 'x')}});
+    ends.dialer.send({0, ping{}});
+    const std::string bytes = std::exchange(ends.dialer.output(), {});
+    CHECK(bytes.size() == size + 5 + (size == 65'535 ? 8 : 16));
+    CHECK(two_ends::deliver(bytes, ends.acceptor).size() == 2);
+    CHECK(!ends.acceptor.take_receipt());
+    ends.dialer.send_receipt();
+    two_ends::deliver(ends.dialer.output(), ends.acceptor);
+    CHECK(ends.acceptor.take_receipt());
+    CHECK((ends.dialer.peer_has_group() && !ends.acceptor.peer_has_group()));
+  }
+}
+
+TEST_CASE("each greeting has a new nonce, and empty buffers are released") {
+  two_ends ends(nullptr, nullptr);
+  CHECK(ends.transcript != two_ends(nullptr, nullptr).transcript);
+  ends.dialer.send({1, response{.body = std::string(1000, 'x')}});
+  ends.dialer.output().clear();
+  ends.dialer.release_buffers();
+  CHECK(ends.dialer.output().capacity() < 1000);
+}
+
 // The number is from Python's hashlib.blake2b() of the view's recorded bytes.
 TEST_CASE("the digest of a view is the same in every version") {
   CHECK(digest_of(std::get<report>(every_message()[0].body).current) == 0xd0ff2d8c5a74cc3U);

@@ -62,6 +62,28 @@ struct scripted_peers final : effects {
   std::map<node_id, report> last;  ///< What each peer has been sent.
 };
 
+/// A node that has been in use since the time 0, and hears from no other.
+struct lone_node final : effects {
+  lone_node() { node.note_use(); }
+
+  /// Advances the node, and returns whether it has a group then.
+  bool has_group_at(instant now, const gossip_view& gossip) {
+    node.set_time(now);
+    node.observe(gossip);
+    node.advance();
+    return node.group().current().group_id != 0;
+  }
+
+  void send(node_id, const message&) override {}
+  void complete(call_id, outcome, std::string) override {}
+  void complete_many(call_id, std::vector<response>) override {}
+
+  const cache_node_options settings{.shard_bits = 2};
+  lifering_test::register_store entries;
+  cache_node_stats counters;
+  machine node{{settings, entries, *this, counters}, scripted_peers::record(1)};
+};
+
 TEST_CASE("a change is reported until its receiver has shown that it has it") {
   scripted_peers peers;
   peers.tell(2, peers.change({peers.record(5)}));
@@ -170,6 +192,92 @@ TEST_CASE("a report has the assignments that its receiver may lack, and no other
     peers.tell(2, peers.change({}));
     CHECK(shards_in(peers.last.at(3)) == std::set<shard_id>{0, 3});
   }
+}
+
+TEST_CASE("a node's record follows gossip, and shows a leave at once") {
+  scripted_peers peers;
+  gossip_view gossip{.own_address = "moved", .weight = 500};
+  gossip.claims.pins = {{"tenant", 3}};
+  peers.node.observe(gossip);
+  const auto own = [&] { return *peers.members.current().find(1); };
+  CHECK((own().address == "moved" && own().weight == 500 && own().claims == gossip.claims));
+  peers.node.leave();
+  CHECK((own().leaving && own().weight == 0));
+}
+
+TEST_CASE("beside an incompatible group, a group needs more than half of the listed nodes") {
+  scripted_peers peers;
+  gossip_view gossip{.addresses = {"2", "3", "4", "5", "6", "7"}, .own_address = "1"};
+  const bool has_only_half = GENERATE(false, true);
+  if (has_only_half) gossip.addresses.insert("8");
+  peers.node.observe(gossip);
+  peers.members.met_incompatible_group("it differs", true);
+  CHECK(peers.members.must_rejoin() == has_only_half);
+}
+
+TEST_CASE("a single node yields to a separately bootstrapped group of two, even to a younger one") {
+  lone_node own;
+  REQUIRE(own.has_group_at(std::chrono::hours{1}, {.may_bootstrap = true}));
+  own.node.set_time(std::chrono::hours{2});
+  own.node.group().connected(2);
+  report rival{.current = {2, 0, 9, {scripted_peers::record(2)}},
+               .lease = lease_state::held,
+               .group_age = std::chrono::minutes{1}};
+  own.node.receive(2, {0, rival});
+  CHECK(!own.node.group().must_rejoin());
+  rival.current.members.push_back(scripted_peers::record(3));
+  own.node.receive(2, {0, rival});
+  CHECK(own.node.group().must_rejoin());
+}
+
+TEST_CASE("the waits before a bootstrap end exactly on time") {
+  using namespace std::chrono_literals;
+  lone_node own;
+  gossip_view gossip{.may_bootstrap = true};
+  instant end = 2s;
+  SECTION("for a member without an address") {
+    gossip.all_have_address = false;
+  }
+  SECTION("for an incompatible group") {
+    own.node.group().met_incompatible_group("it differs", true);
+    end = 5 * own.settings.lease;
+  }
+  SECTION("for a node that gossip has listed") {
+    end = own.settings.partition_timeout;
+    own.has_group_at(0s, {.addresses = {"2"}});
+  }
+  CHECK(!own.has_group_at(end - 1us, gossip));
+  own.node.set_time(end);
+  CHECK(own.node.group().bootstrap().incompatibility().empty());
+  if (end == own.settings.partition_timeout)  // A node that appears only now is not waited for.
+    own.node.observe({.addresses = {"3"}});
+  CHECK(own.has_group_at(end, gossip));
+}
+
+TEST_CASE("a view takes up to 1024 members") {
+  scripted_peers peers;
+  std::vector<node_record> newcomers;
+  for (node_id id = 5; id <= nodes_max + 1; ++id)
+    newcomers.push_back(peers.record(id));
+  peers.tell(2, peers.change(newcomers));
+  CHECK((peers.members.contains(nodes_max) && !peers.members.contains(nodes_max + 1)));
+}
+
+TEST_CASE("of more than 1024 tombstones the oldest is forgotten, even if it is not fenced") {
+  scripted_peers peers;
+  const removal_state oldest = GENERATE(removal_state::silent, removal_state::fenced);
+  std::vector<tombstone> removed{{5000, 1, oldest, 1000}};
+  for (node_id id = 100; removed.size() < tombstones_max; ++id)
+    removed.push_back({id, 2, removal_state::fenced});
+  peers.tell(2, peers.change({}, removed));
+  CHECK(peers.members.was_removed(5000));
+  peers.tell(2, peers.change({}, {{99, 3, removal_state::fenced}}));
+  CHECK(!peers.members.was_removed(5000));
+  CHECK(peers.after_reconnecting(6000).tombstones.size() == tombstones_max);
+  for (const node_id id : {2U, 3U, 4U})
+    peers.tell(id, peers.agreement());
+  CHECK(peers.members.settled());
+  CHECK(peers.after_reconnecting(3).current.members.empty());
 }
 
 /// The most bytes that any node sends for a join, a crash and a leave, with 16 shards for each

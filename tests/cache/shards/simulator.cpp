@@ -1,6 +1,7 @@
 #include "simulator.hpp"
 
 #include <cstdlib>
+#include <exception>
 #include <map>
 #include <stdexcept>
 
@@ -47,13 +48,24 @@ void shard_simulator::host::send(detail::node_id to, const detail::message& what
           sent != nullptr && node_id_of(receiver) == to)
         check_left_out(*sent, node->group(), receiver.node->group());
       link.receiver_answers.on_sent(what);
-      return encode(what, (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back());
+      std::string& bytes = (what.is_heartbeat() ? link.pings : link.in_flight).emplace_back();
+      encode(what, bytes);
+      world->trace.add(index, to);
+      return add_bytes(world->trace, bytes);
     }
   }
   ensure(false, "a message was sent without a connection");
 }
 
+void shard_simulator::host::send_back(detail::node_id to, const detail::response& answer) {
+  world->trace.add(to, answer.id, answer.result);
+  add_bytes(world->trace, answer.body);
+  sent_back.push_back(answer);
+}
+
 void shard_simulator::host::complete(detail::call_id id, detail::outcome result, std::string body) {
+  world->trace.add(id, result);
+  add_bytes(world->trace, body);
   if (const auto handler = handlers.extract(id)) return handler.mapped()(result, std::move(body));
   call& done = world->calls.at(id);
   ensure(!done.result, "a request was completed twice");
@@ -69,6 +81,8 @@ void shard_simulator::host::complete(detail::call_id id, detail::outcome result,
 
 void shard_simulator::host::complete_many(detail::call_id id,
                                           std::vector<detail::response> responses) {
+  for (const detail::response& each : responses)
+    world->trace.add(id, each.result, each.body.size());
   if (const auto handler = multi_handlers.extract(id))
     return handler.mapped()(std::move(responses));
   for (detail::response& each : responses)
@@ -83,12 +97,13 @@ detail::entry_source shard_simulator::usual_source() {
 shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_options given,
                                  std::size_t running, detail::entry_source kind,
                                  const std::function<void(host&)>& prepare)
-    : settings(std::move(given)), source(kind), random(seed) {
+    : settings(std::move(given)), source(kind), random(seed), seed_(seed) {
   has_sidecars = hosts_differ && seed % 3 == 1;
   for (std::size_t i = 0; i < host_count; ++i) {
     hosts[i].world = this;
     hosts[i].index = i;
     hosts[i].settings = settings;
+    hosts[i].entries.replace_clock([this] { return register_store::clock::time_point(now); });
     if (hosts_differ) {
       hosts[i].clock_rate = std::array{slowest_clock, 1000, fastest_clock}[random.below(3)];
       hosts[i].settings.lease -= settings.lease * static_cast<int>(random.below(3)) / 6;
@@ -99,6 +114,11 @@ shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_option
   if (running == 0) return;
   hosts[0].node->note_use();
   run_until_balanced();
+}
+
+shard_simulator::~shard_simulator() {
+  const bool is_usual_mode = usual_source() == detail::entry_source::loader;
+  if (is_usual_mode && std::uncaught_exceptions() == 0) check_recorded(trace, seed_);
 }
 
 void shard_simulator::start(std::size_t index) {
@@ -345,11 +365,27 @@ void shard_simulator::run_node(host& at) {
   deliver_gossip(at);
   if (!std::exchange(at.has_input, false) && at.clock() < at.node->next_deadline()) return;
   at.node->advance();
+  trace.add(at.index, now.count(), at.node->next_deadline().count(),
+            at.node->readable_until().count(), at.node->is_closed());
   at.has_joined = at.has_joined || at.node->group().has_lease();
   if (at.node->has_left()) {
     at.node->end();
     at.node.reset();
   }
+}
+
+void shard_simulator::trace_state(const host& at) {
+  const lifering::cache_node_stats state = at.node->stats();
+  trace.add(state.serving, state.balanced, state.nodes, state.shards_owned, state.shards_held,
+            state.shards_moving, state.entries_sent, state.entries_received, state.shards_lost,
+            state.forwarded, state.redirected, state.shared_reads, state.backup_reads, state.resets,
+            at.store->used().bytes, at.node->is_balanced(), at.node->group().addresses().size());
+  const auto health = at.node->report_condition();
+  if (!health) return;
+  trace.add(health->available, health->settled, health->degraded, health->summary,
+            health->unresponsive.size());
+  for (const std::string& name : health->waiting_for)
+    trace.add(name);
 }
 
 // Frozen hosts count too: they could wake up and answer before they read any message.
@@ -378,6 +414,9 @@ void shard_simulator::step() {
   for (host& each : hosts) {
     if (runs(each)) run_node(each);
   }
+  // This is slow, so the hosts take turns.
+  if (const host& next = hosts[static_cast<std::size_t>(now / step_time) % host_count]; runs(next))
+    trace_state(next);
   if (!allow_two_owners) check_single_owner();
 }
 

@@ -6,6 +6,8 @@
 // behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
 // its result: each host learns of each other's presence after a random delay. It allows a host to
 // bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
+//
+// At its end, each run is compared with its recorded checksum, if it has one; see ../recorded.hpp.
 #pragma once
 
 #include <array>
@@ -18,6 +20,7 @@
 #include <string>
 
 #include "base/rng.hpp"
+#include "cache/recorded.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/wire/liveness.hpp"
 #include "history.hpp"
@@ -45,9 +48,8 @@ class shard_simulator {
     void send(detail::node_id to, const detail::message& what) override;
     void complete(detail::call_id id, detail::outcome result, std::string body) override;
     void complete_many(detail::call_id id, std::vector<detail::response> responses) override;
-    void send_back(detail::node_id, const detail::response& answer) override {
-      sent_back.push_back(answer);
-    }
+    void send_back(detail::node_id to, const detail::response& answer) override;
+    void reassigned(detail::shard_id shard) override { world->trace.add(index, shard); }
     detail::instant clock() const { return world->now * clock_rate / 1000; }
 
     shard_simulator* world = nullptr;
@@ -100,6 +102,7 @@ class shard_simulator {
   shard_simulator(std::uint64_t seed, lifering::cache_node_options given, std::size_t running,
                   detail::entry_source kind = usual_source(),
                   const std::function<void(host&)>& prepare = {});
+  ~shard_simulator();
 
   void start(std::size_t index);
   void crash(std::size_t index);
@@ -130,6 +133,7 @@ class shard_simulator {
   const lifering::cache_node_options settings;
   const detail::entry_source source;
   lifering::base::rng random;
+  trace_checksum trace;  ///< Of all messages, responses, deadlines, counters and health reports.
   std::array<host, host_count> hosts;
   std::deque<call> calls;
   detail::instant now = std::chrono::seconds{1};
@@ -177,11 +181,13 @@ class shard_simulator {
   void gossip(host& from, host& to);
   void dial(host& from, host& to);
   void run_node(host& at);
+  void trace_state(const host& at);
   void submit_random();
   void check_single_owner();
   bool balanced();
   static detail::node_id node_id_of(host& at) { return at.node ? at.node->group().self() : 0; }
 
+  const std::uint64_t seed_;
   std::list<connection> connections_;
   std::uint64_t last_node_number_ = 0;
   std::uint64_t events_ = 0;
