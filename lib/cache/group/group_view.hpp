@@ -50,7 +50,7 @@ class group_view {
   /// Adds a node, or takes a newer version of a member's record.
   bool admit(const node_record& newcomer);
   /// Removes a node, or advances the state of its tombstone. For a member, the lease is taken from
-  /// its own record instead of from `gone`.
+  /// its own record instead of from `removed`.
   bool remove(tombstone removed);
   /// Adopts the group id, the members and the tombstones from a report of our group.
   bool merge(const report& peer_report);

@@ -90,17 +90,15 @@ lease::state lease::current_state() const {
   if (group_is_small()) return state::voting;
   if (is_idle_ || !view_.has_quorum_sets()) return state::idle;
   if (delegate() == view_.self()) return state::voting;
-  if (context_.now < delegation_low_at()) return state::delegated;
-  return context_.now < waking_until_ ? state::waking : state::voting;
+  return context_.now < trusts_delegate_until() ? state::delegated : state::voting;
 }
 
 void lease::send_pings() {
   const instant now = context_.now;
   const state current = current_state();
-  const bool asks_delegate = current == state::delegated || current == state::waking;
+  const bool asks_delegate = current == state::delegated;
   next_ping_ = now + context_.ping_interval();
-  if (asks_delegate)
-    next_ping_ = std::min(next_ping_, std::max(delegation_low_at(), waking_until_));
+  if (asks_delegate) next_ping_ = std::min(next_ping_, trusts_delegate_until());
 
   if (current != state::voting && now >= next_probe_) {
     next_probe_ = now + context_.settings.lease;

@@ -64,15 +64,19 @@ class lease {
  private:
   /// Decides which peers we ping. A peer that owes us an answer is pinged in every state.
   enum class state : std::uint8_t {
-    voting,     ///< Pings all peers, as the delegate and each node of a small group always do.
-    delegated,  ///< Pings the delegate, and one other peer in each lease period.
-    waking,     ///< Pings the same peers, while the first delegated lease is awaited.
+    voting,  ///< Pings all peers, as the delegate and each node of a small group always do.
+    /// Pings the delegate, and one other peer in each lease period. We have a delegated lease, or
+    /// have just asked for one.
+    delegated,
     /// Pings one peer in each lease period. We need no lease, or can't have one yet.
     idle
   };
 
   state current_state() const;
-  instant delegation_low_at() const { return delegated_until_ - context_.ping_interval(); }
+  /// Until then we rely on the delegate. Afterwards we ping all peers.
+  instant trusts_delegate_until() const {
+    return std::max(delegated_until_ - context_.ping_interval(), waking_until_);
+  }
   void send_ping(node_id id, peer_state& peer);
   void send_pong(node_id id, peer_state& peer);
 

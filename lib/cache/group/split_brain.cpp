@@ -1,7 +1,6 @@
 #include "cache/group/split_brain.hpp"
 
 #include <algorithm>
-#include <optional>
 #include <tuple>
 
 namespace lifering::cache_detail {
@@ -89,15 +88,13 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
 // replicas of its shard. If none of them was a replica, they have started that shard empty.
 std::uint32_t split_brain::last_common_round(const view& peer_view) const {
   if (peer_view.group_id != view_.current().group_id) return 0;
-  std::optional<std::uint32_t> earliest;
+  std::set<std::uint32_t> rounds;
   for (const node_record& each : peer_view.members) {
-    const tombstone* removed = find_or_null(view_.tombstones(), each.id);
-    if (removed == nullptr && !view_.contains(each.id)) continue;
-    const std::uint32_t round = view_.contains(each.id) ? view_.current().round : removed->round;
-    earliest = std::min(earliest.value_or(round), round);
+    if (view_.contains(each.id)) rounds.insert(view_.current().round);
+    if (view_.was_removed(each.id)) rounds.insert(view_.tombstones().at(each.id).round);
   }
   // If we have never known any of its members, that group may lack all our changes.
-  return earliest.value_or(0);
+  return rounds.empty() ? 0 : *rounds.begin();
 }
 
 // Repeats our report to the other group, because which group yields depends on leases, and those

@@ -23,7 +23,7 @@ class forwarder {
       : settings_(settings), output_(output), members_(std::move(members)) {}
 
   void set_time(instant now) { now_ = now; }
-  /// `asked.id` must be unique. The outcome goes to effects::complete().
+  /// `request.id` must be unique. The outcome goes to effects::complete().
   void submit(shard_request request);
   void on_response(node_id from, response answer);
   void disconnected(node_id member);

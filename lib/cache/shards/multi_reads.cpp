@@ -1,6 +1,5 @@
 #include "cache/shards/multi_reads.hpp"
 
-#include <algorithm>
 #include <span>
 
 #include "base/check.hpp"

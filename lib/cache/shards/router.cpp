@@ -180,8 +180,6 @@ void router::finish(call& done, response answer) {
 }
 
 void router::abort() {
-  leaders_.clear();
-  unsent_.clear();
   for (const auto& [id, each] : std::exchange(calls_, {}))
     complete(each.request, {.result = outcome_if_dropped(each)});
   while (multi_reads_.has_requests()) {

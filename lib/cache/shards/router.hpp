@@ -21,7 +21,7 @@ class router {
   router(machine_context& context, cache_group& group, const replicator& shards, server& local)
       : context_(context), group_(group), shards_(shards), local_(local) {}
 
-  /// `asked.id` must be unique and below 2^62. The outcome goes to effects::complete().
+  /// `request.id` must be unique and below 2^62. The outcome goes to effects::complete().
   void submit(shard_request request);
   /// Like submit(), for a request from another node's `forwarder`. The outcome goes to
   /// effects::send_back().
@@ -31,7 +31,7 @@ class router {
   }
   void on_response(node_id from, response answer);
   void advance();
-  /// Fails every request.
+  /// Fails every request. No input may follow.
   void abort();
   bool busy() const { return !calls_.empty() || multi_reads_.has_requests(); }
 

@@ -105,13 +105,10 @@ entry_batch server::answer_batched_reads(const entry_batch& batched_reads) {
     if (key.empty() || !body || ++count > shard_request::batched_reads_max) break;
     ++executed_;
     const auto answer = try_read(shard_of(key, context_.settings), key, *body);
-    if (!answer || answer->result != outcome::done) {
-      answers.add({});
-    } else if (answers.bytes.size() + answer->body.size() <= batched_responses_size_max) {
-      answers.add({.key = {}, .value = answer->body});
-    } else {
-      break;
-    }
+    entry_batch::entry next{};
+    if (answer && answer->result == outcome::done) next.value = answer->body;
+    if (next.value && answers.bytes.size() + next.value->size() > batched_responses_size_max) break;
+    answers.add(next);
   }
   return answers;
 }
@@ -159,11 +156,8 @@ response server::execute(operation kind, shard_id shard, std::string_view key,
 }
 
 void server::respond(node_id to, response answer) {
-  if (to == group_.self()) {
-    own_responses_.push_back(std::move(answer));
-  } else {
-    group_.send(to, std::move(answer));
-  }
+  if (to == group_.self()) return own_responses_.push_back(std::move(answer));
+  group_.send(to, std::move(answer));
 }
 
 }  // namespace lifering::cache_detail

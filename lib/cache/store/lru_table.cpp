@@ -18,18 +18,13 @@ constexpr std::size_t chain_max = 16;
 }  // namespace
 
 lru_table::~lru_table() {
-  for (const shard_index& index : shards_) {
-    for (item* current : index.buckets) {
-      while (current != nullptr)
-        ::operator delete(std::exchange(current, current->next_in_bucket));
-    }
-  }
+  for (const auto& each : by_use_.slots())
+    ::operator delete(each.entry);
 }
 
 std::uint32_t lru_table::bucket_hash(const shard_index& index, const hashed_key& key) const {
   if (!index.uses_secret_hash) [[likely]]
     return key.hash;
-  if (key.prefix.empty()) return static_cast<std::uint32_t>(secret_hash_(key.suffix));
   return static_cast<std::uint32_t>(secret_hash_(std::string(key.prefix).append(key.suffix)));
 }
 
@@ -70,7 +65,8 @@ lru_table::item& lru_table::insert(shard_id shard, std::string_view key, std::st
   std::size_t chain = 0;
   for (const item* current = added; current != nullptr; current = current->next_in_bucket)
     ++chain;
-  if (chain > chain_max && !index.uses_secret_hash) switch_to_secret_hash(shard);
+  if (chain > chain_max && !std::exchange(index.uses_secret_hash, true))
+    rebuild(shard, index.buckets.size());
   return *added;
 }
 
@@ -97,20 +93,14 @@ std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   return all;
 }
 
-void lru_table::switch_to_secret_hash(shard_id shard) {
-  shard_index& index = shards_[shard];
-  index.uses_secret_hash = true;
-  for (item* each : items_of(shard))
-    each->hash = bucket_hash(index, hashed_key(each->key()));
-  rebuild(shard, index.buckets.size());
-}
-
 void lru_table::rebuild(shard_id shard, std::size_t bucket_count) {
   const std::vector<item*> all = items_of(shard);
   shard_index& index = shards_[shard];
   index.buckets = std::vector<item*>(bucket_count);
-  for (item* each : all)
+  for (item* each : all) {
+    if (index.uses_secret_hash) each->hash = bucket_hash(index, hashed_key(each->key()));
     each->next_in_bucket = std::exchange(index.bucket(each->hash), each);
+  }
 }
 
 void lru_table::heap::add(item& added, time_point time) {

@@ -89,6 +89,7 @@ class lru_table {
     void change(item& entry, time_point time) noexcept { sift(entry.*position_, {time, &entry}); }
     time_point time_of(const item& entry) const noexcept { return slots_[entry.*position_].time; }
     item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().entry; }
+    const auto& slots() const noexcept { return slots_; }
 
    private:
     struct slot {
@@ -104,7 +105,6 @@ class lru_table {
 
   std::uint32_t bucket_hash(const shard_index& index, const hashed_key& key) const;
   void rebuild(shard_id shard, std::size_t bucket_count);
-  void switch_to_secret_hash(shard_id shard);
 
   key_hash secret_hash_;
   std::vector<shard_index> shards_;

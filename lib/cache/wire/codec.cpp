@@ -40,17 +40,13 @@ struct writer {
     put_varint(body.index());
     std::visit([this](const auto& each) { this->put(each); }, body);
   }
-  void put(const decltype(ring_claims::pins)& pins) {
-    put_varint(pins.size());
-    for (const auto& [key, generation] : pins) {
-      put(key);
-      put(generation);
-    }
+  void put(const decltype(ring_claims::pins)::value_type& pin) {
+    put(pin.first);
+    put(pin.second);
   }
-  template <class T>
-  void put(const std::vector<T>& list) {
+  void put(const std::ranges::range auto& list) {
     put_varint(list.size());
-    for (const T& each : list)
+    for (const auto& each : list)
       put(each);
   }
   template <class T>
