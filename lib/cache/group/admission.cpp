@@ -1,8 +1,6 @@
 #include "cache/group/admission.hpp"
 
-#include <algorithm>
 #include <iterator>
-#include <utility>
 
 namespace lifering::cache_detail {
 namespace {

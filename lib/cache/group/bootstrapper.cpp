@@ -1,7 +1,5 @@
 #include "cache/group/bootstrapper.hpp"
 
-#include <utility>
-
 namespace lifering::cache_detail {
 namespace {
 

@@ -1,6 +1,5 @@
 #include "cache/group/cache_group.hpp"
 
-#include <algorithm>
 #include <iterator>
 
 namespace lifering::cache_detail {

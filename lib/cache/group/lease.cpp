@@ -1,7 +1,6 @@
 #include "cache/group/lease.hpp"
 
 #include <iterator>
-#include <vector>
 
 namespace lifering::cache_detail {
 

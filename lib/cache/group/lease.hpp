@@ -13,9 +13,6 @@
 // lease that it has delegated.
 #pragma once
 
-#include <cstdint>
-#include <optional>
-
 #include "cache/group/group_view.hpp"
 
 namespace lifering::cache_detail {

@@ -1,8 +1,5 @@
 #include "cache/loading/cache_store.hpp"
 
-#include <algorithm>
-#include <utility>
-
 namespace lifering::cache_detail {
 namespace {
 

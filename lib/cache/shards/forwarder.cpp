@@ -1,7 +1,5 @@
 #include "cache/shards/forwarder.hpp"
 
-#include <algorithm>
-
 namespace lifering::cache_detail {
 
 void forwarder::submit(shard_request request) {

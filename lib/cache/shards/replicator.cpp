@@ -1,6 +1,5 @@
 #include "cache/shards/replicator.hpp"
 
-#include <algorithm>
 #include <map>
 
 #include "base/check.hpp"

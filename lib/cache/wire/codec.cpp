@@ -2,7 +2,6 @@
 
 #include <sodium.h>
 
-#include <algorithm>
 #include <array>
 #include <lifering/ring.hpp>
 #include <lifering/ring/weight.hpp>
