@@ -27,12 +27,13 @@
 #include "ring/publication/publication.hpp"
 
 namespace lifering {
-namespace client_detail {
-namespace {
 
 using namespace std::chrono_literals;
 using std::chrono::milliseconds;
 using std::chrono::steady_clock;
+
+namespace client_detail {
+namespace {
 
 /// The least time between two requests, so that a faulty server can't make the client spin.
 constexpr milliseconds request_interval = 20ms;
@@ -308,7 +309,6 @@ void follower::accept(const poll_result& given) {
 
 using client_detail::follower;
 using client_detail::segment_of;
-using std::chrono::milliseconds;
 
 const table_member* table_view::owner(std::string_view key) const noexcept {
   const auto number = table_->owners[segment_of(*table_, key)];
@@ -333,7 +333,6 @@ std::uint64_t table_view::fingerprint() const noexcept {
 }
 
 std::optional<problem> ring_client_options::validate() const {
-  using namespace std::chrono_literals;
   base::option_checks check;
   check.require(!members.empty(), errc::invalid_option,
                 [] { return "members is empty; give the control address of a member"; });
@@ -390,7 +389,7 @@ pending_call ring_client::wait_for_table(milliseconds timeout, callback<result<>
 milliseconds ring_client::age() const noexcept {
   const auto confirmed = follower_->confirmed_at.load();
   if (confirmed == follower::never) return milliseconds::max();
-  return std::chrono::floor<milliseconds>(std::chrono::steady_clock::now() - confirmed);
+  return std::chrono::floor<milliseconds>(steady_clock::now() - confirmed);
 }
 
 result<> ring_client::last_error() const {

@@ -50,28 +50,26 @@ void event_history::record(const event& change) {
     members_.erase(std::ranges::min_element(
         members_, {}, [](const auto& each) { return each.second.changed_at; }));
   }
-  events_.push_back({object["number"].get<std::uint64_t>(), "data: " + serialize(object) + "\n\n"});
-  if (events_.size() > events_max) events_.pop_front();
+  events_.emplace(object["number"].get<std::uint64_t>(), "data: " + serialize(object) + "\n\n");
+  if (events_.size() > events_max) events_.erase(events_.begin());
   recorded_.notify_all();
 }
 
 std::uint64_t event_history::newest() const {
   const base::unique_lock lock(mutex_);
-  return events_.empty() ? 0 : events_.back().number;
+  return events_.empty() ? 0 : events_.rbegin()->first;
 }
 
 std::string event_history::read(std::uint64_t& position, std::chrono::milliseconds wait) const {
-  const auto first_unread = [&]() LIFERING_REQUIRES(mutex_) {
-    return std::ranges::upper_bound(events_, position, {}, &entry::number);
+  const auto has_unread = [&]() LIFERING_REQUIRES(mutex_) {
+    return events_.upper_bound(position) != events_.end();
   };
   base::unique_lock lock(mutex_);
-  if (wait.count() > 0)
-    recorded_.wait_for(lock, wait,
-                       [&]() LIFERING_REQUIRES(mutex_) { return first_unread() != events_.end(); });
+  if (wait.count() > 0) recorded_.wait_for(lock, wait, has_unread);
   std::string text;
-  for (auto each = first_unread(); each != events_.end(); ++each) {
-    text += each->text;
-    position = each->number;
+  for (auto each = events_.upper_bound(position); each != events_.end(); ++each) {
+    text += each->second;
+    position = each->first;
   }
   return text;
 }

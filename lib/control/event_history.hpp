@@ -4,7 +4,6 @@
 #include <chrono>
 #include <condition_variable>
 #include <cstdint>
-#include <deque>
 #include <lifering/cluster.hpp>
 #include <map>
 #include <optional>
@@ -54,11 +53,6 @@ class event_history {
   const time_point started_at = std::chrono::system_clock::now();
 
  private:
-  struct entry {
-    std::uint64_t number;
-    std::string text;
-  };
-
   struct member_record {
     std::optional<time_point> changed_at;  ///< The time of the last change of state or restart.
     /// A hash of each changeable field, to find out which fields the next `updated` event has
@@ -71,7 +65,8 @@ class event_history {
   const std::size_t members_max_;
   mutable base::mutex mutex_;
   mutable std::condition_variable recorded_;
-  std::deque<entry> events_ LIFERING_GUARDED_BY(mutex_);
+  /// The text of each event, by its number.
+  std::multimap<std::uint64_t, std::string> events_ LIFERING_GUARDED_BY(mutex_);
   std::map<std::string, member_record> members_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that its listener runs only while the other fields exist.
   const subscription subscription_;

@@ -33,8 +33,7 @@ health_monitor::survey_result health_monitor::survey_now(scope coverage, const s
 verdict health_monitor::latest_verdict(scope coverage, std::chrono::milliseconds wait_max) {
   const bool is_running = monitor(cluster_).running();
   base::unique_lock lock(mutex_);
-  if (is_running && !refreshing_since_ &&
-      clock::now() >= next_survey_at_[static_cast<std::size_t>(coverage)]) {
+  if (is_running && !refreshing_since_ && clock::now() >= next_survey_at_[coverage]) {
     try {
       refresher_ = base::start_thread("lifering-http", [this, coverage] { refresh(coverage); });
       refreshing_since_ = clock::now();
@@ -63,7 +62,7 @@ void health_monitor::refresh(scope coverage) noexcept {
   const auto interval =
       std::max(std::chrono::milliseconds(1000), 10 * time_to_query_all(cluster_, count));
   const base::unique_lock lock(mutex_);
-  next_survey_at_[static_cast<std::size_t>(coverage)] = clock::now() + interval;
+  next_survey_at_[coverage] = clock::now() + interval;
   refreshing_since_.reset();
   refreshed_.notify_all();
 }

@@ -3,9 +3,9 @@
 // cause.
 #pragma once
 
-#include <array>
 #include <chrono>
 #include <condition_variable>
+#include <map>
 #include <memory>
 #include <thread>
 
@@ -59,8 +59,8 @@ class health_monitor {
       std::make_shared<survey>();
   std::string last_sampled_name_ LIFERING_GUARDED_BY(mutex_);
   std::optional<clock::time_point> refreshing_since_ LIFERING_GUARDED_BY(mutex_);
-  /// The earliest time for the next background survey, indexed by scope.
-  std::array<clock::time_point, 2> next_survey_at_ LIFERING_GUARDED_BY(mutex_) = {};
+  /// The earliest time for the next background survey of each scope.
+  std::map<scope, clock::time_point> next_survey_at_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that the thread is joined before the fields that it uses are destroyed.
   std::jthread refresher_ LIFERING_GUARDED_BY(mutex_);
 };

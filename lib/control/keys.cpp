@@ -26,7 +26,6 @@
 
 #include <algorithm>
 #include <array>
-#include <cstring>
 #include <lifering/cluster/keyring.hpp>
 #include <utility>
 
@@ -83,7 +82,7 @@ std::string install(keyring& keys, std::string_view argument) {
   wrapped_key wrapped{};
   if (space == argument.npos || argument.size() - space - 1 != wrapped.size())
     throw std::runtime_error("can't read the new key; all members need the same version");
-  std::memcpy(wrapped.data(), &argument[space + 1], wrapped.size());
+  std::ranges::copy(argument.substr(space + 1), wrapped.begin());
   key_text key;
   if (crypto_secretbox_open_easy(key.bytes(), &wrapped[nonce_size], wrapped.size() - nonce_size,
                                  wrapped.data(),

@@ -167,7 +167,7 @@ class investigation {
   process_evidence examine(const endpoint& address, std::optional<member> listed_member) {
     const bool is_joined = monitor(cluster_).connectivity() == connectivity::joined;
     process_evidence evidence{cluster_.self(), is_joined, address, listed_member};
-    inspected_addresses_.push_back(address);
+    explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
     auto pending = begin_inspection(cluster_, address);
@@ -227,15 +227,14 @@ class investigation {
   /// sender with another encryption key, cluster id or protocol version, so any such sender may be
   /// the target.
   void add_unknown_senders() {
-    std::vector<endpoint> excluded = inspected_addresses_;
     for (const auto& each : cluster_.members())
-      excluded.push_back(each.address);
+      explained_.push_back(each.address);
     std::size_t added = 0;
     for (const auto& each : rejections_) {
       const auto is_sender = [&each](const endpoint& address) { return each.is_at(address); };
-      if (!each.rejected.name.empty() || std::ranges::any_of(excluded, is_sender)) continue;
+      if (!each.rejected.name.empty() || std::ranges::any_of(explained_, is_sender)) continue;
       add_rejection(each, " Its name can't be read; it may be " + base::quoted(target_) + '.');
-      excluded.push_back(each.rejected.address);
+      explained_.push_back(each.rejected.address);
       if (++added == unknown_senders_max) break;
     }
   }
@@ -293,7 +292,8 @@ class investigation {
   health_monitor& health_;
   const std::string target_;
   const std::vector<reported_rejection> rejections_ = collect_rejections(cluster_, target_);
-  std::vector<endpoint> inspected_addresses_;
+  /// The addresses that need no further finding, because they are a member's or have one already.
+  std::vector<endpoint> explained_;
   std::vector<finding> findings_;
   /// The findings that an inspection has confirmed are the first in `findings_`. add_rejection()
   /// inserts the next one at this index.

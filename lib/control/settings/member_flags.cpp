@@ -99,10 +99,6 @@ void read_named_pin(const flag_value& given, member_settings& settings) {
   settings.options.pins.push_back({given.text.substr(equals + 1), given.text.substr(0, equals)});
 }
 
-void read_warm_up(const flag_value& given, member_settings& settings) {
-  settings.options.warm_up = std::chrono::seconds(given.number(0, 86400));
-}
-
 flag_action store_milliseconds(std::chrono::milliseconds& option) {
   return [&option](const flag_value& given) { option = std::chrono::milliseconds(given.number()); };
 }
@@ -223,7 +219,9 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
        "keep there what lifering pin and dedicate set, so that it survives a restart",
        store(options.pins_file)},
       {"warm-up", "S", "raise the weight from a tenth to all of it over S seconds",
-       with(read_warm_up)},
+       [&](const flag_value& given) {
+         options.warm_up = std::chrono::seconds(given.number(0, 86400));
+       }},
       {"control", "A",
        "answer the lifering program, curl and browsers there: IP:PORT, or a socket such as "
        "/run/lifering/NAME.sock",

@@ -83,7 +83,7 @@ struct invocation {
 using text_table = std::vector<std::vector<std::string>>;
 
 /// Prints aligned columns, with the first row as headings. A column that is empty in all other rows
-/// is left out.
+/// is left out, so nothing is printed if there are only headings.
 void print_table(const text_table& rows);
 
 /// Prints `answer` if --json was given, and otherwise `explanation`. Returns the exit code 0.

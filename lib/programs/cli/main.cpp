@@ -215,8 +215,9 @@ int report(const invocation& call, failure error) {
 int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "ring")
     return ring_tool::run({argv + 2, argv + argc});
-  // A closed connection must cause an error message, and not kill the program.
-  std::signal(SIGPIPE, SIG_IGN);
+  // A closed connection must cause an error message, and not kill the program. The handler is
+  // an empty function, because the command of `lifering rolling` would inherit SIG_IGN.
+  std::signal(SIGPIPE, [](int) {});
   cli::invocation call;
   try {
     return cli::run({argv + std::min(argc, 1), argv + argc}, call);

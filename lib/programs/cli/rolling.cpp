@@ -92,11 +92,9 @@ void execute(string_list command, std::chrono::milliseconds timeout) {
   posix_spawn_file_actions_t actions;
   ::posix_spawn_file_actions_init(&actions);
   ::posix_spawn_file_actions_adddup2(&actions, STDERR_FILENO, STDOUT_FILENO);
-  const auto on_sigpipe = std::signal(SIGPIPE, SIG_DFL);  // The child would inherit SIG_IGN.
   pid_t child = 0;
   const int error =
       ::posix_spawnp(&child, arguments[0], &actions, nullptr, arguments.data(), environ);
-  std::signal(SIGPIPE, on_sigpipe);
   ::posix_spawn_file_actions_destroy(&actions);
   if (error != 0) throw failure(exit_failed, command[0] + " can't be run: " + std::strerror(error));
   const int status = await_exit(child, timeout);

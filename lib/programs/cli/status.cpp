@@ -66,12 +66,10 @@ int run_status(const invocation& call) {
   std::string explanation = status.at("summary");
   if (!status.at("suspect").is_null()) explanation += " Try: " + why_command(status.at("suspect"));
   print(call, status, explanation);
-  if (!call.as_json && !status.value("services", json::array()).empty()) {
-    text_table rows{{"NAME", "COMPONENTS"}};
-    for (const auto& each : status.at("services"))
-      rows.push_back({each.value("name", ""), each.value("report", "")});
-    print_table(rows);
-  }
+  text_table rows{{"NAME", "COMPONENTS"}};
+  for (const auto& each : status.value("services", json::array()))
+    rows.push_back({each.value("name", ""), each.value("report", "")});
+  if (!call.as_json) print_table(rows);
   return status.at("well") ? 0 : exit_try_again;
 }
 

@@ -27,7 +27,7 @@ void print_table(const text_table& rows) {
     }
   }
   for (const auto& line : lines)
-    std::cout << line << '\n';
+    if (!line.empty()) std::cout << line << '\n';
 }
 
 int print(const invocation& call, const json& answer, const std::string& explanation) {

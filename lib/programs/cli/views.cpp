@@ -110,11 +110,8 @@ int run_pins(const invocation& call) {
                     each.at("segment").dump(),
                     each.at("owner").is_null() ? "" : each.value("owner", "")});
   }
-  if (rows.size() > 1) {
-    print_table(rows);
-  } else {
-    print(call, answer, "No key is pinned.");
-  }
+  print_table(rows);
+  if (rows.size() == 1) print(call, answer, "No key is pinned.");
   if (!all_pins_apply) {
     print(call, answer,
           "Where OWNER is not MEMBER, that member takes no keys now, or another pin wins.");
