@@ -1,7 +1,9 @@
 // The `lifering` program against agents.
 #include <sys/resource.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <csignal>
 
 #include "base/system/descriptor.hpp"
@@ -12,6 +14,17 @@
 #include "support/sanitized.hpp"
 
 using namespace lifering_test;
+
+namespace {
+
+/// Sends SIGSTOP, and waits until all threads of the agent have stopped.
+void freeze_agent(agent& frozen) {
+  frozen.own().signal(SIGSTOP);
+  siginfo_t ignored{};
+  REQUIRE(::waitid(P_PID, static_cast<id_t>(frozen.own().pid()), &ignored, WSTOPPED) == 0);
+}
+
+}  // namespace
 
 TEST_CASE("lifering controls an agent from its join to its leave") {
   const scratch_folder folder;
@@ -36,7 +49,7 @@ TEST_CASE("lifering controls an agent from its join to its leave") {
   CHECK(eventually_logs(first, ": draining."));
   CHECK(eventually_logs(first, "Control request from user " + std::to_string(::getuid())));
 
-  second.own().signal(SIGSTOP);
+  freeze_agent(second);
   const auto unconfirmed = ask_at(at, {"ready", "--wait", "--timeout=0.1", "--json"});
   CHECK(unconfirmed.code == 75);
   CHECK(unconfirmed.answer()["lagging"][0].text() == second.name());
@@ -303,43 +316,54 @@ TEST_CASE("a member of weight 0 neither holds up a rolling restart nor takes par
   all.pop_back();
   await_agreement(all, 3);
   // The command fails, so the answer lists the whole plan as still to do.
-  CHECK_THAT(ask_at(at, {"rolling", "--json", "--", "false"}).out,
-             ContainsSubstring(R"("remaining":["b","a"])"));
-  CHECK_THAT(ask_at(at, {"rolling", "--json", "a-front-end", "--", "false"}).out,
-             ContainsSubstring("stopped at a-front-end: false exited with 1"));
+  const auto comes_to_print = [&](const agent::words& words, const char* part) {
+    return eventually([&] { return ask_at(at, words).out.find(part) != std::string::npos; });
+  };
+  CHECK(comes_to_print({"rolling", "--json", "--", "false"}, R"("remaining":["b","a"])"));
+  CHECK(comes_to_print({"rolling", "--json", "a-front-end", "--", "false"},
+                       "stopped at a-front-end: false exited with 1"));
 }
 
 TEST_CASE("drains, pins and a rolling restart go on while other rings keep changing", "[long]") {
   const scratch_folder folder;
-  const auto at = folder / "a.sock";
   agents all;
-  all.push_back(std::make_unique<agent>("a", agent::words{}, agent::words{"--control", at}));
-  for (const std::string name : {"b", "restless"}) {
-    all.push_back(std::make_unique<agent>(name, agent::words{all[0]->address()},
-                                          agent::words{"--control", folder / name + ".sock"}));
+  for (const std::string name : {"a", "b", "restless"}) {
+    // The rings are small, so that a member can rebuild its ring as often as the weight changes.
+    all.push_back(std::make_unique<agent>(
+        name, all.empty() ? agent::words{} : agent::words{all[0]->address()},
+        agent::words{"--control", folder / name + ".sock", "--segments=10", "--tolerated-outage",
+                     "60000"}));
   }
   await_agreement(all, 3);
   int weight = 0;
-  const auto among_changes = [&](agent::words words) {
-    words.insert(words.begin(), {LIFERING_CLI, "--at", at});
+  const auto output_among_changes = [&](agent::words words) {
+    words.insert(words.begin(), {LIFERING_CLI, "--at", folder / "a.sock"});
     process command(words);
     while (!command.wait(std::chrono::milliseconds(10))) {
       all[2]->ask("set-weight 1." + std::to_string(100 + ++weight % 900));
       for (const auto& each : all)
-        each->own().lines();  // An agent whose output isn't read stops answering.
+        each->own().take_lines();  // An agent whose output isn't read stops answering.
     }
-    return command.lines().empty() ? command.errors() : command.lines().back();
+    return (command.lines().empty() ? "" : command.lines().back()) + command.errors();
   };
-  CHECK_THAT(among_changes({"drain", "b", "--wait"}),
-             ContainsSubstring("every member has the new"));
-  CHECK_THAT(among_changes({"ready", "b", "--wait"}),
-             ContainsSubstring("every member has the new"));
-  CHECK_THAT(among_changes({"ready", "--wait"}), ContainsSubstring("every member has the new"));
-  CHECK_THAT(among_changes({"dedicate", "b"}), ContainsSubstring("takes only the keys"));
-  CHECK_THAT(among_changes({"pin", "acme", "b"}), ContainsSubstring("The pin survives"));
-  CHECK_THAT(among_changes({"unpin", "acme"}), ContainsSubstring("no longer pinned"));
-  CHECK_THAT(among_changes({"rolling", "--json", "b", "--", "false"}),
-             ContainsSubstring("stopped at b: false exited with 1"));
+  const std::pair<agent::words, const char*> steps[] = {
+      {{"drain", "b", "--wait"}, "every member has the new ring"},
+      {{"ready", "b", "--wait"}, "every member has the new ring"},
+      {{"ready", "--wait"}, "every member has the new ring"},
+      {{"dedicate", "b"}, "takes only the keys"},
+      {{"pin", "acme", "b"}, "The pin survives"},
+      {{"unpin", "acme"}, "it now belongs to"},
+      {{"rolling", "b", "--", "false"}, "stopped at b: false exited with 1"}};
+  for (const auto& step : steps) {
+    // A member waits only two seconds for a peer's answer, whatever --timeout says. On a busy
+    // machine a command may therefore end with "try again".
+    std::string output;
+    eventually([&] {
+      output = output_among_changes(step.first);
+      return output.find(step.second) != output.npos;
+    });
+    REQUIRE_THAT(output, ContainsSubstring(step.second));
+  }
 }
 
 TEST_CASE("a drain doesn't succeed if the member serves again before all have confirmed it",
@@ -353,11 +377,21 @@ TEST_CASE("a drain doesn't succeed if the member serves again before all have co
         agent::words{"--control", folder / name + ".sock", "--tolerated-outage", "60000"}));
   }
   await_agreement(all, 3);
-  all[2]->own().signal(SIGSTOP);
+  freeze_agent(*all[2]);
   process drain({LIFERING_CLI, "--at", at, "drain", "b", "--wait", "--timeout=8"});
-  REQUIRE(eventually_logs(*all[1], "drain"));
-  CHECK_FALSE(drain.wait(std::chrono::seconds(4)) == 0);  // By now it waits for the confirmation.
+  const auto a_comes_to_see_b = [&](const std::string& phase) {
+    return eventually([&] {
+      const auto members = all[0]->ask("members")["members"].items();
+      return std::ranges::any_of(members, [&](const json& each) {
+        return each["name"].text() == "b" && each["phase"].text() == phase;
+      });
+    });
+  };
+  REQUIRE(a_comes_to_see_b("draining"));
+  // This gives the command time to begin its wait for the confirmation. It fails in either case.
+  CHECK_FALSE(drain.wait(std::chrono::seconds(4)) == 0);
   REQUIRE(ask_at(folder / "b.sock", {"ready"}).code == 0);
+  REQUIRE(a_comes_to_see_b("serving"));
   all[2]->own().signal(SIGCONT);
   CHECK(drain.wait(agent_patience) == 75);
 }

@@ -212,6 +212,9 @@ TEST_CASE("every truncated or damaged table is refused") {
     CHECK_FALSE(parse_table(with_right_checksum(good + 'x'), held));
   }
   CHECK_FALSE(parse_table(tables[1], {}));
+  auto changes_of_minority = tables[1];
+  changes_of_minority[20] = 3;
+  CHECK(parse_table(with_right_checksum(changes_of_minority), held).or_throw().minority);
 
   // Each row sets one byte, counted from the start or from the end, and repairs the checksum.
   const std::tuple<std::size_t, int, char, const char*> rows[] = {
@@ -666,15 +669,23 @@ TEST_CASE("a client behind one address uses a minority's table only after many s
   CHECK(eventually([&] { return changes == 2; }));
 }
 
-TEST_CASE("a table that would take hundreds of megabytes in memory is refused") {
-  std::string bytes = specified_tables()[0].substr(0, 22) + std::string{8, 0};  // 2,048 members.
-  for (int member = 1000; member < 3048; ++member) {
-    bytes += '\4' + std::to_string(member) + std::string{0, 0, '\xff'};
-    for (int service = 0; service < 255; ++service)
-      bytes += {1, static_cast<char>(service), 0};
-  }
-  CHECK_THAT(parse_table(with_right_checksum(bytes + std::string(16, 0)), {}).message,
-             ContainsSubstring("more than 262144 services"));
+TEST_CASE("a table may list 262144 services and sharers, and each shared segment once") {
+  const auto error_for = [](int last_services, int shared_segments) {
+    std::string bytes = specified_tables()[0].substr(0, 21) + std::string{1, 8, 0};
+    for (int member = 1000; member < 3048; ++member) {
+      const int services = member == 3047 ? last_services : 128;
+      bytes += '\4' + std::to_string(member) + std::string{0, 0, static_cast<char>(services)};
+      for (int service = 0; service < services; ++service)
+        bytes += {1, static_cast<char>(service), 0};
+    }
+    bytes += {0, 0, 0, static_cast<char>(shared_segments)};
+    for (int i = 0; i < shared_segments; ++i)
+      bytes += {0, 0, 0, 0, 0, 2, 0, 1, 8, 0};  // The first and the last member share segment 0.
+    return parse_table(with_right_checksum(bytes + std::string(2 * 2 + 4, 0)), {}).message;
+  };
+  CHECK(error_for(126, 1) == "");
+  CHECK_THAT(error_for(127, 1), ContainsSubstring("more than 262144 services"));
+  CHECK_THAT(error_for(0, 2), ContainsSubstring("a shared segment twice"));
 }
 
 TEST_CASE("no message of a client shows its bearer token") {

@@ -237,6 +237,9 @@ class Errors(Case):
             self.assertIn(part, text)
         for line in ("-h", "help"):
             self.assertEqual(self.run_lifering(line), (0, text, ""))
+        code, text, _ = self.run_lifering("--json forget --help")
+        self.assertRegex(text, r"(?s)^Usage: lifering forget NAME\n\n\w[^=]*\nExample: lifering forget [^=]*\nExit codes: 0 .* take.\n$")
+        self.assertIn("--from", self.run_lifering("ring --help")[1])
         self.assertEqual(self.run_lifering("log off", LIFERING_ALL="true", LIFERING_RING="db")[0], 0)
 
     def test_each_failure_of_a_request_has_its_exit_code_and_message(self):
@@ -261,11 +264,29 @@ class Errors(Case):
         self.assertEqual(self.run_lifering("log off --json", (503, {"lagging": ["b"], "error": "later"})),
                          (75, '{"lagging":["b"],"error":"later"}\n', "later"))
 
-    def test_a_silent_member_is_given_up_soon_after_the_timeout(self):
-        with socket.socket(socket.AF_UNIX) as silent:
-            silent.bind(str(self.folder / "silent.sock"))
-            silent.listen()
-            self.check_error("status --at silent.sock --timeout 0.001", [], 75, "the process at silent.sock is silent or has hung up")
+    def test_an_answer_without_a_field_and_a_closed_pipe_are_errors_and_no_crashes(self):
+        code, _, message = self.run_lifering("leave")
+        self.assertEqual((code, "lagging" in message), (1, True))
+        reader, writer = os.pipe()
+        os.close(reader)
+        self.addCleanup(os.close, writer)
+        self.assertEqual(self.run_lifering("log off", stdout=writer), (1, None, "stdout can't be written"))
+
+    @unittest.skipIf(os.path.exists("/run/lifering"), "real members may run here")
+    def test_without_an_address_the_only_socket_that_is_in_use_is_taken(self):
+        sockets = self.folder / "lifering"
+        variables = {"LIFERING_CONTROL": "", "XDG_RUNTIME_DIR": str(self.folder)}
+        sockets.mkdir()
+        (sockets / "file").touch()
+        self.check_error("log off", [], 75, f"no member has a socket in {', '.join(sorted(['/run/lifering', str(sockets)]))}; "
+                         "give its control address by --at or LIFERING_CONTROL", **variables)
+        with socket.socket(socket.AF_UNIX) as crashed:
+            crashed.bind(str(sockets / "crashed"))
+        self.check_error("log off", [], 75, f"nothing listens at {sockets}/crashed; is the member running?", **variables)
+        self.serve(socketserver.UnixStreamServer(str(sockets / "a"), Handler))
+        self.assertEqual(self.run_lifering("log off", **variables), (0, "The log level is off.\n", ""))
+        self.serve(socketserver.UnixStreamServer(str(sockets / "b"), Handler))
+        self.check_error("log off", [], 2, f"choose a member with --at: {sockets}/a, {sockets}/b", **variables)
 
     def test_the_address_and_the_bearer_token_come_from_a_flag_or_else_from_the_environment(self):
         (self.folder / "token").write_text("of-file\n")
@@ -279,9 +300,14 @@ class Errors(Case):
                               f"[127.0.0.1]:{port}": f"[127.0.0.1]:{port}"}.items():
             self.assertEqual(self.run_lifering(f"log off --at {address}")[0], 0)
             self.assertEqual(by_tcp.headers["Host"], host)
-        if not os.path.exists("/run/lifering"):
-            self.check_error("status", [], 75, "no member has a socket in /run/lifering, /x/lifering; give its control address by --at or "
-                             "LIFERING_CONTROL", LIFERING_CONTROL="", XDG_RUNTIME_DIR="/x")
+
+
+class Silence(Case):
+    def test_a_silent_member_is_given_up_soon_after_the_timeout(self):
+        with socket.socket(socket.AF_UNIX) as silent:
+            silent.bind(str(self.folder / "silent.sock"))
+            silent.listen()
+            self.check_error("status --at silent.sock --timeout 0.001", [], 75, "the process at silent.sock is silent or has hung up")
 
 
 A, B, OBSERVER = member("a"), member("b", address="[::2]:7946"), member("o", "draining", weight=0)

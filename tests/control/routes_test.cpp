@@ -20,6 +20,13 @@ using lifering::member_phase;
 using parameters = decltype(lifering::control::request::query);
 using texts = std::vector<std::string>;
 
+texts column(const json& rows, const char* name) {
+  texts all;
+  for (const json& each : rows.items())
+    all.push_back(each[name].text());
+  return all;
+}
+
 /// "b" and "c" offer the service "db". "c" has no routes.
 struct trio {
   trio() {
@@ -47,18 +54,30 @@ struct trio {
     return json::parse(got.body);
   }
 
+  /// Whether the answer of "a" comes to contain that text.
+  bool comes_to_say(const lifering::control::request& asked, const std::string& part) {
+    std::string body;
+    if (eventually([&] { return (body = of_a(asked).body).find(part) != body.npos; })) return true;
+    UNSCOPED_INFO(body << " lacks " << part);
+    return false;
+  }
+
+  /// Whether /why comes to list these causes.
+  bool comes_to_find(const std::string& target, const texts& causes) {
+    texts found;
+    const auto ask_why = [&] {
+      return column(ask("GET", "/why", {{"target", target}})["findings"], "cause");
+    };
+    if (eventually([&] { return (found = ask_why()) == causes; })) return true;
+    UNSCOPED_INFO(target << ": " << Catch::Detail::stringify(found));
+    return false;
+  }
+
   log_memory log;
   lifering::testing::network network;
   cluster a{options("a")}, b{options("b")}, c{options("c")};
   lifering::control::handler of_a{a}, of_b{b};
 };
-
-texts column(const json& rows, const char* name) {
-  texts all;
-  for (const json& each : rows.items())
-    all.push_back(each[name].text());
-  return all;
-}
 
 TEST_CASE("the views of a ring have its members and their shares, and those that have just gone") {
   trio all;
@@ -88,6 +107,114 @@ TEST_CASE("the views of a ring have its members and their shares, and those that
   CHECK(rows[1]["missing"].boolean());
   CHECK(rows[1]["full_share"].number() > 0.2);
   CHECK(rows[0]["share"].number() + rows[2]["share"].number() == 1);
+}
+
+TEST_CASE("the overview lists this member, then unhealthy members, then those that don't serve") {
+  lifering::part store;
+  trio all;
+  const auto comes_to_list = [&](const texts& names, const texts& faults) {
+    return eventually([&] {
+      const json rows = all.ask("GET", "/overview")["members"];
+      return column(rows, "name") == names && column(rows, "fault") == faults;
+    });
+  };
+  all.c.drain();
+  CHECK(comes_to_list({"a", "c", "b"}, {"", "", ""}));
+  const lifering::extension host(all.b);
+  host.attach(store, "store");
+  host.report(store, {{.settled_in = member_phase::serving, .degraded = true}});
+  CHECK(comes_to_list({"a", "b", "c"}, {"", "degraded", ""}));
+  CHECK(all.ask("GET", "/overview")["suspect"].text() == "b");
+}
+
+/// For a cluster whose first member is the seed of all others, which join one at a time.
+struct seed_of_many {
+  lifering::options options(const std::string& name) {
+    auto given = never_failing_options(name);
+    given.placement.segments = 10;
+    given.seeds = {"10.0.0.1"};
+    given.zone = "z";
+    return network.attach(given);
+  }
+
+  /// Returns a new member as soon as the seed knows it.
+  std::unique_ptr<cluster> add(const cluster& seed, const std::string& name) {
+    auto added = std::make_unique<cluster>(options(name));
+    added->start();
+    REQUIRE(eventually([&] { return find_member(seed, name).has_value(); }));
+    return added;
+  }
+
+  lifering::testing::network network;
+};
+
+TEST_CASE_METHOD(seed_of_many, "the overview has 200 rows, and counts the other members",
+                 "[long]") {
+  cluster a(options("a"));
+  set_ring_gather(a, 0ms);
+  const lifering::control::handler routes(a);
+  a.start();
+  for (int number = 100; number < 305; ++number)
+    add(a, "m" + std::to_string(number));  // It crashes, and stays listed.
+  const auto overview = [&](const char* search) {
+    return json::parse(routes({"GET", "/overview", {{"find", search}, {"wait", "0"}}}).body);
+  };
+  json sought;
+  const auto total = [&](const char* list, const char* field) {
+    double sum = 0;
+    for (const json& each : sought[list].items())
+      sum += each[field].number();
+    return sum;
+  };
+  REQUIRE(eventually([&] {  // Members keep failing meanwhile.
+    sought = overview("m3");
+    return total("others", "count") == 6 &&
+           total("members", "share") + total("others", "share") == 1 &&
+           total("members", "full_share") + total("others", "full_share") == 1;
+  }));
+  const texts names = column(sought["members"], "name");
+  REQUIRE(names.size() == 200);
+  CHECK(texts(names.begin(), names.begin() + 6) ==
+        texts{"a", "m300", "m301", "m302", "m303", "m304"});
+  CHECK(sought["others"][0]["zone"].text() == "z");
+  CHECK(eventually([&] { return overview("m")["matches"].number() == 205; }));
+  a.stop();
+}
+
+TEST_CASE_METHOD(seed_of_many,
+                 "the history has the time of a change of state for a limited number of members") {
+  auto given = options("a");
+  given.limits.members = 3;
+  given.limits.tombstones = 16;
+  cluster a(given);
+  set_ring_gather(a, 0ms);
+  const lifering::control::event_history history(a);
+  a.start();
+  const auto await_event = [&](const std::string& part) {
+    REQUIRE(eventually([&] {
+      std::uint64_t position = 0;
+      return history.read(position, 0ms).find(part) != std::string::npos;
+    }));
+  };
+  const auto first = add(a, "first");
+  await_event(R"("name":"first")");
+  const auto joined_at = history.changed_at("first");
+  CHECK(joined_at);
+  first->update({.metadata = "new"});
+  await_event(R"("changed":["meta"])");
+  // On a busy machine the member may be suspected, which is a change of state.
+  const auto changed_at = history.changed_at("first");
+  std::uint64_t start = 0;
+  if (history.read(start, 0ms).find("suspected") == std::string::npos)
+    CHECK(changed_at == joined_at);
+  REQUIRE(first->leave(patience));
+  for (int number = 1; number <= 19; ++number) {
+    if (number <= 18) CHECK(history.changed_at("first"));  // The limit is 3 + 16 members.
+    const std::string name = "m" + std::to_string(number);
+    REQUIRE(add(a, name)->leave(patience));
+    REQUIRE(eventually([&] { return history.changed_at(name) && !find_member(a, name); }));
+  }
+  CHECK(!history.changed_at("first"));
 }
 
 TEST_CASE("the default ring is the one that half of the members with keys ask for") {
@@ -300,12 +427,8 @@ TEST_CASE("what the components and the balancers of any member report reaches th
   host.set_segment_bits("db", 2).or_throw();
   for (const char* part : {R"("report":"jobs: 2 keys, not serving, waiting for \"c\"")",
                            R"(The balancer of \"b\" and \"c\" is paused.)",
-                           R"(\"db\" has 4 shards)", "shard_bits = 7"}) {
-    INFO(part << " in " << all.of_a({"GET", "/status"}).body);
-    CHECK(eventually([&] {
-      return all.of_a({"GET", "/status"}).body.find(part) != std::string::npos;
-    }));
-  }
+                           R"(\"db\" has 4 shards)", "shard_bits = 7"})
+    CHECK(all.comes_to_say({"GET", "/status"}, part));
   all.ask("POST", "/balancer/resume");
   CHECK(all.ask("GET", "/status")["balancer"].size() == 0);
 }
@@ -365,7 +488,190 @@ TEST_CASE("status names a path that fails twice, and the protocol that is blocke
   }
 }
 
-TEST_CASE("why reports the rejections that any member has seen, the most telling ones first") {
+TEST_CASE("a survey asks again while a view differs, and keeps what only the first answer has") {
+  trio all;
+  const std::string view = answer_of(all.a, "b", "lifering.view", "");
+  const auto late = messenger(all.c).on_query("lifering.view", [view](const auto& asked) {
+    asked.respond(asked.payload.empty() ? view : "outdated\n\n\nudp tcp\nis paused\n");
+  });
+  // The path counts as blocked only if the survey has forgotten that it works.
+  answer_always(all.c, "lifering.reach", "- -");
+  CHECK(eventually([&] {
+    const json status = all.ask("GET", "/status");
+    return status["well"].boolean() && !status["changing"].boolean() &&
+           status["balancer"].size() == 1;
+  }));
+  late.remove();
+  messenger(all.c).on_query("lifering.view", [&all, weight = 1](const auto& asked) mutable {
+    if (asked.payload == "full") all.c.update({.weight = ++weight});
+    asked.respond("outdated");
+  });
+  CHECK(all.comes_to_say({"GET", "/status"}, "(while the cluster keeps changing)"));
+  all.c.stop();
+}
+
+TEST_CASE("a member declines a query that it can't carry out") {
+  trio all;
+  const std::tuple<const char*, const char*, bool> rows[] = {
+      {"lifering.confirmed", "600000", true},
+      {"lifering.confirmed", "600001", false},
+      {"lifering.confirmed", "soon", false},
+      {"lifering.reach", "c", true},
+      {"lifering.reach", "nobody", false}};
+  for (const auto& [topic, payload, is_answered] : rows) {
+    INFO(topic << ' ' << payload);
+    const auto replies = messenger(all.a).query({topic, payload, {"b"}}, patience).or_throw();
+    CHECK((is_answered ? replies.answers.size() : replies.declined.size()) == 1);
+  }
+}
+
+TEST_CASE("the operator learns which member has restarted, lacks a key or does not answer") {
+  trio all;
+  answer_always(all.c, "lifering.phase", "restarted");
+  CHECK(all.comes_to_say({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}},
+                         R"(\"c\" has just restarted)"));
+  for (const std::string mode : {"off", "accept"}) {
+    const auto keys = answer_always(all.c, "lifering.keys",
+                                    R"({"ids":["k","l"],"problem":"","mode":")" + mode + "\"}");
+    CHECK(all.comes_to_say({"GET", "/keys"},
+                           R"({"name":"b","encryption":"off","keys":[],"problem":")" +
+                               std::string(mode == "off" ? "" : "lacks the key k") + "\"}"));
+    keys.remove();
+  }
+  const freezer frozen(all.c);
+  CHECK(all.comes_to_say({"GET", "/confirmed", {{"name", "c"}, {"timeout_ms", "1"}}},
+                         R"(the last change of \"c\" is incomplete: \"c\" does not answer)"));
+}
+
+TEST_CASE("a member logs the steps of a rotation that change its keys, and no others") {
+  trio all;
+  monitor(all.b).set_log_level(lifering::log_level::warning);
+  for (const char* step : {"list", "check", "verify k", "confirm k", "install k", "discard k",
+                           "use k", "revert k", "retire k"})
+    answer_of(all.a, "b", "lifering.keys", step);
+  REQUIRE(eventually([&] { return all.log.says(": keys retire"); }));
+  texts steps;
+  for (const std::string& line : all.log.lines())
+    if (line.find(": keys ") != line.npos) steps.push_back(line.substr(line.rfind(' ') + 1));
+  CHECK(steps == texts{"install", "discard", "use", "revert", "retire"});
+}
+
+TEST_CASE(
+    "why asks the target and the first two other members, and status keeps its blocked path") {
+  trio all;
+  cluster d(all.options("d")), e(all.options("e"));
+  for (cluster* each : {&d, &e})
+    each->start();
+  for (cluster* each : {&all.a, &all.b, &all.c, &d, &e})
+    REQUIRE(monitor(*each).wait_for(5, patience));
+  struct row {
+    const char* target;
+    std::string blocked_paths;  ///< Each path is the names of its two members, such as "cb".
+    const char* finding;
+    const char* fault;
+  };
+  const row rows[] = {
+      {"b", "cb db eb", R"(from \"c\" and \"d\" to \"b\" at 10.0.0.2:7946, and other members get)",
+       R"(TCP is blocked between \"c\" and \"b\")"},
+      {"c", "ca", R"(TCP is blocked from \"c\" at 10.0.0.3:7946 to here: allow)",
+       R"(TCP is blocked between \"c\" and \"a\")"}};
+  for (const row& each : rows) {
+    std::vector<lifering::listener> listeners;
+    for (cluster* peer : {&all.c, &d, &e}) {
+      const auto answer = [paths = each.blocked_paths, name = peer->name()](const auto& asked) {
+        const std::string path = name + (asked.payload == name ? asked.from : asked.payload);
+        asked.respond(paths.find(path) == paths.npos ? "udp tcp" : "udp -");
+      };
+      listeners.push_back(messenger(*peer).on_query("lifering.reach", answer));
+    }
+    CHECK(all.comes_to_say({"GET", "/why", {{"target", each.target}}}, each.finding));
+    CHECK(all.comes_to_find(each.target, {"tcp_blocked", "blocked"}));
+    CHECK(eventually([&] {
+      all.of_a({"GET", "/why", {{"target", each.target}}});
+      return all.of_a({"GET", "/status"}).body.find(each.fault) != std::string::npos;
+    }));
+    for (const auto& listener : listeners)
+      listener.remove();
+  }
+}
+
+TEST_CASE("a member reports its rejections of the target, then the newest, as many as fit") {
+  trio all;
+  const auto name_of = [](char digit) { return std::string(200, digit); };
+  std::string digits;
+  const bool is_ordered = eventually([&] {  // Rejections expire, so each attempt makes new ones.
+    for (const char digit : std::string("123456789")) {
+      auto options = all.options(name_of(digit));
+      options.placement.segments = 9;
+      options.seeds = {"10.0.9.9"};
+      if (cluster(options).start().join(seeds_of(all.b), patience)) return false;
+    }
+    digits.clear();
+    const json rows = json::parse(answer_of(all.a, "b", "lifering.rejections", name_of('2')));
+    for (const json& each : rows.items())
+      digits += each[2].text().front();
+    return digits.starts_with("2987");
+  });
+  INFO(digits);
+  CHECK(is_ordered);
+  CHECK(digits.size() < 9);
+}
+
+TEST_CASE("why adds the rejection of an address at which nothing answers any more") {
+  trio all;
+  using enum lifering::errc;
+  const auto row = [](lifering::errc reason, const char* address, const char* name) {
+    return lifering::control::json::array({static_cast<int>(reason), address, name, 1});
+  };
+  const auto rows = lifering::control::json::array({row(name_in_use, "10.0.0.8:7946", "x"),
+                                                    row(wrong_placement, "10.0.0.9:0", "y"),
+                                                    row(wrong_key, "10.0.0.2:7946", "")});
+  answer_always(all.c, "lifering.rejections", rows.dump());
+  CHECK(all.comes_to_find("10.0.0.8", {"name_in_use", "process_gone"}));
+  CHECK(all.comes_to_find("10.0.0.8:1", {"process_gone"}));
+  CHECK(all.comes_to_find("10.0.0.9:1", {"process_gone", "wrong_placement"}));
+  CHECK(all.comes_to_find("10.0.0.2", {"none"}));
+}
+
+TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[long]") {
+  lifering::testing::network network;
+  std::map<char, cluster> all;
+  for (const char name : std::string("abcdefg")) {
+    auto options = network.options({name});
+    options.placement.segments = 10;
+    options.protocol.missing_time = 1s;
+    options.protocol.tolerated_outage = 1min;
+    all.try_emplace(name, options).first->second.start();
+  }
+  cluster& a = all.at('a');
+  const lifering::control::handler routes(a);
+  REQUIRE(eventually([&] { return a.ring().size() == 7; }));
+  // Now "a" hears from everybody. A member that was last heard before another one joined would
+  // count as replaced by it.
+  REQUIRE(a.agreed(patience));
+  for (const char name : std::string("efg"))
+    all.erase(name);
+  REQUIRE(eventually([&] { return a.members().size() == 4; }));
+  network.partition({"e", "f", "g"});  // Their hosts no longer report the closed ports.
+  const std::pair<lifering::control::request, const char*> rows[] = {
+      {{"GET", "/status"}, "All 4 members agree."},
+      {{"GET", "/members"}, R"("state":"failed")"},
+      {{"GET", "/keys"}, R"({"name":"g","encryption":"","keys":[],"problem":"failed"})"},
+      {{"GET", "/why", {{"target", "e"}}}, "since 2 other members have failed too"},
+      {{"POST", "/keys/rotate"},
+       R"(\"e\", \"f\" and \"g\" have failed; nothing was changed, since a member that misses a )"
+       "rotation can't rejoin; wait, or force a member to leave with: lifering forget e (then "
+       "rotate --without-left)"}};
+  for (const auto& row : rows) {
+    std::string body;
+    eventually([&] { return (body = routes(row.first).body).find(row.second) != body.npos; });
+    CHECK_THAT(body, ContainsSubstring(row.second));
+  }
+}
+
+TEST_CASE(
+    "why reports the rejections that any member has seen, those with a port and then the newest "
+    "first") {
   trio all;
   // Multicast addresses are not inspected, so the findings come from the rejections alone.
   const auto rejection = [](lifering::errc reason, const char* address, const char* name, int age) {
@@ -392,17 +698,16 @@ TEST_CASE("why reports the rejections that any member has seen, the most telling
       {"b", {"name_in_use", "none"}},
       {"a", {"none"}},
       {"10.0.0.2", {"none"}}};
-  for (const auto& each : expected) {
-    INFO(each.first);
-    CHECK(eventually([&] { return column(why(each.first), "cause") == each.second; }));
-  }
+  for (const auto& each : expected)
+    CHECK(all.comes_to_find(each.first, each.second));
   const auto says = [&](const char* target, const std::string& start) {
     return eventually([&] { return column(why(target), "explanation").back().starts_with(start); });
   };
   CHECK(says("x", R"("x" at 224.0.0.6 exceeds the limit of members ("c" rejected it 7 s ago): )"));
-  CHECK(says(
-      "b:no-port",
-      R"(The process at 224.0.0.1 has another encryption key or mode ("c" rejected it 1 s ago): give it a member's key file and encryption mode, and restart it. Its name can't be read; it may be "b:no-port".)"));
+  CHECK(says("b:no-port",
+             R"(The process at 224.0.0.1 has another encryption key or mode ("c" rejected it 1 s )"
+             R"(ago): give it a member's key file and encryption mode, and restart it. Its name )"
+             R"(can't be read; it may be "b:no-port".)"));
 }
 
 TEST_CASE("status and overview have the fields that `lifering` and the status page read") {
@@ -491,6 +796,40 @@ TEST_CASE("the history has the latest 1024 events, in their order") {
   CHECK(history.changed_at("nobody") == std::nullopt);
 }
 
+TEST_CASE("a drain with `wait` ends when the components have moved their data") {
+  lifering::part jobs;
+  trio all;
+  const lifering::extension host(all.a);
+  host.attach(jobs, "jobs");
+  host.report(jobs, {{.settled_in = member_phase::serving, .summary = "2 keys"}});
+  const auto drain = [](const char* timeout) {
+    return lifering::control::request{"POST", "/drain", {{"wait", ""}, {"timeout_ms", timeout}}};
+  };
+  std::future<lifering::control::response> patient;
+  all.of_a(drain("600000"), into(patient));
+  CHECK(all.comes_to_say(drain("300"), "this member's data has not all moved yet (jobs: 2 keys)"));
+  CHECK(patient.wait_for(0s) == std::future_status::timeout);
+  const bool stops = GENERATE(false, true);
+  stops ? all.a.stop() : host.report(jobs, {{.settled_in = member_phase::draining}});
+  CHECK((patient.get().status == 200) == !stops);
+}
+
+TEST_CASE("a route answers with status 500 if a component throws") {
+  struct broken : lifering::part {
+    std::optional<lifering::held_keys> list_keys(std::size_t limit) override {
+      if (limit == 1) throw std::runtime_error("no keys");
+      throw std::system_error(std::make_error_code(std::errc::io_error), "no keys");
+    }
+  } jobs;
+  trio all;
+  lifering::extension(all.a).attach(jobs, "jobs");
+  for (const char* limit : {"1", "2"}) {
+    const auto got = all.of_a({"GET", "/held", {{"limit", limit}}});
+    CHECK(got.status == 500);
+    CHECK_THAT(got.body, ContainsSubstring("no keys"));
+  }
+}
+
 TEST_CASE("a leave that has lost keys is no success") {
   lifering::part jobs;
   trio all;
@@ -555,6 +894,21 @@ TEST_CASE(
   }
   REQUIRE(eventually([&] { return served == 64; }));
   CHECK(eventually([&] { return all.of_a({"GET", "/ring"}, count), served > 64; }));
+}
+
+TEST_CASE("a handler that is being destroyed waits for its callbacks, and refuses their requests") {
+  std::atomic<bool> is_refused = false;
+  const auto note = [&](const auto& got) {
+    if (got.body.find("this member is stopping") != got.body.npos) is_refused = true;
+  };
+  trio all;
+  {
+    const lifering::control::handler routes(all.c);
+    routes({"GET", "/ring"}, [&](const auto&) {
+      eventually([&] { return routes({"GET", "/ring"}, note), is_refused.load(); });
+    });
+  }
+  CHECK(is_refused);
 }
 
 }  // namespace

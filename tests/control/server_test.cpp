@@ -479,6 +479,7 @@ TEST_CASE("a control address never takes what belongs to another") {
   for (const auto& address : {folder / "file", folder / std::string(108, 'x'), control_host})
     CHECK(error_for(address) == lifering::errc::invalid_option);
   CHECK(std::filesystem::file_size(folder / "file") == 4);
+  CHECK(error_for(folder / "file/a.sock") == lifering::errc::invalid_address);
 }
 
 TEST_CASE("a Unix socket may have the longest path, and a file that has replaced it is kept") {

@@ -2,6 +2,7 @@
 
 The class Commands needs the program LIFERING. Agents end by a leave where they can, so that they write their coverage.
 """
+import contextlib
 import http.client
 import json
 import os
@@ -13,7 +14,9 @@ import struct
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
+import unittest.mock
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 from servers import HOST, PATIENCE, eventually, freeze
@@ -66,6 +69,12 @@ class Agent:
 
     def metric(self, name):
         return float(re.search(f"^lifering_{name} (.*)", self.ask("GET", "/metrics")[1], re.M)[1])
+
+    def table_tag(self):
+        def read_tag():
+            with self.request("GET", "/ring/table") as answer:
+                return answer.status == 200 and answer.read()[4:12].hex()
+        return eventually(read_tag)
 
     def why(self, target):
         return self.get(f"/why?target={target}")
@@ -175,10 +184,13 @@ class Why(Case):
             return [each["cause"] for each in findings] == list(causes) and findings
         return eventually(matching, lambda: at.why(target))[0]["explanation"]
 
+    def on_other_host(self, address):
+        """The port stays the same. A rejection may not show the sender's port, and then the member that is asked assumes its own."""
+        return address.replace(HOST, socket.inet_ntoa((int.from_bytes(socket.inet_aton(HOST), "big") | 1 << 22).to_bytes(4, "big")))
+
     def misplaced(self, name, asked, seed):
-        """An agent with another placement on another host. A rejection doesn't show its port, so `asked` assumes its own."""
-        other_host = socket.inet_ntoa((int.from_bytes(socket.inet_aton(HOST), "big") | 1 << 22).to_bytes(4, "big"))
-        return Agent(self, name, "--segments", "11", "--bind", asked.address.replace(HOST, other_host), seed=seed)
+        """An agent with another placement, on another host."""
+        return Agent(self, name, "--segments", "11", "--bind", self.on_other_host(asked.address), seed=seed)
 
     def test_a_process_that_is_refused_is_found_by_its_name_and_by_its_address(self):
         a, b, c = self.trio()
@@ -195,7 +207,7 @@ class Why(Case):
         placed = Agent(self, "placed", "--segments", "11", seed=a)
         eventually(lambda: "placement" in placed.get("/status")["problems"][0], lambda: placed.get("/status"))
 
-    def test_a_member_that_is_gone_is_told_from_the_process_that_has_its_address(self):
+    def test_a_member_that_is_gone_is_distinguished_from_the_process_that_has_its_address(self):
         a, b, c = self.trio()
         c.post("/leave")
         c.end()
@@ -211,10 +223,34 @@ class Why(Case):
         moved = self.misplaced("c", a, seed=b)
         eventually(lambda: moved.address in self.check_causes(a, "c", "wrong_placement", "left"))
 
+    def test_a_process_that_does_not_answer_at_its_advertised_address_has_the_wrong_address(self):
+        a = Agent(self, "a")
+        Agent(self, "hidden", "--bind", f"{HOST}:17950", "--advertise", f"{HOST}:1")
+        self.assertIn(f"({HOST}:1)", self.check_causes(a, f"{HOST}:17950", "wrong_address"))
+
+    def test_a_process_whose_packets_cannot_be_read_may_have_any_name(self):
+        a, b, c = self.trio()
+        Agent(self, "foreign", "--cluster", "other", "--bind", self.on_other_host(a.address), seed=b)
+        self.assertTrue(self.check_causes(a, "foreign", "wrong_cluster").endswith('it may be "foreign".'))
+        c.post("/leave")
+        c.end()
+        self.check_causes(a, "c", "left", "wrong_cluster")
+        self.check_causes(a, "b", "none")
+
     def test_a_host_name_is_looked_up(self):
         a = Agent(self, "a")
         self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
         self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers refuse that name without asking a server.
+
+
+class Keys(Case):
+    def test_a_rotation_needs_all_expected_members_unless_it_is_forced_but_needs_no_owner_of_keys(self):
+        a, b, c = self.trio("--bootstrap-expect", "3", own=lambda name: self.key_file(name, "a"))
+        for each in (a, b):
+            each.post("/drain?wait")
+        c.post("/leave")
+        eventually(lambda: "if the cluster has shrunk on purpose" in a.ask("POST", "/keys/rotate")[1])
+        self.assertEqual(a.post("/keys/rotate?without_left")["left"], ["c"])
 
 
 class Routes(Case):
@@ -278,6 +314,51 @@ class Routes(Case):
             stream.sendall(query(2, b"lifering.confirmed"))
             self.assertIn(22, fields_of(stream.recv(4096)[HEADER_SIZE:]))
         self.assertEqual(dropped(), 1)
+
+
+class Server(Case):
+    def check_once_quicker_than(self, seconds, action):
+        """A busy machine may slow down any number of attempts, but not all."""
+        def is_quick():
+            began = time.monotonic()
+            action()
+            return time.monotonic() - began < seconds
+        eventually(is_quick)
+
+    def test_an_event_and_the_end_of_a_wait_for_a_table_are_sent_at_once(self):
+        a = Agent(self, "a")
+        with a.request("GET", "/events?last=0") as stream:
+            def await_three_updates():
+                for _ in range(3):
+                    a.tell(f"set-meta {time.monotonic()}")
+                    next(line for line in stream if b'"updated"' in line)
+            self.check_once_quicker_than(1.5, await_three_updates)
+        wait = f"/ring/table?after={a.table_tag()}&timeout_ms=10"
+        self.check_once_quicker_than(0.2, lambda: self.assertEqual(a.ask("GET", wait)[0], 204))
+
+    def test_waiting_clients_cost_next_to_no_processor_time(self):
+        def seconds_used():
+            fields = pathlib.Path(f"/proc/{a.process.pid}/stat").read_text().split()
+            return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+        def is_idle_while_it_waits():
+            before = seconds_used()
+            return a.ask("GET", f"/ring/table?after={tag}&timeout_ms=1000")[0] == 204 and seconds_used() - before < 0.05
+        a = Agent(self, "a")
+        tag = a.table_tag()
+        with a.request("GET", "/events"):
+            eventually(is_idle_while_it_waits)
+
+    def test_the_bearer_tokens_of_the_environment_protect_a_tcp_address(self):
+        def status(method, path, bearer_token):
+            with contextlib.closing(http.client.HTTPConnection(HOST, 17947, PATIENCE)) as connection:
+                connection.request(method, path, headers={"Authorization": "Bearer " + bearer_token})
+                return connection.getresponse().status
+        changing, reading = "c" * 16, "r" * 16
+        with unittest.mock.patch.dict(os.environ, LIFERING_CONTROL_TOKEN=changing, LIFERING_READ_TOKEN=reading):
+            Agent(self, "a", "--control", f"{HOST}:17947")
+        self.assertEqual([status("POST", "/drain", changing), status("POST", "/drain", reading), status("GET", "/ring", reading),
+                          status("GET", "/ring", "")], [200, 403, 200, 401])
 
 
 class Commands(Case):
