@@ -69,8 +69,8 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
     const bool is_alive = item.kind == update_kind::alive;
     if (is_alive && !item.subject) continue;
     const bool is_about_us = shared_.is_self(item.subject_name());
-    // In this refusal the update is no gossip: it carries the record of the member that has our
-    // name.
+    // A `name_in_use` refusal carries the record of the member that has our name. That record comes
+    // as an update, but must not be applied like ordinary gossip.
     if (is_alive && refused && refused->reason == refusal_reason::name_in_use) {
       if (is_about_us && (is_reply || sent_by.rights.may_vouch))
         local_.on_name_in_use(item.subject);
@@ -83,7 +83,7 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
       break;
     } else if (is_alive && is_reply && sent_by.is(*item.subject) &&
                item.subject->address == source && is_new(*item.subject)) {
-      // The sender has answered us from the address in its record, which satisfies rule 2.
+      // The sender has answered us from the address in its record, so it needs no further ping.
       if (is_valid(*item.subject)) add_candidate(item.subject, sent_by, true);
       sent_by = judge_with_source();
     } else if (!is_alive || may_store(item.subject, sent_by)) {
@@ -129,7 +129,7 @@ bool admission::sends_undecryptable(row_id id) noexcept {
   return is_unreadable;
 }
 
-// Records.
+// Checking member records.
 
 /// Whether the record of a present member may go into the table now. If it must be verified first,
 /// it becomes a candidate.
@@ -144,16 +144,16 @@ bool admission::may_store(const record_ptr& subject, const judged_sender& sent_b
     add_candidate(subject, sent_by);
     return false;
   }
-  // Once we may have dropped tombstones, an unknown name could be that of a member that died long
-  // ago, gossiped by a peer with an old view. From then on we ping such a name even if it is
-  // vouched for.
+  // We forget dead members after a while. Once that may have happened, an unknown name could be
+  // that of a long-dead member, gossiped by a peer with an old view. From then on we ping a member
+  // with an unknown name even if a trusted sender reports it.
   const bool may_be_forgotten = shared_.counters.tombstones_evicted > 0 ||
                                 shared_.now - shared_.started >= shared_.timing.tombstone_time;
   const bool is_unknown = shared_.table.find(subject->name()) == no_row;
   if (sent_by.rights.may_vouch && !may_be_forged() && !(may_be_forgotten && is_unknown))
     return true;
-  // We follow up on what unknown senders tell us, too. While a cluster forms, most of them are
-  // about to become members, and their gossip speeds that up.
+  // We also ping the new members that unknown senders tell us of, up to a limit. While a cluster
+  // forms, most such senders are about to become members, and their gossip speeds that up.
   if (!sent_by.rights.may_vouch && candidates_.size() >= third_party_max)
     return reject(shared_.counters.dropped_bad_sender);
   add_candidate(subject, sent_by);
@@ -170,10 +170,10 @@ bool admission::is_new(const record& subject) const noexcept {
   return known.state == member_state::failed && subject.incarnation > known.incarnation;
 }
 
-/// Whether to treat the current packet as possibly forged, even if it comes from a member's
-/// address. In a quiet cluster that costs next to nothing. While many members join it would be too
-/// slow: every member would have to ping every other, and under packet loss a few pings are not
-/// enough.
+/// Whether to treat the current packet as possibly forged, so that we ping the new members it names
+/// even if it comes from a member's address. We do so for unencrypted datagrams while the view is
+/// stable. While many members join, it would be too slow: every member would have to ping every
+/// other, and under packet loss a few pings are not enough.
 bool admission::may_be_forged() const noexcept {
   const base::time_point last_change = std::max(shared_.view_changed_at, shared_.differed_at);
   return is_forgeable_ && shared_.now - last_change >= 2 * shared_.probe_interval();
@@ -229,8 +229,8 @@ void admission::on_record(row_id id) {
       has_decided_ = true;
     }
   }
-  // Rule 4: when the first member on another host appears, the members with loopback addresses are
-  // declared failed, because that host cannot reach them.
+  // When the first member on another host appears, the members with loopback addresses are declared
+  // failed, because that host cannot reach them.
   const endpoint& own_address = shared_.self->address;
   if (spans_hosts_ || own_address.is_loopback() || stored.address.is_loopback() ||
       stored.address.bytes == own_address.bytes)
@@ -244,16 +244,16 @@ void admission::on_record(row_id id) {
   }
 }
 
-// Views.
+// Merging the member tables (views) of peers.
 
 bool admission::merge_row(const view_row& incoming, const judged_sender& sent_by) {
   if (!incoming.subject || incoming.incarnation < incoming.subject->incarnation ||
       incoming.incarnation > incarnation_max)
     return reject(shared_.counters.dropped_bad_record);
   const row_id id = shared_.table.find(incoming.subject->name());
-  // We take the tombstone of an unknown epoch only from a sender that may vouch, and not from an
-  // unencrypted datagram. No ping can show whether it ever existed, and we would try to reconnect
-  // to its address for hours.
+  // We accept a failed or left member that we have never known only from a trusted sender, and not
+  // from an unencrypted datagram. No ping can show whether that member ever existed, and we would
+  // try to reconnect to its address for hours.
   const bool is_known = shared_.find_epoch(*incoming.subject) != no_row;
   const bool has_right = (sent_by.rights.may_vouch && !is_forgeable_) ||
                          (sent_by.rights.may_gossip && (incoming.present() || is_known));
@@ -295,7 +295,7 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
   if (const auto own = std::ranges::find_if(view.rows, is_own); own != view.rows.end()) {
     const bool is_provisional = fresh && sent_by.state == sender_state::replaced;
     if (own->state == member_state::alive && (is_provisional || is_new(*own->subject))) {
-      merge_own_row(stream, peer, own->subject, is_provisional);
+      merge_peer_row(stream, peer, own->subject, is_provisional);
     } else {
       merge_row(*own, sent_by);
     }
@@ -326,8 +326,8 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
 }
 
 /// Handles the row in which the peer on a stream describes itself as a new member.
-void admission::merge_own_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
-                              bool is_provisional) {
+void admission::merge_peer_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
+                               bool is_provisional) {
   if (const candidate* first = candidate_on(stream)) {
     // The peer has raised its epoch and sends its row again. We accept it only for the name and
     // address that we have verified, so that one stream cannot make us ping several addresses.
@@ -353,14 +353,14 @@ void admission::merge_own_row(stream_id stream, const endpoint& peer, const reco
 // Candidates, from their first ping to the decision.
 
 std::string name_in_use_message(const record& incumbent) {
-  // A refusal has room for name_max bytes.
+  // The member's name is cut short, because a refusal's text is limited to name_max bytes.
   return "the name \"" + std::string(incumbent.name().substr(0, 64)) +
          "\" is in use by the member at " + incumbent.address.to_string() +
          "; stop that process first, or give this one another name";
 }
 
 /// Makes a process a candidate, or updates the existing candidate. This is for processes that we
-/// learn of by gossip; merge_own_row() handles those that join over a stream. `has_answered` says
+/// learn of by gossip; merge_peer_row() handles those that join over a stream. `has_answered` says
 /// that the address is verified already.
 void admission::add_candidate(const record_ptr& subject, const judged_sender& sent_by,
                               bool has_answered) {
@@ -384,9 +384,9 @@ void admission::add_candidate(const record_ptr& subject, const judged_sender& se
   if (!may_be_forged()) {
     known->pings_allowed = std::max(known->pings_allowed, tries_max);
   } else if (std::exchange(known->last_reported, shared_.now) != shared_.now && !known->stream) {
-    // A datagram earns the candidate more pings only once, however often it names the candidate. A
-    // third party gets one ping. The datagram's own sender gets four, which a join under packet
-    // loss needs.
+    // Since the datagram may be forged, it allows only a few more pings, however often it names the
+    // candidate: one if it comes from a third party, and four if it comes from the candidate
+    // itself, whose join must survive packet loss.
     known->pings_allowed += is_third_party ? 1 : 4;
   }
   if (!is_third_party) known->is_third_party = false;
@@ -396,9 +396,10 @@ void admission::add_candidate(const record_ptr& subject, const judged_sender& se
   if (needs_ping) start_pinging(*known);
 }
 
-// Rule 2: the address.
+// Verifying that a candidate answers at its address.
 
-/// Takes a new sequence number, so that an ack from an earlier address does not count.
+/// Starts to ping the candidate, with a new sequence number, so that an ack from an earlier address
+/// does not count.
 void admission::start_pinging(candidate& waiting) {
   waiting.stage = candidate::step::pinging;
   waiting.sequence = shared_.next_sequence();
@@ -460,11 +461,11 @@ bool admission::is_pinging(const endpoint& address) const noexcept {
   });
 }
 
-// Rule 3: the name.
+// Checking whether a running member has the candidate's name already.
 
-/// The row of the alive member that has this record's name and is a different process, or no_row.
-/// If the address is the same, the old process must be gone. If the epoch's salt is the same (see
-/// record.hpp), it is the same process with a raised epoch.
+/// The row of the alive member that has this record's name but is a different process, or no_row. A
+/// member at the same address doesn't count, since its process must be gone. Nor does one whose
+/// epoch has the same salt (its per-process part), since that is the same process.
 row_id admission::incumbent_of(const record& subject) const noexcept {
   const row_id id = shared_.table.find(subject.name());
   if (!shared_.is_alive(id)) return no_row;
@@ -474,8 +475,8 @@ row_id admission::incumbent_of(const record& subject) const noexcept {
 }
 
 void admission::on_verified(candidate& waiting) {
-  // The address is verified now, so the limit of rule 5 no longer applies. Our reply may contain
-  // our view, which is larger than the candidate's ack.
+  // The address is verified now, so we lift the limit on the bytes that we send to it. Our reply
+  // may contain our view, which is larger than the candidate's ack.
   if (unverified_source_ == waiting.subject->address) unverified_source_.reset();
   const row_id incumbent = incumbent_of(*waiting.subject);
   if (incumbent == no_row) return admit(waiting);
@@ -499,7 +500,7 @@ bool admission::on_probe_ended(row_id id, bool answered) {
       continue;
     }
     refuse(waiting, {refusal_reason::name_in_use, name_in_use_message(shared_.record_of(id))});
-    // The refusal goes on that stream.
+    // A candidate that has connected to us gets the refusal on that stream, and not by datagram.
     if (waiting.stream && is_accepted(*waiting.stream)) continue;
     packet& sent = shared_.datagram(waiting.subject->address);
     sent.body = refusal{refusal_reason::name_in_use, ""};

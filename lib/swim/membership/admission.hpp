@@ -36,10 +36,12 @@ namespace lifering::swim {
 
 /// How the sender of a packet relates to our member table. This decides what it may do.
 enum class sender_state : std::uint8_t {
-  /// The sender places keys by another rule, lacks a name or an epoch, or is this very process.
+  /// The sender uses another key placement algorithm than we do, lacks a name or an epoch, or is
+  /// this very process.
   invalid,
-  misdirected,     ///< The packet is meant for a process that had our address before us (rule 7).
-  replaced,        ///< The table has its name with a higher epoch.
+  misdirected,  ///< The packet is meant for a process that had our address before us.
+  /// The sender is an outdated process: our table has a higher epoch for its name.
+  replaced,
   same_name,       ///< The sender is another process with our own name.
   unknown_sender,  ///< The sender is not in the table.
   authenticated,   ///< The sender is not in the table, but it has the cluster's encryption key.
@@ -58,6 +60,7 @@ struct sender_rights {
   bool is_served;
 };
 
+/// What a sender in this state is allowed to cause.
 constexpr sender_rights rights_of(sender_state state) noexcept {
   // clang-format off
   switch (state) {                          // is_answered may_gossip may_vouch is_served
@@ -82,9 +85,9 @@ struct judged_sender {
   sender_rights rights{};
   row_id row = no_row;  ///< The sender's row in the table; set only for `tombstone` and `member`.
 
-  /// The packet came from the sender's recorded address, was encrypted, or came on a connection
-  /// that we opened. Otherwise the sender is behind an address translation, or only claims this
-  /// name.
+  /// The sender's identity is credible: the packet came from the address in its record, was
+  /// encrypted, or came on a connection that we opened. Otherwise the sender is behind a NAT, or
+  /// only claims this name.
   bool is_proven = false;
   bool is_fetched = false;  ///< The packet is part of a view that we have asked for over TCP.
 
@@ -97,15 +100,15 @@ struct judged_sender {
 /// A process that we have heard of, and that is being checked before it enters the member table.
 struct candidate {
   enum class step : std::uint8_t {
-    pinging,  ///< Rule 2: the candidate has not answered at its address yet.
-    /// Rule 3: the candidate has answered, and we probe the incumbent, which is the member that has
-    /// its name now.
+    pinging,  ///< The candidate has not answered at its address yet.
+    /// The candidate has answered, but an alive member (the incumbent) has the same name. We probe
+    /// that member, and admit the candidate only if the probe fails.
     probing_incumbent,
     admitted,
     refused,
   };
 
-  record_ptr subject;
+  record_ptr subject;  ///< The candidate's member record.
   /// If the candidate joins over TCP, its stream, which waits for our decision.
   std::optional<stream_id> stream{};
   /// We have only heard of the candidate from a third party, so it gets fewer pings.
@@ -120,11 +123,13 @@ struct candidate {
   /// We have pinged the candidate over TCP, which is done at most once.
   bool tried_stream = false;
   step stage = step::pinging;
-  std::uint64_t sequence = 0;
+  std::uint64_t sequence = 0;  ///< The sequence number of our pings to the candidate.
   base::time_point next_try{};
   unsigned tries = 0;
-  /// Rule 5: the pings that we may still send. When none is left, a try sends nothing.
+  /// How many more pings we may send to the candidate. The limit keeps a forged datagram from
+  /// making us flood a third party. When none is left, a try sends nothing.
   unsigned pings_allowed = ~0u;
+  /// When a datagram that named the candidate last raised `pings_allowed`.
   base::time_point last_reported{};
   unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
   swim::refusal refusal{};    ///< Why the candidate was refused.
@@ -134,6 +139,7 @@ struct candidate {
   }
 };
 
+/// Decides which senders are trusted, and verifies new processes before they become members.
 class admission {
  public:
   /// Pings a candidate over TCP. Returns false if too many streams are open.
@@ -160,8 +166,9 @@ class admission {
   /// true if our row is newer, in which case the caller should send ours back.
   bool merge_row(const view_row& incoming, const judged_sender& sent_by);
 
-  /// Rule 5: among the effects from index `first` on, marks the datagrams that go to unverified
-  /// addresses. The I/O driver enforces the limit, since only it knows the encoded sizes.
+  /// Marks the outgoing datagrams that go to unverified addresses, among the queued effects from
+  /// index `first` on. The I/O driver limits the bytes that are sent to such addresses, so that we
+  /// cannot be used to flood a third party.
   void mark_recipients(std::size_t first);
   /// Whether the member table has this name at this address, in whatever state.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
@@ -178,9 +185,9 @@ class admission {
   /// The reason to refuse a peer's request to exchange views, or nothing if we accept it.
   std::optional<refusal> check_request(const sender& from, const sync_request& request) const;
 
-  /// Merges the rows of a view that came on a stream. The sender's own row makes the sender a
-  /// candidate, once per stream. `peer` is the address at the other end of the connection, and
-  /// `fresh` is the flag of that name in the sender's sync_request.
+  /// Merges a peer's member table, received on a stream, into ours. If the sender is new, it
+  /// becomes a candidate, once per stream. `peer` is the address at the other end of the
+  /// connection. `fresh` says that no member has accepted the sender's epoch yet.
   void merge_view(stream_id stream, const endpoint& peer, const sender& from, bool fresh,
                   const view_rows& view);
 
@@ -188,22 +195,26 @@ class admission {
   const candidate* candidate_on(stream_id stream) const noexcept;
   void on_stream_closed(stream_id stream);
 
-  // Answers from candidates, and their probes.
+  // Verifying candidates.
 
   /// If the ack answers our ping to a candidate, counts that candidate's address as verified and
   /// returns the candidate. Otherwise returns null.
   const candidate* on_ack(std::uint64_t sequence, const sender& from);
   void on_port_closed(const endpoint& address) noexcept;
-  /// Called when our probe of a member has ended. Decides on the candidates that want this member's
-  /// name (rule 3), and returns true if there was one.
+  /// Called when our probe of a member has ended. Candidates that want this member's name are
+  /// refused if it has answered, and admitted otherwise. Returns true if there was such a
+  /// candidate.
   bool on_probe_ended(row_id id, bool answered);
   /// Called when a record has been stored in row `id` of the member table.
   void on_record(row_id id);
+  /// Whether we are pinging a candidate at this address.
   bool is_pinging(const endpoint& address) const noexcept;
 
-  /// Whether any candidate was admitted or refused since the last call.
+  /// Returns whether any candidate was admitted or refused since the last call, and forgets the
+  /// decided candidates that no stream is waiting for.
   bool collect_decisions();
 
+  /// Repeats the pings that are due, and refuses the candidates that never answered.
   void advance();
   base::time_point next_deadline() const noexcept;
   void stop() noexcept { candidates_.clear(); }
@@ -211,15 +222,20 @@ class admission {
   /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
   /// lost with probability 0.64, and 0.64^28 is below 10^-5.
   static constexpr unsigned tries_max = 28;
+  /// The same limit for a candidate that only a third party has told us of.
   static constexpr unsigned third_party_tries_max = 6;
-  /// After this many pings, about a second, a candidate that came by stream is pinged over TCP.
+  /// After this many unanswered UDP pings, about a second, a candidate that is joining over TCP is
+  /// pinged over TCP as well.
   static constexpr unsigned tries_before_stream = 12;
   /// A candidate gets only this many pings once `closed_ports_needed` of them were answered by
   /// "port unreachable". A single report may be an accident, such as a port that opens late.
   static constexpr unsigned closed_port_tries_max = 14;
+  /// How many "port unreachable" errors convince us that a candidate's port is closed.
   static constexpr unsigned closed_ports_needed = 4;
 
  private:
+  /// Looks the sender up in the member table to find its rights. `has_key` says that the packet was
+  /// encrypted with the cluster's key.
   judged_sender judge(const sender& from, bool has_key) const noexcept;
   judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);
   bool may_store(const record_ptr& subject, const judged_sender& sent_by);
@@ -228,8 +244,8 @@ class admission {
   bool may_be_forged() const noexcept;
   bool has_moved(const record& subject) const noexcept;
   std::string_view address_problem(const endpoint& address) const;
-  void merge_own_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
-                     bool is_provisional);
+  void merge_peer_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
+                      bool is_provisional);
 
   void add_candidate(const record_ptr& subject, const judged_sender& sent_by,
                      bool has_answered = false);
@@ -251,10 +267,12 @@ class admission {
   /// The sources of the latest datagrams that we could not decrypt, each with the time of its last
   /// one.
   std::vector<std::pair<endpoint, base::time_point>> undecryptable_;
-  /// The source address of the datagram that is being handled, if rule 5 applies to it.
+  /// The source address of the datagram that is being handled, if it is unverified. We send it no
+  /// more bytes than it has sent us, since the address may be forged.
   std::optional<endpoint> unverified_source_;
   bool is_forgeable_ = false;  ///< The packet that is being handled is an unencrypted datagram.
   bool spans_hosts_ = false;   ///< A member on another host has been admitted.
+  /// A candidate was admitted or refused since the last collect_decisions().
   bool has_decided_ = false;
 
   static constexpr std::size_t candidates_max = 1024;

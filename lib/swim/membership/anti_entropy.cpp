@@ -30,7 +30,8 @@ std::size_t anti_entropy::body_budget() const {
 }
 
 void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
-  // A refused member gets no gossip, so this is how it follows the cluster.
+  // We start no comparison before a member has accepted our epoch, unless the cluster refuses us:
+  // we then get no gossip, and comparisons are our only way to learn of changes.
   if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
   const std::uint64_t own_members = shared_.table.present();
@@ -45,13 +46,13 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   // While many members join, the peers' views are still growing, so only a much larger one is
   // fetched at once.
   if (is_far_behind && 2 * peer_members > 3 * own_members) return catch_up_with(peer);
-  // An overloaded member or network should not add to the load by comparing views. But under a CPU
-  // quota the overload never ends, so a comparison waits for at most ten probe intervals.
-  differs_since_ = std::min(differs_since_, shared_.now);
+  // An overloaded member or network should not add to the load by comparing views. But overload may
+  // never end, as under a CPU quota, so we defer a comparison for at most ten probe intervals.
+  deferred_since_ = std::min(deferred_since_, shared_.now);
   if ((shared_.is_late() || shared_.is_congested()) &&
-      shared_.now - differs_since_ < 10 * shared_.probe_interval())
+      shared_.now - deferred_since_ < 10 * shared_.probe_interval())
     return;
-  differs_since_ = base::never;
+  deferred_since_ = base::never;
   if (next_compare_ < shared_.view_changed_at) compares_without_change_ = 0;
   next_compare_ = shared_.now + shared_.paced(gossip) + shared_.jitter(gossip);
   if (is_far_behind) return catch_up_with(peer);
@@ -72,9 +73,11 @@ void anti_entropy::catch_up_with(row_id peer) {
   exchange_or_introduce(peer, true);
 }
 
-/// Exchanges views over TCP. Returns false if too many exchanges or streams are open.
+/// Exchanges views over TCP, and falls back to a comparison by datagrams if TCP fails. Returns
+/// false if too many exchanges or streams are open.
 bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
-  // A refused member keeps applying for admission, and that exchange brings it no view.
+  // Only one exchange runs at a time. While the cluster refuses us we allow a second, because the
+  // first may be our request for admission, which does not bring us the peer's view.
   if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
   const endpoint address = shared_.address_of(peer);
   const std::uint32_t process = shared_.addressee_of(peer);
@@ -88,7 +91,7 @@ bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
 }
 
 void anti_entropy::send_compare(row_id peer) {
-  shared_.datagram(peer).body = compare_of(body_budget());
+  shared_.datagram(peer).body = make_compare(body_budget());
   ++shared_.counters.compares_started;
 }
 
@@ -131,7 +134,7 @@ void anti_entropy::advance() {
   }
   if (shared_.now < next_push_pull_) return;
   next_push_pull_ = shared_.now + push_pull_period();
-  if (periodic() && shared_.running() && !shared_.view_outdated) compare_with_random_peer();
+  if (is_periodic() && shared_.running() && !shared_.view_outdated) compare_with_random_peer();
 }
 
 void anti_entropy::compare_with_random_peer() {
@@ -144,7 +147,8 @@ void anti_entropy::after_stall(bool may_be_failed) {
   if (shared_.peer_count() > 0) exchange_whole_views(shared_.random_peer());
 }
 
-/// One exchange at a time, since whole views are expensive.
+/// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
+/// exchange is running.
 void anti_entropy::exchange_whole_views(row_id peer) {
   if (streams_.exchanges() == 0)
     streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
@@ -153,10 +157,10 @@ void anti_entropy::exchange_whole_views(row_id peer) {
 base::time_point anti_entropy::next_deadline() const noexcept {
   return std::min({shared_.view_outdated ? next_refresh_ : base::never,
                    awaited_peer_ != no_row ? retry_at_ : base::never,
-                   periodic() ? next_push_pull_ : base::never});
+                   is_periodic() ? next_push_pull_ : base::never});
 }
 
-view_compare anti_entropy::compare_of(std::size_t bytes) const {
+view_compare anti_entropy::make_compare(std::size_t bytes) const {
   const std::size_t count = bucket_count(bytes);
   view_compare result;
   for (std::size_t bucket = 0; bucket < count; ++bucket) {
@@ -170,7 +174,7 @@ void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee
   sent.from.addressee = addressee;
   sent.updates.push_back(shared_.own_update());
   const std::size_t taken = size_bound(sent.updates.back());
-  sent.body = compare_of(body_budget() - std::min(body_budget(), taken));
+  sent.body = make_compare(body_budget() - std::min(body_budget(), taken));
   ++shared_.counters.compares_started;
 }
 
@@ -181,13 +185,13 @@ void anti_entropy::send_summary_to_new_member(row_id peer, std::uint64_t peer_me
   on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-// We start no comparisons until a member has accepted our epoch, and none has if we bootstrapped
-// the cluster. If the first peer that we admitted has missed our record, nothing would repair that,
-// so we introduce ourselves again.
+// We start no comparisons until a member has accepted our epoch, which has not happened if we
+// founded the cluster. If the first peer that we admitted has missed our record, nothing would
+// repair that. So when a peer says that it doesn't know us, we send it our record again.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
-  // The joiner asks for admission again. We leave the rate limit of comparisons to
-  // digest_differs().
+  // While the cluster refuses us, the joiner applies for admission again, so we do nothing here.
+  // Moving `next_compare_` would only delay the comparisons that digest_differs() starts.
   if (shared_.is_refused()) return;
   next_compare_ = shared_.now + shared_.gossip_interval();
   introduce_to(peer);
@@ -199,18 +203,18 @@ void anti_entropy::check_tombstone(row_id tombstone) {
 }
 
 /// Counts one more request of a peer, and returns false if we have done enough for this interval.
-bool anti_entropy::may_answer() {
+bool anti_entropy::take_answer_quota() {
   if (shared_.view_outdated) return false;
-  if (shared_.now >= answers_until_) {
-    answers_until_ = shared_.now + shared_.probe_interval();
-    scanned_ = 0;
-    answers_ = 0;
+  if (shared_.now >= quota_period_end_) {
+    quota_period_end_ = shared_.now + shared_.probe_interval();
+    rows_scanned_ = 0;
+    answers_given_ = 0;
   }
-  scanned_ += 1 + shared_.table.id_limit();
-  return scanned_ <= scanned_max && ++answers_ <= answers_max;
+  rows_scanned_ += 1 + shared_.table.id_limit();
+  return rows_scanned_ <= rows_scanned_max && ++answers_given_ <= answers_max;
 }
 
-std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool>& wanted) const {
+std::vector<std::vector<row_id>> anti_entropy::members_in(const std::vector<bool>& wanted) const {
   std::vector<std::vector<row_id>> found(wanted.size());
   for (row_id id = 0; id < shared_.table.id_limit(); ++id) {
     const row& stored = shared_.table.at(id);
@@ -221,8 +225,9 @@ std::vector<std::vector<row_id>> anti_entropy::members_of(const std::vector<bool
   return found;
 }
 
-/// Which buckets we list in answer to a view_compare. In a large cluster each of the peer's buckets
-/// is divided into several, so that the members of one fill half a datagram on average.
+/// Marks the hash buckets whose digests differ from the peer's. In a large cluster each of the
+/// peer's buckets is split into several smaller ones, so that listing the members of one takes
+/// about half a datagram.
 std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) const {
   const std::size_t peer_buckets = received.buckets.size();
   const std::size_t budget = std::max<std::size_t>(body_budget(), 1);
@@ -246,11 +251,11 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
   const std::size_t count = differs.size();
   // We answer even if we have nothing to list. The peer would take silence for loss, and then
   // exchange whole views with us.
-  if (std::find(differs.begin(), differs.end(), true) == differs.end() || !may_answer()) {
+  if (std::find(differs.begin(), differs.end(), true) == differs.end() || !take_answer_quota()) {
     shared_.datagram(peer).body = view_summary{1, {}, {}, {}};
     return;
   }
-  const auto members = members_of(differs);
+  const auto members = members_in(differs);
   std::vector<view_summary> datagrams(1);
   // A peer that knows only itself would ignore a summary from us, so we attach our record.
   const bool attaches_own_record = peer_members <= 1;
@@ -263,8 +268,8 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     if (used + bytes > body_budget() && used > 0) {
       if (datagrams.size() == datagrams_max) {
         if (2 * peer_members <= shared_.table.present()) return exchange_whole_views(peer);
-        // Most differences are updates that gossip is still spreading. A later comparison finds the
-        // others.
+        // The summary is full, so we leave out the remaining buckets. Gossip will repair most of
+        // their differences, and a later comparison finds the rest.
         break;
       }
       datagrams.emplace_back();
@@ -293,7 +298,7 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
   if (peer == awaited_peer_) awaited_peer_ = no_row;
   const std::size_t count = received.bucket_count;
   if (!std::has_single_bit(count) || count > summary_buckets_max || received.buckets.empty() ||
-      received.names.size() != received.digests.size() || !may_answer()) {
+      received.names.size() != received.digests.size() || !take_answer_quota()) {
     return;
   }
   std::vector<bool> covered(count);
@@ -316,7 +321,7 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
     wanted.push_back(name);
     if (id != no_row) lacking.push_back(id);
   }
-  for (const auto& bucket : members_of(covered)) {
+  for (const auto& bucket : members_in(covered)) {
     for (const row_id id : bucket) {
       const std::uint64_t name = hash_bytes(shared_.record_of(id).name());
       if (!listed.contains(name)) lacking.push_back(id);
@@ -326,7 +331,7 @@ void anti_entropy::on_summary(row_id peer, const view_summary& received) {
 }
 
 void anti_entropy::on_delta(const judged_sender& sent_by, const view_delta& received) {
-  if (!may_answer()) return;
+  if (!take_answer_quota()) return;
   std::set<row_id> answer;
   for (const view_row& row : received.rows) {
     if (admission_.merge_row(row, sent_by)) answer.insert(shared_.table.find(row.subject->name()));

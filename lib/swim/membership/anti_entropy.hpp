@@ -21,6 +21,7 @@
 
 namespace lifering::swim {
 
+/// Finds and repairs the differences between our member table and those of our peers.
 class anti_entropy {
  public:
   anti_entropy(shared_state& shared, admission& admissions, stream_handler& streams)
@@ -33,7 +34,7 @@ class anti_entropy {
   /// A peer's packet carried the same digest as ours.
   void digest_agrees() noexcept {
     awaited_peer_ = no_row;
-    differs_since_ = base::never;
+    deferred_since_ = base::never;
   }
 
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
@@ -49,64 +50,78 @@ class anti_entropy {
   /// A member's ack has said that it does not count us as a member.
   void on_denial(row_id peer);
 
-  /// Sends a failed member's tombstone to a random peer, which answers if it has a newer row. The
-  /// member may in fact have left, and we would go on trying to reconnect to it. Digests cannot
-  /// reveal that, because they cover only alive and suspect members.
+  /// Asks a random peer whether it has newer information about this failed member. The member may
+  /// in fact have left, in which case we should stop trying to reconnect to it. Ordinary
+  /// comparisons cannot reveal that, because they cover only alive and suspect members.
   void check_tombstone(row_id tombstone);
 
   /// Catches up after our process has stalled. If we may have been declared failed meanwhile, whole
   /// views are exchanged.
   void after_stall(bool may_be_failed);
 
+  /// Answers a peer's bucket digests with a summary of our members in the buckets that differ.
   void on_compare(row_id peer, std::uint64_t peer_members, const view_compare& received);
+  /// Answers a peer's summary: sends the rows that the peer lacks, and asks for those that we lack.
   void on_summary(row_id peer, const view_summary& received);
+  /// Merges the rows that a peer has sent, and answers with those that it wants or has outdated.
   void on_delta(const judged_sender& sent_by, const view_delta& received);
 
-  /// Compares views with a random peer periodically, whatever the digests on probes say.
+  /// Repeats unanswered comparisons, and periodically compares views with a random peer even if no
+  /// differing digest was seen.
   void advance();
   base::time_point next_deadline() const noexcept;
 
  private:
   void catch_up_with(row_id peer);
   bool exchange_or_introduce(row_id peer, bool own_row_only);
+  /// The bytes of a datagram that are available for a message body.
   std::size_t body_budget() const;
   void send_compare(row_id peer);
+  /// Sends the peer a view_compare, and schedules a retry in case it does not answer.
   void compare_with(row_id peer);
   void compare_with_random_peer();
-  view_compare compare_of(std::size_t bytes) const;
+  /// A view_compare with as many digests of our member table's buckets as fit into `bytes`.
+  view_compare make_compare(std::size_t bytes) const;
   std::vector<bool> differing_buckets(const view_compare& received) const;
-  std::vector<std::vector<row_id>> members_of(const std::vector<bool>& wanted) const;
+  /// The present members of each hash bucket; empty for the buckets that are not `wanted`.
+  std::vector<std::vector<row_id>> members_in(const std::vector<bool>& wanted) const;
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
   void exchange_whole_views(row_id peer);
-  bool may_answer();
-  bool periodic() const noexcept { return shared_.timing.push_pull_interval.count() > 0; }
+  bool take_answer_quota();
+  /// Whether periodic comparisons are enabled.
+  bool is_periodic() const noexcept { return shared_.timing.push_pull_interval.count() > 0; }
+  /// The randomized time until the next periodic comparison of views.
   base::duration push_pull_period() noexcept;
 
   shared_state& shared_;
   admission& admission_;
   stream_handler& streams_;
+  /// The earliest time at which a differing digest may start another comparison.
   base::time_point next_compare_ = shared_.now;
   base::time_point next_push_pull_ = shared_.now + push_pull_period();
   /// Since when we have deferred a comparison because of overload.
-  base::time_point differs_since_ = base::never;
-  /// When we next ask for a whole view, while shared_state::view_outdated is set.
+  base::time_point deferred_since_ = base::never;
+  /// When we next fetch a peer's whole member table, as long as ours is marked as outdated.
   base::time_point next_refresh_{};
   row_id awaited_peer_ = no_row;  ///< The peer that has not answered our view_compare yet.
   base::time_point retry_at_{};
-  unsigned tries_ = 0;
-  /// The end of the period for which `scanned_` and `answers_` count our work for peers.
-  base::time_point answers_until_{};
-  std::size_t scanned_ = 0;
-  unsigned answers_ = 0;
+  unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.
+  /// The end of the period for which `rows_scanned_` and `answers_given_` count our work for peers.
+  base::time_point quota_period_end_{};
+  std::size_t rows_scanned_ = 0;
+  unsigned answers_given_ = 0;
+  /// Comparisons since our view last changed. Every fourth one exchanges whole views instead.
   unsigned compares_without_change_ = 0;
 
+  /// The most view_compare messages that a silent peer gets before we try TCP.
   static constexpr unsigned tries_max = 3;
+  /// The most datagrams that one view_summary or view_delta is split into.
   static constexpr std::size_t datagrams_max = 8;
   // Limits on the work that peers can cause in one probe interval: the number of requests that we
   // answer, and the number of table rows that we scan to do so.
   static constexpr unsigned answers_max = 480;
-  static constexpr std::size_t scanned_max = std::size_t{256} * 1024;
+  static constexpr std::size_t rows_scanned_max = std::size_t{256} * 1024;
 };
 
 }  // namespace lifering::swim

@@ -18,8 +18,9 @@ void disseminator::advance() {
     last_early_round_ = shared_.now;
     const std::size_t before = never_sent();
     if (before > 0) gossip_round();
-    // The round may have sent nothing: a suspicion of our only peer has no other recipient. Such an
-    // update is left to the regular rounds, or early rounds would follow each other without end.
+    // The round may have sent nothing new: for example, a suspicion of our only peer has nobody
+    // else to go to. We leave such an update to the periodic rounds, since it would otherwise
+    // trigger early rounds without end.
     if (never_sent() == before) unsendable_generation_ = generation();
     schedule_early_round();
   }

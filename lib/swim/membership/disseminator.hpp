@@ -9,11 +9,13 @@
 
 namespace lifering::swim {
 
+/// Sends queued updates and broadcasts to random members, in gossip rounds.
 class disseminator {
  public:
   explicit disseminator(shared_state& shared) : shared_(shared) {}
 
-  /// Schedules an early round if the queues hold anything that was never sent.
+  /// Schedules an extra gossip round ahead of the periodic one, if an update or broadcast is queued
+  /// that has never been sent.
   void schedule_early_round();
 
   void advance();
@@ -21,19 +23,22 @@ class disseminator {
 
  private:
   void gossip_round();
+  /// Sends this member one datagram with queued updates and broadcasts.
   void send_to(row_id id);
 
   /// The time until the next round. If the queue holds more than fits into one packet, rounds come
   /// more often, so that each update still reaches gossip_peers members per interval.
   base::duration next_round_pause(base::duration interval) const noexcept;
 
-  // Sums over the queue of updates and the queue of broadcasts.
+  /// The number of queued updates and broadcasts that have not been sent to anybody yet.
   std::size_t never_sent() const noexcept {
     return shared_.gossip.never_sent() + shared_.broadcasts.never_sent();
   }
+  /// A counter that changes whenever a new update or broadcast is queued.
   std::uint64_t generation() const noexcept {
     return shared_.gossip.generation() + shared_.broadcasts.generation();
   }
+  /// Whether any update or broadcast is waiting to be sent.
   bool waiting() const noexcept { return shared_.gossip.size() + shared_.broadcasts.waiting() > 0; }
 
   /// An early round waits this long, so that updates that arrive together share a packet.

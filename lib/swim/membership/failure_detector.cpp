@@ -23,11 +23,11 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
   const precedence reported{known.subject->epoch, item.incarnation, member_state::suspect};
   if (reported < known.precedence()) {
-    if (known.state != member_state::suspect) send_outcome(from, id);
+    if (known.state != member_state::suspect) send_suspicion_outcome(from, id);
     return;
   }
   if (!known.present()) return;
-  if (may_be_stale(id)) return shared_.urgent_probes.push_back(id);
+  if (accusation_may_be_stale(id)) return shared_.urgent_probes.push_back(id);
   if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
   if (!accepts_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
@@ -37,8 +37,8 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   const row& known = shared_.table.at(id);
   const precedence reported{known.subject->epoch, item.incarnation, member_state::failed};
   if (reported == known.precedence() && known.failures >= 2 && item.failures > known.failures) {
-    // The member has extended its flap damping. We store the count only to show operators when the
-    // member will return.
+    // The failed member keeps failing, and will stay out of the ring for longer (flap damping). We
+    // store its new failure count only to show operators when it will return.
     shared_.table.mark_failures(id, item.failures, shared_.now);
     if (known.failures == item.failures) gossip_failure(id, item.accuser_count);
   }
@@ -46,11 +46,12 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
   if (!known.present()) return shared_.set_row(id, nullptr, item.incarnation, known.state);
   const row_id accuser_row = shared_.table.find(item.accuser);
-  // A member under flap damping announces its own failure, which needs no other accuser.
+  // A member that keeps failing takes itself out of the ring (flap damping) by announcing its own
+  // failure. That needs no confirmation by others.
   if (accuser_row == id && from == id)
     return declare_failed(id, item.incarnation, accusers_needed_max, item.failures);
   if (accuser_row == no_row || accuser_row == id) return drop(shared_.counters.dropped_bad_accuser);
-  if (may_be_stale(id)) {
+  if (accusation_may_be_stale(id)) {
     verify_accusation(id, item.incarnation);
   } else if (item.accuser_count < accusers_needed(id)) {
     // With too few accusers the update counts as a suspicion.
@@ -80,19 +81,19 @@ void failure_detector::on_accusing_row(row_id id, const view_row& incoming, row_
   const bool we_suspect = !known.alive() && known.incarnation == incoming.incarnation;
   if (we_suspect && shared_.is_present(from)) {
     // We still suspect a member that the peer lists as failed, so we have missed the `failed`
-    // update. The peer counts as one more accuser. It is marked `unreachable`, because a single
-    // accuser without that mark would rule out the short timeout for a vanished host.
+    // update. The peer counts as one more accuser. We record that it found the host unreachable,
+    // because the shorter timeout for a vanished host applies only if all accusers did.
     const record& accused_by = shared_.record_of(from);
     suspect(id, incoming.incarnation,
             {std::string(accused_by.name()), accused_by.epoch, false, true});
   }
 }
 
-/// Just after a stall, an accusation may be old, and its refutation may have been dropped when our
-/// socket's buffer was full. We then probe the member instead of trusting the accusation. Once our
-/// probe has found the member's port closed we trust accusations again, or a process that stalls
-/// again and again would never collect accusers.
-bool failure_detector::may_be_stale(row_id id) noexcept {
+/// Whether accusations against this member may be outdated, so that we should probe it ourselves.
+/// That is so just after our process has stalled, since the refutation may have been dropped from
+/// our full socket buffer. Once the member's port has been found closed we trust accusations again,
+/// or a process that keeps stalling would never collect enough accusers.
+bool failure_detector::accusation_may_be_stale(row_id id) noexcept {
   const suspicion* running = find(id);
   return shared_.now < shared_.stale_until && (running == nullptr || running->refusals() == 0);
 }
@@ -108,9 +109,9 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   if (!shared_.is_present(accuser_row) || is_forged)
     return reject(shared_.counters.dropped_bad_accuser);
   if (is_repeated) return true;
-  if (shared_.now >= accusations_until_) {
+  if (shared_.now >= quota_period_end_) {
     accusations_.clear();
-    accusations_until_ = shared_.now + 10 * shared_.probe_interval();
+    quota_period_end_ = shared_.now + 10 * shared_.probe_interval();
   }
   const auto quota =
       std::max<std::size_t>(shared_.settings.suspicions_per_accuser, shared_.table.present() / 2);
@@ -121,7 +122,7 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
 
 /// A peer gossips a suspicion whose outcome we already know. Unless it is just a late copy, the
 /// peer has missed that outcome and would wrongly declare the member failed, so we tell it.
-void failure_detector::send_outcome(row_id peer, row_id about) {
+void failure_detector::send_suspicion_outcome(row_id peer, row_id about) {
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
   if (!is_late_copy && shared_.is_present(peer)) shared_.send_update(peer, about);
 }
@@ -139,7 +140,7 @@ void failure_detector::request_refutation(row_id id, const record_ptr& subject,
   accusation.accuser_epoch = shared_.self->epoch;
   packet& sent = shared_.send_ping(shared_.record_of(id), shared_.next_sequence());
   sent.updates.push_back(std::move(accusation));
-  // If the names are so long that not both fit, we drop the ping. The suspicion alone is enough.
+  // If long member names make the datagram too large, we send the suspicion without the ping.
   if (size_bound(sent) > shared_.settings.datagram_budget) sent.body = std::monostate{};
 }
 
@@ -179,9 +180,9 @@ suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation,
   if (was_alive) shared_.notify(event_kind::suspected, id);
   shared_.gossip.remove(id);  // Any queued suspicion is about an older incarnation.
   gossip_suspicion(id, accused_by);
-  // Waiting for other members' regular probes to confirm the suspicion would take long. So each
-  // member that hears of it probes the suspect at once with a chance that makes about eight in the
-  // whole cluster do so.
+  // Waiting for regular probes to confirm the suspicion would take long. So each member that hears
+  // of it may probe the suspect at once. The probability is chosen so that about eight members of
+  // the whole cluster do.
   if (!shared_.is_self(accused_by.name) &&
       shared_.random.chance(8, std::max<std::uint64_t>(8, shared_.peer_count()))) {
     shared_.urgent_probes.push_back(id);
@@ -222,7 +223,8 @@ std::size_t failure_detector::accusers_needed(row_id id) const noexcept {
   return std::clamp<std::size_t>(possible, shared_.peer_count() >= 2 ? 2 : 1, accusers_needed_max);
 }
 
-/// Sets the suspicion's timeout by the table at the top of failure_detector.hpp.
+/// Sets the suspicion's timeout according to what the accusers found: a closed port, an unreachable
+/// host, or mere silence (see the top of failure_detector.hpp).
 void failure_detector::set_deadline(suspicion& running) {
   const base::duration interval = shared_.probe_interval();
   const base::duration shortest = shortest_suspicion();
@@ -234,12 +236,13 @@ void failure_detector::set_deadline(suspicion& running) {
   if (running.reported_accusers >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
   } else if (running.host_vanished()) {
-    // The deadline never jumps to less than a moment from now, in case an accuser that did reach
-    // the host is about to say so.
+    // This timeout may have passed already. We then still wait a moment, in case the report of an
+    // accuser that did reach the host is on its way.
     const base::time_point earliest = std::min(running.deadline, shared_.now + margin / 2);
     running.deadline = std::max(running.started + tolerated, earliest);
   } else {
-    // Lifeguard expects K confirmations, but a small cluster cannot give that many.
+    // The timeout is shortest after `expected` confirmations. A small cluster has too few members
+    // to give the configured number.
     const auto expected = std::min(shared_.settings.suspicion_confirmations,
                                    static_cast<unsigned>(shared_.peer_count() - 1));
     const auto confirmations = static_cast<unsigned>(running.accusers.size() - 1);
@@ -360,8 +363,8 @@ void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
 std::uint32_t failure_detector::count_failure(row_id id) const {
   const base::duration base_damping = shared_.timing.hold_down;
   if (base_damping.count() == 0) return 0;
-  // Suspects count too, the subject among them. In a partition they are about to fail, and the
-  // first of them would otherwise look like a single failure.
+  // We count suspects as failures too, including this member. In a partition they are all about to
+  // fail, and the first of them would otherwise look like a lone failure.
   std::size_t recent_failures = suspicions_.size();
   for (const row& other : shared_.table.rows()) {
     recent_failures += other.state == member_state::failed &&

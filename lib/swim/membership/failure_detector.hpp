@@ -23,12 +23,13 @@
 
 namespace lifering::swim {
 
+/// Keeps the suspicions of members, and declares a suspect failed when its timeout expires.
 class failure_detector {
  public:
   explicit failure_detector(shared_state& shared) noexcept : shared_(shared) {}
 
-  /// Our own probe of this member has failed. `refused` and `unreachable` say how it failed, and
-  /// mean the same as in `update`.
+  /// Suspects this member because our own probe of it has failed. `refused` says that its port was
+  /// closed, and `unreachable` that its host did not react at all.
   void accuse(row_id id, bool refused, bool unreachable);
 
   /// A `suspect` or `failed` update about row `id`. `from` is the sender's row, or no_row.
@@ -60,8 +61,8 @@ class failure_detector {
 
   /// Our process did not run for a moment, so the running suspicions last longer by that much.
   void postpone(base::duration delay) noexcept;
-  /// Our process did not run for that long. The running suspicions get the lost time and some more,
-  /// and the silence of all peers meanwhile does not count as isolation.
+  /// Called after our process has stalled for `paused_for`. Extends the running suspicions by more
+  /// than that time, and keeps the peers' silence during the stall from counting as isolation.
   void restart(base::duration paused_for) noexcept;
 
   void advance();
@@ -70,7 +71,8 @@ class failure_detector {
   /// Whether we seem to be cut off: we have at least two peers, and have heard from none of them
   /// for as long as the longest suspicion lasts.
   bool isolated() const noexcept;
-  /// Lifeguard's bounds of a suspicion's timeout: with all expected accusers, and with only one.
+  /// The bounds of a suspicion's timeout, as in the Lifeguard paper. The shortest applies once all
+  /// expected members have confirmed the suspicion, and the longest while none has.
   base::duration shortest_suspicion() const noexcept;
   base::duration longest_suspicion() const noexcept;
   std::size_t suspicions() const noexcept { return suspicions_.size(); }
@@ -78,11 +80,11 @@ class failure_detector {
  private:
   suspicion* find(row_id id) noexcept;
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& accused_by);
-  bool may_be_stale(row_id id) noexcept;
+  bool accusation_may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& accused_by);
   void gossip_failure(row_id id, std::uint32_t accuser_count);
   void verify_accusation(row_id id, std::uint64_t incarnation);
-  void send_outcome(row_id peer, row_id about);
+  void send_suspicion_outcome(row_id peer, row_id about);
   bool accepts_accuser(row_id id, const update& item);
   std::size_t accusers_needed(row_id id) const noexcept;
   void set_deadline(suspicion& running);
@@ -91,10 +93,11 @@ class failure_detector {
 
   shared_state& shared_;
   std::vector<suspicion> suspicions_;  ///< One per suspect row; few enough for linear search.
-  /// How many suspicions each accuser has raised in the period that ends at `accusations_until_`.
+  /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
-  base::time_point accusations_until_{};
-  /// Counts the stalls of our process since we last heard a peer.
+  base::time_point quota_period_end_{};
+  /// Counts the stalls of our process since we last heard a peer. Only a limited number of them
+  /// excuse the peers' silence, or a process that keeps stalling would never notice its isolation.
   postponements stalls_since_heard_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.

@@ -59,7 +59,7 @@ bool joiner::has_silent_seed() const noexcept {
 void joiner::begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
                         base::duration timeout) {
   join_attempt& join = attempt_.emplace(join_attempt());
-  join.number = ++joins_;
+  join.number = ++joins_started_;
   join.id = id;
   join.seeds = std::move(seeds);
   join.deadline = shared_.now + timeout;
@@ -90,7 +90,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
   const std::string why = answer.error                          ? ": " + answer.error.message()
                           : addresses.empty() && !leads_to_self ? " has no address"
                                                                 : "";
-  report(answer.seed, why.empty() ? why : "seed" + why);
+  report_seed(answer.seed, why.empty() ? why : "seed" + why);
   const bool is_awaited = lookups_pending_.erase(answer.seed) > 0;
   if (attempt_) {
     join_attempt& join = *attempt_;
@@ -112,18 +112,18 @@ void joiner::on_resolved(const seed_resolved& answer) {
   }
   const endpoint& chosen = addresses[shared_.random_index(addresses.size())];
   if (shared_.table.find_address(chosen) == no_row) return reconnect_to_seed(chosen);
-  report(chosen.to_string(), "");
+  report_seed(chosen.to_string(), "");
 }
 
-void joiner::report(const endpoint& address, const stream_outcome& outcome) {
-  report(address.to_string(), outcome.error && !outcome.met_ourselves ? outcome.why() : "");
+void joiner::report_seed(const endpoint& address, const stream_outcome& outcome) {
+  report_seed(address.to_string(), outcome.error && !outcome.met_ourselves ? outcome.why() : "");
   if (outcome.met_ourselves || !is_refusal(outcome)) return;
   refusal_ = outcome.error;
   reconnects_since_refusal_ = 0;
 }
 
 /// Records why a seed failed. An empty reason removes the seed's report.
-void joiner::report(const std::string& seed, const std::string& why) {
+void joiner::report_seed(const std::string& seed, const std::string& why) {
   std::erase_if(reports_, [&seed](const seed_report& entry) { return entry.seed == seed; });
   if (why.empty()) return;
   if (reports_.size() == reports_max) reports_.erase(reports_.begin());
@@ -153,9 +153,11 @@ void joiner::conclude_join() {
   if (join.refused) return finish(join.refused, 0);
   if (!join.resolving.empty() || !join.lookup_errors.empty() || !join.configured.empty())
     return finish(errc::no_seed_answered, 0);
-  // With `bootstrap_expect`, only the number of members decides whether we bootstrap.
+  // With the option `bootstrap_expect`, a cluster is founded only when that many members are
+  // present, so the join ends without founding one.
   if (shared_.settings.bootstrap_expect > 0) return finish({}, 0);
-  // This wait also gives the members of a running cluster time to find us.
+  // All seeds lead to ourselves. Before we found a new cluster we keep looking them up for a while,
+  // which also gives the members of a running cluster time to find us.
   const auto wait =
       std::min<base::duration>(10 * shared_.probe_interval(), std::chrono::seconds(5));
   if (!awaits_bootstrap() || join.seeds.empty() || shared_.now - join.first_lookup >= wait) {
@@ -168,7 +170,7 @@ void joiner::conclude_join() {
     return finish(errc::no_seed_answered, 0);
   }
   join.next_lookup = shared_.now + wait / balancer_tries_max;
-  // No caller waits for a join that reconnecting has started, so each lookup gets the full time.
+  // A background join has no caller who waits for it, so we extend its deadline for each lookup.
   if (!join.id) join.deadline = join.next_lookup + shared_.timing.stream_timeout;
 }
 
@@ -191,7 +193,7 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
   join_attempt& join = *attempt_;
   std::erase(join.trying, address);
   const std::error_code error = outcome.error;
-  report(address, outcome);
+  report_seed(address, outcome);
   if (may_be_balancer(address, outcome) && !has_serving_peer() &&
       join.balancer_tries++ < balancer_tries_max) {
     join.admitted = join.admitted || !error;
@@ -239,14 +241,14 @@ void joiner::on_port_closed(const endpoint& address) {
   if (!attempt_) return;
   join_attempt& join = *attempt_;
   if (!contains(join.refused_streams, address)) return;
-  if (std::erase(join.busy, address) == 0) return;  // Another stream is being tried.
+  if (std::erase(join.busy, address) == 0) return;  // A new TCP attempt is running; let it decide.
   std::erase(silent_seeds_, address);
   append(join.address_errors, address.to_string() + ": nobody listens there");
   try_more_addresses();
 }
 
 /// Sends our record by datagram to the addresses that have not answered yet.
-void joiner::introduce() {
+void joiner::introduce_by_datagram() {
   join_attempt& join = *attempt_;
   join.introduced = true;
   // Quick repetition helps against packet loss, but makes things worse if the seed is merely slow.
@@ -262,7 +264,8 @@ void joiner::introduce() {
     anti_entropy_.introduce_to(address);
   for (const endpoint& address : join.busy)  // A seed without free streams can still admit us.
     anti_entropy_.introduce_to(address);
-  // Addresses that still wait for a free stream get a datagram meanwhile, a batch each time.
+  // Addresses that still wait for a free stream get a datagram meanwhile. We rotate the list, so
+  // that the next call reaches other addresses.
   for (std::size_t i = 0; i < std::min(join.untried.size(), parallel_tries); ++i) {
     anti_entropy_.introduce_to(join.untried.front());
     std::rotate(join.untried.begin(), join.untried.begin() + 1, join.untried.end());
@@ -325,7 +328,7 @@ void joiner::advance_join() {
     join.busy.clear();
     try_more_addresses();
   }
-  if (attempt_ && next_introduction() <= shared_.now) introduce();
+  if (attempt_ && next_introduction() <= shared_.now) introduce_by_datagram();
   if (attempt_ && attempt_->next_lookup <= shared_.now) look_up_seeds();
 }
 
@@ -337,7 +340,7 @@ void joiner::finish(std::error_code error, std::uint32_t contacted) {
   }
   if (error) lookups_pending_.insert(ended.resolving.begin(), ended.resolving.end());
   if (!error && contacted > 0) local_.on_answer(true);
-  backoff_ = 0;
+  backoff_doublings_ = 0;
   next_reconnect_ = shared_.now + reconnect_pause();
 }
 
@@ -367,8 +370,8 @@ bool joiner::has_serving_peer() const noexcept {
   });
 }
 
-/// Whether the process that has answered at this address advertises another one. The next
-/// connection to the address may then reach another process.
+/// Whether this address may be a load balancer's, because the process that has answered there
+/// advertises another address. The next connection to it may then reach another process.
 bool joiner::may_be_balancer(const endpoint& address,
                              const stream_outcome& outcome) const noexcept {
   return outcome.met_ourselves || (!outcome.error && shared_.table.find_address(address) == no_row);
@@ -396,7 +399,7 @@ void joiner::check_bootstrap() {
     if (has_joined && !is_retrying_balancer()) bootstrap();
     return;
   }
-  // Observers do not count towards `bootstrap_expect`, just as clients don't in Consul.
+  // Members with weight 0 (observers) do not count towards the option `bootstrap_expect`.
   std::size_t counted = shared_.self->weight.owns_nothing() ? 0 : 1;
   if (has_joined) {
     for (const row_id id : shared_.table.others())
@@ -412,7 +415,7 @@ void joiner::bootstrap() {
 // Reconnecting.
 
 void joiner::reconnect_soon() noexcept {
-  backoff_ = 0;
+  backoff_doublings_ = 0;
   next_reconnect_ = std::min(next_reconnect_, shared_.now + reconnect_pause());
 }
 
@@ -420,7 +423,7 @@ void joiner::reconnect_soon() noexcept {
 base::duration joiner::reconnect_pause() {
   const base::duration first = 4 * shared_.probe_interval();
   const unsigned limit = seeks_members_ ? backoff_limit(shared_.table.present()) : backoff_max;
-  const base::duration full = first * (std::int64_t{1} << std::min(backoff_, limit));
+  const base::duration full = first * (std::int64_t{1} << std::min(backoff_doublings_, limit));
   return full / 2 + shared_.jitter(full);
 }
 
@@ -428,12 +431,13 @@ void joiner::advance() {
   if (attempt_) advance_join();
   if (next_reconnect_ > shared_.now) return;
   if (shared_.running() && !attempt_) reconnect();
-  backoff_ = std::min(backoff_ + 1, backoff_max);
+  backoff_doublings_ = std::min(backoff_doublings_ + 1, backoff_max);
   next_reconnect_ = shared_.now + reconnect_pause();
 }
 
 void joiner::reconnect() {
-  // This counts attempts and not time, since a pause of our process says nothing about the seeds.
+  // We forget a seed's refusal after five reconnects. Counting time instead would let the refusal
+  // expire during a stall of our process, without any seed having been asked.
   if (refusal_ && ++reconnects_since_refusal_ > 5) refusal_.clear();
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.peer_count() == 0;
@@ -466,7 +470,7 @@ void joiner::reconnect() {
 /// since TCP may be blocked.
 void joiner::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
-    report(address, outcome);
+    report_seed(address, outcome);
     if (may_be_balancer(address, outcome)) start_background_join();
   });
   anti_entropy_.introduce_to(address);
@@ -486,9 +490,9 @@ void joiner::reconnect_to_failed(row_id id, bool was_alone) {
     const bool is_alone = has_name && found->known_members <= 1;
     if ((has_name && salt_of(found->epoch) == salt_of(earlier->epoch)) || (is_alone && was_alone)) {
       streams_.exchange(earlier->address, salt_of(found->epoch));
-    } else if (is_alone) {  // Every process is alone for a moment, until its seeds have answered.
+    } else if (is_alone) {  // New processes all start alone, so we ask this one again later.
       possible_restart_ = earlier;
-      backoff_ = 0;
+      backoff_doublings_ = 0;
       next_reconnect_ = shared_.now + reconnect_pause();
     } else if (found || outcome.error == errc::wrong_cluster || outcome.error == errc::wrong_key ||
                outcome.error == errc::not_a_member) {

@@ -13,6 +13,7 @@
 
 namespace lifering::swim {
 
+/// Announces that this member leaves, and waits until enough peers have acknowledged that.
 class leaver {
  public:
   leaver(shared_state& shared, local_member& local, stream_handler& streams)
@@ -35,7 +36,7 @@ class leaver {
     row_id to = no_row;
     std::uint64_t sequence = 0;
     bool acknowledged = false;
-    bool refused = false;
+    bool refused = false;  ///< The peer's port is closed, so it will never acknowledge.
   };
 
   bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
@@ -47,12 +48,12 @@ class leaver {
   local_member& local_;
   stream_handler& streams_;
   std::vector<leave_ping> pings_;
-  command_id command_{};
+  command_id command_{};  ///< The leave command that we complete at the end.
   base::time_point deadline_{};
   base::time_point next_try_{};
   std::uint32_t acks_received_ = 0;
   std::uint32_t acks_needed_ = 0;
-  unsigned rounds_ = 0;
+  unsigned rounds_ = 0;  ///< How many rounds of pings we have sent.
 };
 
 }  // namespace lifering::swim

@@ -144,10 +144,11 @@ void local_member::after_stall(bool may_be_failed) {
   const base::duration memory = failure_memory(1, shared_.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
-  // A refutation is deferred across one stall only, since the stalls may never end.
+  // We put off refuting a suspicion only until the next stall. A process that keeps stalling would
+  // otherwise never refute.
   if (is_repeated && !std::exchange(refutation_deferred_, false)) {
-    // If we refuted at once, we might never hear that we were declared failed again, and would
-    // escape flap damping.
+    // We have stalled repeatedly. If we refuted at once, we might never hear that peers declared us
+    // failed, and flap damping would not take this unreliable member out of the ring.
     refute_from_ = shared_.stale_until;
   } else if (!shared_.is_damped) {
     publish(fields_of(*shared_.self), gossip_class::refutation);
@@ -200,19 +201,18 @@ void local_member::update_connectivity() {
 
 // Other processes with our name.
 //
-// A higher epoch usually belongs to a process that ended before we started, remembered by members
-// that we could not reach then. So we stop only for a process that answers a ping, and otherwise
-// raise our epoch. Of two running processes only the one with the lower epoch stops, and only once
-// its own peers no longer count it as a member. A forger can answer a ping, but it cannot keep our
-// peers from acknowledging our probes.
+// When we hear of a higher epoch of our name, it usually belongs to a process that has ended. So we
+// ping that process, and raise our own epoch if it stays silent. If it answers, we stop, but only
+// once our peers no longer count us as a member. That protects us against a forger, who can answer
+// a ping but cannot keep our peers from acknowledging our probes.
 
 void local_member::on_higher_epoch(const update& item) {
   const record_ptr& rival = item.subject;
   const bool may_be_running = item.kind == update_kind::alive && rival && shared_.epoch_confirmed &&
                               rival->address != shared_.self->address;
   if (!may_be_running) return raise_epoch(item.subject_epoch());
-  if (exceeds_window(rival->epoch)) return;
-  const record_ptr known = has_conflict() ? conflict_.rival : nullptr;
+  if (is_epoch_too_high(rival->epoch)) return;
+  const record_ptr known = has_name_conflict() ? conflict_.rival : nullptr;
   if (known &&
       precedence{rival->epoch, rival->incarnation} <= precedence{known->epoch, known->incarnation})
     return;
@@ -221,16 +221,16 @@ void local_member::on_higher_epoch(const update& item) {
     conflict_.pings_left = conflict_pings_max;
     conflict_.has_answered = false;
   }
-  if (!known) probe_conflict();
+  if (!known) ping_name_rival();
 }
 
-bool local_member::has_conflict() const noexcept {
+bool local_member::has_name_conflict() const noexcept {
   return conflict_.rival && conflict_.rival->epoch > shared_.self->epoch && shared_.running();
 }
 
-/// Pings the rival, directly and through an indirect prober. If it has stayed silent for long
-/// enough, we take the name over by raising our epoch.
-void local_member::probe_conflict() {
+/// Pings the other process that has our name, directly and through a peer. If it has stayed silent
+/// for long enough, we take the name over by raising our epoch.
+void local_member::ping_name_rival() {
   if (must_yield_name()) return yield_name_to(conflict_.rival);
   const auto interval = shared_.timing.probe_interval;
   // While we hear no peer at all, we may be cut off, and the rival's silence proves nothing.
@@ -242,14 +242,14 @@ void local_member::probe_conflict() {
   conflict_.sequence = shared_.next_sequence();
   shared_.send_ping(*conflict_.rival, conflict_.sequence);
   if (shared_.peer_count() == 0) return;
-  shared_.urgent_probes.push_back(shared_.random_peer());  // Asks whether we are still a member.
+  shared_.urgent_probes.push_back(shared_.random_peer());  // Its ack says if we are a member.
   shared_.datagram(shared_.random_peer())
       .set_ping_request(conflict_.sequence, *conflict_.rival,
                         static_cast<std::uint32_t>(interval.count()));
 }
 
 bool local_member::on_ack(std::uint64_t sequence) {
-  if (!has_conflict() || sequence != conflict_.sequence) return false;
+  if (!has_name_conflict() || sequence != conflict_.sequence) return false;
   conflict_.has_answered = true;
   if (must_yield_name()) yield_name_to(conflict_.rival);
   return true;
@@ -278,9 +278,9 @@ const record& local_member::incumbent() const noexcept {
   return *conflict_.rival;
 }
 
-/// Whether this epoch is so far above ours that peers would reject the one after it (see
-/// generation_window). Counts the dropped update if so.
-bool local_member::exceeds_window(std::uint64_t epoch, bool is_fetched) noexcept {
+/// Whether this epoch is implausibly far above ours: if we raised ours above it, peers would reject
+/// that (see generation_window). If so, it also counts the update as dropped.
+bool local_member::is_epoch_too_high(std::uint64_t epoch, bool is_fetched) noexcept {
   if (generation_of(epoch) < highest_generation(epoch_before_input_, is_fetched)) return false;
   ++shared_.counters.dropped_beyond_window;
   return true;
@@ -288,7 +288,7 @@ bool local_member::exceeds_window(std::uint64_t epoch, bool is_fetched) noexcept
 
 void local_member::raise_epoch(std::uint64_t remembered, bool is_fetched) {
   if (!shared_.running() || remembered < shared_.self->epoch ||
-      exceeds_window(remembered, is_fetched))
+      is_epoch_too_high(remembered, is_fetched))
     return;
   record_fields next = fields_of(*shared_.self);
   next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
@@ -316,10 +316,10 @@ void local_member::announce_leave() {
   shared_.gossip.put(id, gossip_class::leave, shared_.update_of(id));
 }
 
-// Time.
+// Timers.
 
 void local_member::advance() {
-  if (has_conflict() && shared_.now >= conflict_.next_ping) probe_conflict();
+  if (has_name_conflict() && shared_.now >= conflict_.next_ping) ping_name_rival();
   if (!shared_.is_damped) return;
   if (shared_.peer_count() > 0 &&
       shared_.now - shared_.last_heard >= detector_.longest_suspicion()) {
@@ -334,7 +334,7 @@ void local_member::advance() {
 
 base::time_point local_member::next_deadline() const noexcept {
   return std::min(shared_.is_damped ? damped_until_ : base::never,
-                  has_conflict() ? conflict_.next_ping : base::never);
+                  has_name_conflict() ? conflict_.next_ping : base::never);
 }
 
 }  // namespace lifering::swim

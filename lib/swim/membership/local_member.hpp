@@ -13,6 +13,7 @@
 
 namespace lifering::swim {
 
+/// Maintains our own record in the member table, and defends it against false accusations.
 class local_member {
  public:
   local_member(shared_state& shared, const failure_detector& detector) noexcept
@@ -25,7 +26,8 @@ class local_member {
   void on_update(const update& item, row_id from);
 
   /// Continues with a new epoch above `remembered`, the epoch that the cluster remembers for our
-  /// name. Does nothing if ours is higher already. `is_fetched` is as in highest_generation().
+  /// name. Does nothing if ours is higher already. A very large jump is allowed only if
+  /// `is_fetched`, which says that `remembered` came from a peer to which we connected ourselves.
   void raise_epoch(std::uint64_t remembered, bool is_fetched = false);
   /// Called for a ping whose target is not our name and epoch. Returns true if it was meant for an
   /// earlier epoch of our name; the caller then answers with our record, so that the sender learns
@@ -46,8 +48,8 @@ class local_member {
 
   /// A peer has answered a probe or a join, and said whether it counts us as a member.
   void on_answer(bool is_member) noexcept;
-  /// Works out from those answers whether we are alone, joined, refused or isolated. Called after
-  /// each input.
+  /// Works out from our peers' answers and silence whether we are alone, joined, refused or
+  /// isolated. Called after each input.
   void update_connectivity();
 
   /// Marks our row as left and queues that update.
@@ -72,22 +74,28 @@ class local_member {
   void return_to_ring();
   void count_failure() noexcept;
   void begin_damping(const update& failure);
+  /// Gossips our failure count, from which peers can tell how long we stay out of the ring.
   void announce_damping();
   void extend_damping();
+  /// Handles an update that gives our name a higher epoch than ours.
   void on_higher_epoch(const update& item);
-  bool has_conflict() const noexcept;
-  void probe_conflict();
+  /// Whether another process with our name and a higher epoch may be running.
+  bool has_name_conflict() const noexcept;
+  void ping_name_rival();
+  /// Whether we must stop, because another process with our name runs and peers no longer accept
+  /// us.
   bool must_yield_name() const noexcept;
+  /// Stops this member, because the process `other` has taken its name.
   void yield_name_to(record_ptr other);
-  bool exceeds_window(std::uint64_t epoch, bool is_fetched = false) noexcept;
+  bool is_epoch_too_high(std::uint64_t epoch, bool is_fetched = false) noexcept;
 
   shared_state& shared_;
   const failure_detector& detector_;
   base::time_point last_refutation_{};  ///< When we last refuted an accusation.
   /// The latest `failed` update about us that we have reported to the application.
   precedence last_failure_{};
-  /// The window of generations counts from this epoch, so that the updates of one packet cannot
-  /// raise ours step by step.
+  /// Our epoch before the current input. The limit on how far our epoch may jump is measured from
+  /// it, so that several updates in one packet cannot add up to a larger jump.
   std::uint64_t epoch_before_input_ = shared_.self->epoch;
 
   // Flap damping.
@@ -103,7 +111,7 @@ class local_member {
   /// We refute no suspicion before this time. After repeated stalls we first have to learn whether
   /// we were declared failed, because that would start flap damping.
   base::time_point refute_from_{};
-  /// We have left a suspicion unrefuted because of `refute_from_`.
+  /// We have put off refuting a suspicion of us, because it came before `refute_from_`.
   bool refutation_deferred_ = false;
 
   // Connectivity.
@@ -111,7 +119,7 @@ class local_member {
   unsigned denials_ = 0;              ///< Consecutive answers that said that we are not a member.
   base::time_point last_accepted_{};  ///< When a peer last said that we are a member.
   base::time_point denied_since_{};
-  base::time_point last_denial_{};
+  base::time_point last_denial_{};  ///< When a peer last said that we are not a member.
 
   /// The rival: a process with our name and a higher epoch, which may be running elsewhere.
   struct {
@@ -125,6 +133,7 @@ class local_member {
   /// How many pings a process with our name and a higher epoch gets before we take it for dead. At
   /// 40 % packet loss, a running process misses all of them once in several hundred conflicts.
   static constexpr int conflict_pings_max = 10;
+  /// How many answers in a row must say that we are not a member before we count as refused.
   static constexpr unsigned denials_needed = 3;
 };
 

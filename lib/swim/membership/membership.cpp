@@ -9,7 +9,8 @@
 namespace lifering::swim {
 namespace {
 
-/// Members replace each other only within their class: observers, or members with a weight.
+/// Returns 0 for an observer (weight 0) and 1 for any other member. A newcomer counts as the
+/// replacement of a departed member only if both are of the same class.
 std::size_t replacement_class(const record& subject) noexcept {
   return subject.weight.owns_nothing() ? 0 : 1;
 }
@@ -157,8 +158,8 @@ bool membership::merge(const view_row& incoming, row_id from) {
 
 // Tombstones.
 
-/// Merges the tombstone (the row of a failed or left member) of an epoch that we don't know. Either
-/// its name is unknown and `id` is no_row, or it is a higher epoch of the member in row `id`.
+/// Merges a peer's row about a failed or left process that we have never known. `id` is the row of
+/// an earlier process with the same name, or no_row if the name is unknown too.
 void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
   if (id == no_row) {
     // The tombstone keeps its age. If each member started the age anew, they would pass the
@@ -195,8 +196,8 @@ std::vector<view_row> membership::unreplaced() const {
     if (other.subject && !other.present() && other.ever_heard && id != shared_.self_row)
       tombstones.push_back(id);
   }
-  // The member that we heard last is matched with the latest newcomer, so that an old tombstone
-  // does not use up that newcomer.
+  // Each newcomer replaces one departed member. We match the most recent departures first, so that
+  // a member that went long ago does not use up the newcomer that replaced a recent one.
   const auto heard = [this](row_id id) { return shared_.table.at(id).heard; };
   std::ranges::sort(tombstones, std::greater(), heard);
   std::vector<view_row> found;

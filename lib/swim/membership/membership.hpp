@@ -15,6 +15,7 @@
 
 namespace lifering::swim {
 
+/// Applies gossiped updates and peers' views to the member table.
 class membership {
  public:
   /// Called for each record that is stored. `unknown` says that its name was not in the table
@@ -38,14 +39,14 @@ class membership {
   /// failed.
   bool forget(std::string_view name);
 
-  /// The tombstones of members whose place no other member has taken. A member is replaced by one
-  /// with a new name that joined after we last heard from it, and each newcomer replaces one
-  /// member: one with a weight if it has a weight, and otherwise an observer. Left out are members
-  /// that were gone before we could hear from them. O(members).
+  /// The failed or left members that no newcomer has replaced. A newcomer is a member with a new
+  /// name. It replaces at most one member, which must have fallen silent before the newcomer
+  /// joined. Observers (weight 0) replace only observers, and other members only other members.
+  /// Members that we never heard from are not listed. O(members).
   std::vector<view_row> unreplaced() const;
 
-  /// Our process did not run for a while, so the members in `unverified_` get their full
-  /// time to answer again.
+  /// Called after our process has stalled. The members that we have asked to prove that they are
+  /// running get their full time to answer again.
   void postpone() noexcept;
 
   void advance();
@@ -54,21 +55,23 @@ class membership {
  private:
   void insert(const record_ptr& incoming);
   void replace(row_id id, const record_ptr& incoming);
+  /// Tells the application that this member's record has changed from `before`.
   void report_change(row_id id, const record& before);
+  /// Whether the table may take another member. If not, it counts the dropped update.
   bool has_room() noexcept;
   void apply_left(row_id id, std::uint64_t incarnation);
   void merge_new_tombstone(const view_row& incoming, row_id id);
   void replace_by_tombstone(row_id id, const view_row& newer);
   void expire_tombstones();
 
-  /// A peer's view has the tombstone of a higher epoch of a member that our table lists as present.
-  /// The process that we know may still be running, for example if the newer one was a duplicate
-  /// that was started by mistake. So we notify that process, and apply the tombstone only if it
-  /// stays silent for a probe interval. If it is running, it raises its epoch above the
-  /// tombstone's.
+  /// A peer says that a later process (a higher epoch) with the name of one of our members has
+  /// failed or left. The member that we know may still be running, for example if the later process
+  /// was a duplicate started by mistake. So we notify the member, and apply the peer's report only
+  /// if it stays silent for a probe interval. If it is running, it raises its epoch above the other
+  /// one.
   struct pending_tombstone {
     row_id id;
-    view_row newer;
+    view_row newer;  ///< The peer's row for the later process, which has failed or left.
     base::time_point notified_at;
     postponements postponed{};
   };
@@ -77,9 +80,10 @@ class membership {
   local_member& local_;
   failure_detector& detector_;
   record_handler on_record_;
-  std::vector<pending_tombstone> unverified_;  ///< The oldest comes first.
-  /// When the latest members with a new name joined, in ascending order. The index is
-  /// replacement_class() of their records.
+  /// Reported failures and leaves that we are still checking, the oldest first.
+  std::vector<pending_tombstone> unverified_;
+  /// The join times of the latest members with a new name, in ascending order: index 0 for
+  /// observers, and index 1 for members with a weight. unreplaced() uses them.
   std::array<std::vector<base::time_point>, 2> join_times_;
 
   static constexpr std::size_t join_times_max = 256;

@@ -16,6 +16,7 @@ constexpr unsigned direct_tries_max = 10;
 /// only a few members may have a path to the target, and the kernel repeats a lost SYN only after a
 /// second.
 constexpr unsigned indirect_rounds = 3;
+/// Probes start only at multiples of the probe interval divided by this number.
 constexpr int ticks_per_interval = 5;
 
 }  // namespace
@@ -50,14 +51,14 @@ void prober::start_urgent_probes() {
     const bool is_pending = std::ranges::any_of(
         probes_, [&](const probe& pending) { return pending.target == id && is_current(pending); });
     if (is_pending || !shared_.running() || !shared_.is_present(id)) continue;
-    start(id, shared_.now + shared_.probe_duration());
+    start_probe(id, shared_.now + shared_.probe_duration());
   }
   shared_.urgent_probes.clear();
 }
 
 // Our own probes.
 
-void prober::start(row_id id, base::time_point deadline) {
+void prober::start_probe(row_id id, base::time_point deadline) {
   LIFERING_CHECK(id != shared_.self_row);
   if (probes_.size() >= probes_max) return;
   ++shared_.counters.probes;
@@ -79,9 +80,9 @@ void prober::set_timers(probe& pending, base::time_point deadline) {
   pending.deadline = std::max(deadline, shared_.now + 2 * timeout);
 }
 
-/// We may learn during a probe that the round trip has grown. The probe then gets the times that it
-/// would have got had we known that at its start.
-void prober::allow_for_round_trip(probe& pending) const noexcept {
+/// Extends the probe's timers if our estimate of the round trip to its target has grown since the
+/// probe started.
+void prober::extend_for_round_trip(probe& pending) const noexcept {
   const base::duration timeout = shared_.ping_timeout(pending.target);
   if (pending.udp_refused) return;
   pending.next_try = std::max(pending.next_try, pending.started + timeout);
@@ -98,7 +99,7 @@ void prober::send_ping(probe& pending, std::uint64_t timestamp) {
 /// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
 void prober::retry(probe& pending) {
   const base::duration timeout = shared_.ping_timeout(pending.target);
-  // Repetitions get a probe through random loss, but they would keep a congested link full.
+  // Retries help against random packet loss, but they make congestion worse, so we then send fewer.
   const bool is_congested = shared_.is_congested();
   if (pending.next_round <= shared_.now) {
     pending.next_round = base::never;
@@ -106,7 +107,8 @@ void prober::retry(probe& pending) {
       const unsigned indirect_probers = shared_.timing.indirect_probes;
       try_other_paths(pending, is_congested ? std::min(indirect_probers, 1u) : indirect_probers);
       if (pending.rounds < indirect_rounds && !is_congested) {
-        // The remaining rounds share the remaining time, but each waits for its answers.
+        // We spread the remaining rounds of indirect probes evenly over the probe's remaining time,
+        // but give each at least one ping timeout.
         const auto share =
             (pending.deadline - shared_.now) / (indirect_rounds - pending.rounds + 1);
         pending.next_round = shared_.now + std::max(share, timeout);
@@ -169,7 +171,7 @@ void prober::on_ack(const ack& answer, row_id peer) {
   if (probe* pending = find(answer.sequence, peer)) {
     if (peer == pending->target) measure_round_trip(answer.sequence, peer);
     const probe ended = remove(*pending);
-    if (is_current(ended)) record_path(ended, peer);
+    if (is_current(ended)) note_working_path(ended, peer);
     if (!ended.tcp_answered) on_answered(ended, answer.not_a_member);
     return;
   }
@@ -197,11 +199,11 @@ void prober::measure_round_trip(std::uint64_t sequence, row_id peer) {
 }
 
 /// Records what an ack by UDP says about our path to the target.
-void prober::record_path(const probe& pending, row_id peer) {
+void prober::note_working_path(const probe& pending, row_id peer) {
   std::erase_if(preferred_,
                 [&](const preferred_prober& entry) { return entry.target == pending.target; });
   if (peer != pending.target) {
-    if (preferred_.size() == preferred_max) preferred_.erase(preferred_.begin());
+    if (preferred_.size() == preferred_probers_max) preferred_.erase(preferred_.begin());
     if (peer != no_row) preferred_.push_back({pending.target, peer});
     return;
   }
@@ -253,9 +255,9 @@ void prober::on_port_closed(const endpoint& address) {
     if (!target || target->address != address) continue;
     was_probe = true;
     if (!is_current(pending) || std::exchange(pending.udp_refused, true)) continue;
-    // If the process is dead, the indirect probers will find its port closed at once too, and the
-    // probe ends before a second round. So before we raise a new suspicion, we ask the indirect
-    // probers of all rounds now.
+    // If the process is dead, the indirect probers find its port closed at once too, and the probe
+    // ends before their second round. So unless the target is a suspect already, we now ask as many
+    // members as all rounds together would.
     const unsigned rounds = shared_.is_alive(pending.target) ? indirect_rounds : 1;
     try_other_paths(pending, std::size_t{rounds} * shared_.timing.indirect_probes);
     shorten_if_refused(pending);
@@ -266,9 +268,9 @@ void prober::on_port_closed(const endpoint& address) {
     send_nack(relays_[i]);
     end_relay(i);
   }
-  // If the refused datagram was gossip, its receiver may have died, so we probe it now. We don't if
-  // the datagram was itself a probe, since probes would then cause each other without end. Nor do
-  // we if we know that only our direct path to the member is closed.
+  // If the datagram that hit the closed port was gossip, its receiver may have died, so we probe it
+  // now. We don't if the datagram was itself a probe, since probes would then cause each other
+  // without end, or if we know that the member can be reached through an indirect prober.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
   const auto is_known = [id](const preferred_prober& entry) { return entry.target == id; };
   if (shared_.is_alive(id) && std::ranges::none_of(preferred_, is_known)) {
@@ -299,7 +301,8 @@ void prober::end_without_ack(probe& pending) {
     shared_.counters.nacks_missed += ended.indirect_probers - ended.nacks;
     shared_.health.worsen(ended.indirect_probers - ended.nacks);
   }
-  // A member that is being replaced by its next epoch needs no suspicion.
+  // If a new process was waiting for this member's name, it takes over now, and we need not suspect
+  // the old one.
   if (admission_.on_probe_ended(ended.target, false)) return;
   if (ended.is_inconclusive && !ended.udp_refused) return;
   const bool has_refuted =
@@ -315,14 +318,15 @@ prober::probe prober::remove(probe& pending) noexcept {
   return removed;
 }
 
-/// Whether the probed epoch is still a present member.
+/// Whether the probe's target is still alive or suspect, and has not restarted since the probe
+/// began.
 bool prober::is_current(const probe& pending) const noexcept {
   const row& known = shared_.table.at(pending.target);
   return known.present() && known.subject->epoch == pending.target_at_start.epoch;
 }
 
-/// The probe that an answer belongs to. `peer` is the answer's sender, if that may be the
-/// target.
+/// The pending probe that an answer with this sequence number belongs to, or null. `peer` is the
+/// answer's sender, which is needed to match the ack of a repeated direct ping.
 prober::probe* prober::find(std::uint64_t sequence, row_id peer) noexcept {
   for (probe& pending : probes_) {
     const bool is_repeated_ping =
@@ -397,12 +401,12 @@ void prober::end_relay(std::size_t index) noexcept {
   std::swap(relays_[index], relays_[--relays_used_]);  // Keeps the storage of the target's name.
 }
 
-// Time.
+// Timers.
 
 void prober::advance() {
   for (std::size_t i = probes_.size(); i-- > 0;) {  // Backwards, since probes are removed.
     probe& pending = probes_[i];
-    if (is_current(pending)) allow_for_round_trip(pending);
+    if (is_current(pending)) extend_for_round_trip(pending);
     if (!is_current(pending) || pending.deadline <= shared_.now) {
       end_without_ack(pending);
     } else if (std::min(pending.next_try, pending.next_round) > shared_.now) {
@@ -420,7 +424,7 @@ void prober::advance() {
   // that the probe gets its full time.
   const bool in_time = shared_.now - next_probe_ < interval / 8;
   next_probe_ = in_time ? next_probe_ + interval : probe_time_after(interval);
-  if (const row_id target = next_target(); target != no_row) start(target, next_probe_);
+  if (const row_id target = next_target(); target != no_row) start_probe(target, next_probe_);
 }
 
 void prober::advance_relays() {

@@ -22,6 +22,7 @@
 
 namespace lifering::swim {
 
+/// Probes other members to detect failures, and answers their probes.
 class prober {
  public:
   prober(shared_state& shared, local_member& local, failure_detector& detector,
@@ -56,22 +57,25 @@ class prober {
   /// Lets pending probes start over: our process has stalled, so missing acks mean nothing.
   void restart();
 
-  /// Gives pending probes that much more time: we were called late.
+  /// Extends the pending probes by `delay`, the time by which our own timer fired late.
   void postpone(base::duration delay) noexcept;
 
-  /// The pending probes send nothing further, and neither silence nor an ack that doesn't know us
-  /// will count as evidence. A closed port still does.
+  /// Called while very many members start at once, so that peers may be slow or not know us yet.
+  /// The pending probes send nothing further, and we draw no conclusion from silence or from an ack
+  /// that denies our membership. A closed port still leads to a suspicion.
   void expect_no_answers() noexcept;
 
  private:
+  /// One of our probes that has not ended yet.
   struct probe {
     row_id target = no_row;
-    precedence target_at_start{};  ///< The target's row when the probe started.
-    /// The sequence number of the requests to indirect probers and of the ping over TCP. Direct
-    /// pings carry timestamps instead, the first of which is `sequence` - 1.
+    /// The target's epoch, incarnation and state when the probe started.
+    precedence target_at_start{};
+    /// The sequence number of this probe's indirect pings and TCP pings. Each direct ping uses its
+    /// send time as its sequence number instead; that of the first one is `sequence` - 1.
     std::uint64_t sequence = 0;
     base::time_point started{};
-    postponements postponed{};
+    postponements postponed{};  ///< Limits how often stalls of our process may extend this probe.
     base::time_point next_round{};  ///< When indirect probes and TCP are next tried.
     base::time_point deadline{};
     base::time_point next_try{};  ///< When the direct ping is next repeated.
@@ -86,7 +90,7 @@ class prober {
     /// The target has answered over TCP, so it is alive. We go on pinging only to find out whether
     /// UDP is blocked.
     bool tcp_answered = false;
-    bool udp_refused = false;
+    bool udp_refused = false;  ///< A ping got the ICMP error "port unreachable".
     bool tcp_refused = false;
     /// The target's host has reacted to our TCP connection, or we could not test that. The
     /// accusation then does not claim that the host is unreachable.
@@ -113,26 +117,30 @@ class prober {
     bool not_a_member = false;  ///< We don't count the requester as a member; our ack will say so.
     std::uint64_t sequence = 0;
     base::time_point retry_at{};
+    /// When we tell the requester that the target has not answered (a nack).
     base::time_point nack_at{};
     base::time_point expires{};
   };
 
   row_id next_target();
+  /// The member that follows us when all members are ordered in a circle by their names' hashes.
   row_id successor();
   base::time_point probe_time_after(base::duration pause) const noexcept;
-  void start(row_id id, base::time_point deadline);
+  void start_probe(row_id id, base::time_point deadline);
   void set_timers(probe& pending, base::time_point deadline);
-  void allow_for_round_trip(probe& pending) const noexcept;
+  void extend_for_round_trip(probe& pending) const noexcept;
   void send_ping(probe& pending, std::uint64_t timestamp);
   void measure_round_trip(std::uint64_t sequence, row_id peer);
   void retry(probe& pending);
   void try_other_paths(probe& pending, std::size_t indirect_probers);
   void request_indirect_probes(probe& pending, std::size_t wanted);
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
+  /// Handles the success of a probe. `not_a_member` says that the ack denied our membership.
   void on_answered(const probe& pending, bool not_a_member);
-  void record_path(const probe& pending, row_id peer);
+  void note_working_path(const probe& pending, row_id peer);
   void shorten_if_refused(probe& pending) const noexcept;
   void end_without_ack(probe& pending);
+  /// Takes the probe out of `probes_` and returns it.
   probe remove(probe& pending) noexcept;
   bool is_current(const probe& pending) const noexcept;
   probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;
@@ -141,6 +149,7 @@ class prober {
   void send_nack(relay& pending);
   void send_ack(const relay& pending);
   void advance_relays();
+  /// Removes the indirect probe at this index of `relays_`.
   void end_relay(std::size_t index) noexcept;
 
   shared_state& shared_;
@@ -149,19 +158,21 @@ class prober {
   admission& admission_;
   stream_handler& streams_;
   std::vector<probe> probes_;
-  /// The first `relays_used_` entries are pending. The others are kept so that their strings can be
-  /// reused without allocating.
+  /// The indirect probes that we make for other members. Only the first `relays_used_` are pending;
+  /// the others are kept so that their strings can be reused without allocating.
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
-  std::vector<preferred_prober> preferred_;  ///< The latest comes last.
+  /// For targets that we reached only indirectly, the member that got through; the latest is last.
+  std::vector<preferred_prober> preferred_;
   base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
+  /// Every second probe goes to successor(), and the others follow a shuffled round robin.
   bool is_successors_turn_ = shared_.random.chance(1, 2);
-  row_id successor_ = no_row;
+  row_id successor_ = no_row;           ///< The cached result of successor().
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
   static constexpr std::size_t probes_max = 64;
   static constexpr std::size_t relays_max = 512;
-  static constexpr std::size_t preferred_max = 64;
+  static constexpr std::size_t preferred_probers_max = 64;
 };
 
 }  // namespace lifering::swim

@@ -50,7 +50,7 @@ bool stream_handler::verify(const record& target, std::uint64_t sequence) {
 
 bool stream_handler::send_ping(const record& target, std::uint64_t sequence, purpose kind,
                                completion done) {
-  // The stream need not outlast its probe by much.
+  // An ack is useless long after its probe has ended, so the stream gets a short timeout.
   const auto deadline = 3 * shared_.probe_duration();
   stream_state* created = open(target.address, kind, std::move(done), deadline);
   if (created == nullptr) return false;
@@ -61,7 +61,7 @@ bool stream_handler::send_ping(const record& target, std::uint64_t sequence, pur
   // is blocked, this is its only chance to refute.
   const row_id id = shared_.find_epoch(target);
   if (id != no_row && !shared_.is_alive(id)) sent.updates.push_back(shared_.update_of(id));
-  // A leave must reach the peers even if UDP does not.
+  // If we are leaving, the ping says so, since UDP may not reach this peer.
   if (!shared_.running()) sent.updates.push_back(shared_.own_update());
   return true;
 }
@@ -209,7 +209,8 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
 
 void stream_handler::serve_message(stream_state& state, const judged_sender& peer,
                                    const user_message& message) {
-  // A message with another name's hash was meant for an earlier member at our address.
+  // A message carries the hash of its recipient's name as its sequence number. If that is not ours,
+  // the message was meant for an earlier member at our address.
   if (!peer.rights.is_served || message.sequence != hash_bytes(shared_.self->name())) {
     drop(peer.rights.is_served ? shared_.counters.dropped_not_for_us
                                : shared_.counters.dropped_bad_sender);
@@ -227,7 +228,8 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
 
 // Exchanges.
 
-/// Our own row comes first, so that the peer's admission sees it before the rows that we vouch for.
+/// Sends our member table. Our own row comes first, so that the peer can verify us before it
+/// decides whether to trust the other rows.
 void stream_handler::send_view(stream_id stream, bool own_row_only) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* batch = nullptr;
@@ -251,17 +253,17 @@ void stream_handler::send_view(stream_id stream, bool own_row_only) {
 void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
   admission_.merge_view(state.stream, state.peer, from, state.fresh, rows);
   if (rows.last && state.stage == step::receiving) state.stage = step::received;
-  resume(state);
+  resume_exchange(state);
 }
 
 void stream_handler::resume_exchanges() {
-  for (std::size_t i = streams_.size(); i-- > 0;)  // Backwards, since resume() erases.
-    if (streams_[i].stage != step::opening) resume(streams_[i]);
+  for (std::size_t i = streams_.size(); i-- > 0;)  // Backwards, since resume_exchange() erases.
+    if (streams_[i].stage != step::opening) resume_exchange(streams_[i]);
 }
 
 /// Takes the next step of an exchange, if the peer's view has arrived and admission has decided on
 /// the peer.
-void stream_handler::resume(stream_state& state) {
+void stream_handler::resume_exchange(stream_state& state) {
   const candidate* peer = admission_.candidate_on(state.stream);
   const bool is_refused = peer != nullptr && peer->stage == candidate::step::refused;
   if (is_refused && state.kind == purpose::serve) return refuse(state, peer->refusal);
@@ -273,8 +275,8 @@ void stream_handler::resume(stream_state& state) {
     shared_.frame(state.stream).body = sync_reply{id == no_row ? 0 : shared_.record_of(id).epoch};
     return send_view(state.stream);
   }
-  // We cannot admit the seed itself. The join still succeeds if its view has given us other
-  // members.
+  // If we have refused to admit the seed itself, the join fails, unless the seed's view has given
+  // us other members.
   if (is_refused && shared_.peer_count() == 0) {
     return close(state, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
   }
@@ -296,9 +298,9 @@ void stream_handler::refuse_join(stream_state& state, const sender& from, refusa
 
 void stream_handler::refuse(stream_state& state, refusal answer) {
   packet& sent = shared_.frame(state.stream);
-  // The record of the incumbent (the member that has the peer's name) makes the peer stop for good.
-  // So we attach it only if the incumbent is known to be running: either it has just answered a
-  // probe, or it is this member.
+  // If we refuse the peer because its name is in use, attaching the record of the member with that
+  // name makes the peer stop for good. So we attach it only if that member is known to be running:
+  // either it has just answered a probe, or it is this member.
   const row_id incumbent =
       answer.reason == refusal_reason::name_in_use ? shared_.table.find(state.peer_name) : no_row;
   if (incumbent == shared_.self_row ||
@@ -315,8 +317,8 @@ void stream_handler::on_ended(const stream_ended& input) {
   if (state == nullptr) return;
   const std::error_code error = input.error;
   if (state->kind == purpose::serve) {
-    // The peer cannot read our refusal, but the header of any frame tells it our cluster id and
-    // protocol version, which is all that it needs for its error message.
+    // A peer with another cluster id or protocol version cannot read our refusal. But the frame's
+    // header tells it our id and version, which is all that it needs for its error message.
     if (error == errc::wrong_cluster) return refuse(*state, {refusal_reason::wrong_cluster, ""});
     if (error == errc::wrong_version) return refuse(*state, {refusal_reason::wrong_version, ""});
   } else if (!state->connected && (error == errc::unreachable ||

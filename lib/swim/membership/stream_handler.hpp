@@ -29,6 +29,7 @@ struct stream_outcome {
   bool not_a_member = false;
   const packet* reply = nullptr;  ///< For a request: the reply, valid only during the completion.
   bool connected = false;
+  /// The connection failed because there was no network route to the address.
   bool had_no_route = false;
 
   /// Whether the peer closed the stream without sending a frame. A member with too many open
@@ -37,6 +38,7 @@ struct stream_outcome {
   std::string why() const { return detail.empty() ? error.message() : detail; }
 };
 
+/// Runs everything that goes over TCP: exchanges of views, pings, messages and requests.
 class stream_handler {
  public:
   using completion = std::function<void(const stream_outcome& outcome)>;
@@ -44,17 +46,21 @@ class stream_handler {
   stream_handler(shared_state& shared, admission& admissions, local_member& local) noexcept
       : shared_(shared), admission_(admissions), local_(local) {}
 
-  // Each of these opens a stream and calls `done`, which may be empty, when the stream has ended.
-  // If too many streams are open, it returns false and never calls `done`.
-  /// `addressee` is the only process that may answer (see sender::addressee); 0 makes it a join.
-  /// With `own_row_only` we fetch the peer's view, and send only our own row.
+  // Each of the next five functions opens a stream and calls `done`, if given, when the stream has
+  // ended. If too many streams are open, it returns false and never calls `done`.
+
+  /// Exchanges member tables with a peer. `addressee` identifies the only process that may answer;
+  /// 0 lets any process answer, as in a join. With `own_row_only` we send only our own row.
   bool exchange(const endpoint& to, std::uint32_t addressee, completion done = {},
                 bool own_row_only = false);
+  /// Pings a member over TCP.
   bool probe(const record& target, std::uint64_t sequence, completion done);
+  /// Sends an application message to a member, and waits for its ack.
   bool deliver(const record& to, const std::string& payload, completion done);
   /// Sends one frame and waits for one in reply.
   bool request(const endpoint& to, body content, base::duration deadline, completion done);
-  /// Pings a candidate; the ack goes to admission.
+  /// Pings a process that wants to become a member, to verify its address. The ack goes to
+  /// admission.
   bool verify(const record& target, std::uint64_t sequence);
 
   /// Sends the reply to a peer's request and closes the stream, unless it has ended already.
@@ -62,9 +68,9 @@ class stream_handler {
 
   /// Whether a stream of the probe with this sequence number is connected.
   bool is_connected(std::uint64_t sequence) const noexcept;
-  /// The number of pending exchanges that we opened.
+  /// The number of unfinished view exchanges that we have opened.
   std::size_t exchanges() const noexcept { return count(purpose::exchange); }
-  /// How many of those are connected, and so only wait for the peer's answer.
+  /// How many of our view exchanges are connected, and so only wait for the peer's answer.
   std::size_t exchanges_awaited() const noexcept;
   bool is_probe(stream_id stream) noexcept { return find(stream)->kind == purpose::probe; }
   const endpoint& peer_of(stream_id stream) noexcept { return find(stream)->peer; }
@@ -75,13 +81,15 @@ class stream_handler {
   void on_frame(stream_id stream, const packet& content, const judged_sender& peer);
   void on_ended(const stream_ended& input);
 
-  /// Continues the exchanges that were waiting until admission decided on their peer.
+  /// Continues the view exchanges that were waiting for our decision to admit or refuse their peer.
   void resume_exchanges();
 
   /// Closes all streams.
   void stop();
 
  private:
+  /// What a stream is for. `serve` is any stream that a peer has opened; the other values are named
+  /// after the member function with which we opened the stream.
   enum class purpose : std::uint8_t { exchange, probe, verify, deliver, request, serve };
 
   /// The progress of an exchange, at either end.
@@ -100,8 +108,10 @@ class stream_handler {
     base::time_point opened{};
     step stage{};
     bool connected = false;
-    bool fresh = false;       ///< For `serve`: the flag of that name in the peer's sync_request.
-    std::string peer_name{};  ///< For `serve`: the name of the peer that sent that request.
+    /// On an accepted stream: the peer says that no member has accepted its epoch yet.
+    bool fresh = false;
+    /// On an accepted stream: the name of the peer that asked to exchange views.
+    std::string peer_name{};
     /// For `probe`, `verify` and `deliver`: the sequence number of the ack that we expect.
     std::uint64_t sequence = 0;
     std::uint64_t epoch = 0;  ///< For `exchange`: our epoch when we opened the stream.
@@ -109,27 +119,30 @@ class stream_handler {
 
   stream_state* find(stream_id stream) noexcept;
   std::size_t count(purpose kind) const noexcept;
-  /// No stream lasts longer than the option `stream_timeout`, whatever its `deadline` is.
+  /// Opens a stream, or returns null if too many are open. It times out after `deadline` or after
+  /// the option `stream_timeout`, whichever is shorter.
   stream_state* open(const endpoint& to, purpose kind, completion done,
                      base::duration deadline = base::duration::max());
   bool send_ping(const record& target, std::uint64_t sequence, purpose kind, completion done);
   void send_view(stream_id stream, bool own_row_only = false);
   void on_request(stream_state& state, const packet& content, const judged_sender& peer);
   void on_reply(stream_state& state, const packet& content, const judged_sender& peer);
+  /// Merges a frame of the peer's member table, and continues the exchange.
   void on_rows(stream_state& state, const sender& from, const view_rows& rows);
-  void resume(stream_state& state);
+  void resume_exchange(stream_state& state);
   void serve_ping(stream_state& state, const packet& content, const judged_sender& peer);
   void serve_message(stream_state& state, const judged_sender& peer, const user_message& message);
   void refuse(stream_state& state, refusal answer);
   void refuse_join(stream_state& state, const sender& from, refusal answer);
   void close(stream_state& state, const stream_outcome& outcome = {});
+  /// Forgets the stream and calls its completion handler.
   void erase(stream_state& state, stream_outcome outcome);
 
   shared_state& shared_;
   admission& admission_;
   local_member& local_;
   std::vector<stream_state> streams_;
-  std::uint64_t last_stream_ = 0;
+  std::uint64_t last_stream_ = 0;  ///< The id of the stream that we opened last.
 
   /// The most streams that ping candidates at once. A candidate chooses the address that we connect
   /// to, so it must not be able to make us open many.
