@@ -5,7 +5,8 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// A crash is remembered for this many times reconnect_time(), which is a minute by default.
+/// A crash is remembered for this many times reconnect_time(). With the default settings, the
+/// product is one minute.
 constexpr int crash_memory_factor = 12;
 
 }  // namespace

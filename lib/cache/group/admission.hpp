@@ -21,6 +21,7 @@
 
 namespace lifering::cache_detail {
 
+/// Decides when a new node may join a running cache group.
 class admission {
  public:
   admission(const machine_context& context, route_table& routes, const group_view& membership)
@@ -31,17 +32,18 @@ class admission {
   void on_foreign_view(const view& peer_view);
   bool asks_admission() const { return asks_admission_ && view_.current().group_id == 0; }
 
-  /// Whether we, as a member of a group, merge the report of a node that has no group yet.
+  /// Whether we, as a member of a group, let in a new node that has sent us this report now.
   bool admits(node_id newcomer, const report& peer_report);
 
-  /// Notes crashes, and asks the nodes that were turned away for a new report once they may be
-  /// admitted. Call it again when the view has settled.
+  /// Records which members have crashed. Once a new node that we turned away may be admitted, asks
+  /// it to apply again. Call it again after all members have agreed on the view.
   void advance();
 
  private:
   /// A new node that has asked for admission.
   struct applicant {
-    instant admitted_from;
+    instant admitted_from;  ///< The earliest time at which the node may be admitted.
+    /// We have turned the node away, and will later ask it to apply again.
     bool was_deferred = false;
   };
 
@@ -52,8 +54,10 @@ class admission {
   const group_view& view_;
   bool asks_admission_ = false;
   std::map<node_id, applicant> applicants_;
+  /// The round (version) of the view that note_crashes() examined last.
   std::uint32_t seen_round_ = 0;
-  /// The names of the members that were not leaving in `seen_round_`.
+  /// The names of the members that were not leaving in that view. If one of them disappears from
+  /// the view, it has crashed.
   std::map<node_id, std::string> staying_;
   /// The times of recent crashes, by the member's name.
   std::multimap<std::string, instant> crashes_;

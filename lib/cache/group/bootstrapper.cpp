@@ -3,8 +3,8 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// How long the bootstrap waits for members that have not published a cache node, but may be about
-/// to.
+/// How long the bootstrap of a group waits for cluster members that have not yet announced the
+/// address of a cache node, but may be about to.
 constexpr duration address_wait_time = std::chrono::seconds{2};
 
 }  // namespace

@@ -24,6 +24,7 @@
 
 namespace lifering::cache_detail {
 
+/// Decides when cache nodes that belong to no group found a new one.
 class bootstrapper {
  public:
   bootstrapper(const machine_context& context, const discovery& gossip, const route_table& routes,
@@ -34,15 +35,18 @@ class bootstrapper {
   /// Notes that the application wants the node to serve. Before that, the member may still be about
   /// to join a cluster, so no group is bootstrapped.
   void note_use(instant since) { used_since_ = used_since_.value_or(since); }
+  /// The address has refused a connection, so we stop waiting to hear from a node there.
   void refused(const std::string& address) { unheard_.erase(address); }
   /// Notes that this other node belongs to a group which we haven't joined yet.
   void saw_group_of(node_id id) { nodes_with_group_.insert(id); }
   /// Notes that a running group differs from us in a setting. The text explains the difference.
   void saw_incompatible_group(std::string difference);
+  /// Forbids bootstrapping a group before that time.
   void forbid_until(instant time) { forbidden_until_ = std::max(forbidden_until_, time); }
   /// Returns whether the nodes in our view should bootstrap a group now.
   bool advance();
 
+  /// When the application first wanted the node to serve, if it has yet.
   std::optional<instant> used_since() const { return used_since_; }
   /// Explains which setting keeps us out of the running group. It is empty if none does.
   std::string_view incompatibility() const;
@@ -54,14 +58,16 @@ class bootstrapper {
   const discovery& gossip_;
   const route_table& routes_;
   const group_view& view_;
-  /// Gossip has no seed left to wait for.
+  /// Gossip has finished trying its seed addresses, so it won't find an existing cluster there.
   bool may_bootstrap_ = false;
+  /// Every cluster member has announced the address of its cache node.
   bool all_have_address_ = false;
-  std::optional<instant> used_since_;
+  std::optional<instant> used_since_;  ///< When the application first wanted the node to serve.
+  /// The addresses that we want to hear from before a bootstrap, each with the end of that wait.
   std::map<std::string, instant> unheard_;
   /// The reachable nodes that belong to a group which we haven't joined.
   std::set<node_id> nodes_with_group_;
-  instant forbidden_until_{};
+  instant forbidden_until_{};  ///< No group is bootstrapped before this time.
   std::string incompatibility_;
   instant incompatible_until_{};
 };

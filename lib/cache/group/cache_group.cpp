@@ -17,9 +17,9 @@ cache_group::cache_group(machine_context& context, node_record self)
       view_(context, std::move(self), peers_, routes_) {}
 
 void cache_group::observe(const gossip_view& gossip, bool leaving) {
-  // Gossip on an isolated member declares no peer failed, so its cache node would wait for ever.
-  // That protects entries which exist nowhere else. With a loader it would only keep the last
-  // survivor from caching, so there we treat all peers as gone.
+  // A member that reaches no peer at all declares none of them failed, so its cache node would wait
+  // for them for ever. That is right if the entries exist nowhere else. If a loader can fetch them
+  // again, waiting would only keep the last survivor from caching, so we treat all peers as gone.
   const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
   const std::set<std::string> nobody;
   if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
@@ -65,9 +65,9 @@ void cache_group::connected(node_id to) {
 
 void cache_group::meet_other_group(node_id from, const report& peer_report) {
   split_brain_.meet(from);
-  // Which group yields depends on which can get a lease, so both sides must have tried. It also
-  // depends on the other side's complete view, which it sends once our report has shown it the
-  // split.
+  // Which of the two groups must dissolve depends on which can get a lease, so we decide only after
+  // both have tried to get one. We also need the other group's complete view, which it sends as
+  // soon as it learns of the split from our report.
   need_lease();
   const bool have_tried = (has_lease() || !can_serve()) && peer_report.lease != lease_state::idle;
   const bool can_decide = have_tried && !peer_report.is_partial();
@@ -79,7 +79,8 @@ void cache_group::meet_other_group(node_id from, const report& peer_report) {
   if (must_rejoin_) last_common_round_ = split_brain_.last_common_round(peer_report.current);
 }
 
-// Sets our seniority when we first see the view of a group that was bootstrapped without us.
+// Ranks this node as younger than all members of a running group, when it first sees the view of
+// that group; see node_record::seniority().
 void cache_group::set_seniority(const view& peer_view) {
   node_record next = view_.own_record();
   if (peer_view.group_id == 0 || contains(peer_view.group_id) || !next.later_fields.empty()) return;
@@ -90,9 +91,9 @@ void cache_group::set_seniority(const view& peer_view) {
   update_own_record(std::move(next));
 }
 
-// Whether a new node, which is either this node or the sender, must wait for its admission. Even a
-// waiting node proves that earlier nodes at its address have ended, and the group may be waiting
-// for those.
+// Returns whether a new node, which is either this node or the sender, must still wait for its
+// admission to the group. Even then, earlier nodes at the new node's address are removed: their
+// processes must have ended, and the group may be stuck waiting for them.
 bool cache_group::defers_admission(node_id from, const report& peer_report) {
   if (current().group_id == 0) {
     set_seniority(peer_report.current);
@@ -167,15 +168,15 @@ bool cache_group::accept(node_id from, const message& incoming) {
   sender.heard_at = context_.now;
   sender.evidence.refused_at.reset();
   if (const auto* received_ping = std::get_if<ping>(&incoming.body)) {
-    // A ping doesn't end the sender's silence, because it doesn't show that our messages arrive
-    // there.
+    // A ping doesn't prove that our own messages reach its sender. So if we are waiting for an
+    // answer from the sender, that wait goes on.
     lease_.on_ping(from, sender, *received_ping);
     sender.link.ack_if_pending();
     return false;
   }
-  // A peer's messages may arrive although a firewall has closed its port. So they end its silence
-  // only while we have a route to it: a connection of our own, or a relay that has brought us a
-  // pong.
+  // A peer can still send to us although a firewall blocks our messages to it. So its message
+  // counts as an answer to our ping only if we can reach it too: by a connection of our own, or
+  // through a relay that has already brought back a pong.
   const auto* received_pong = std::get_if<pong>(&incoming.body);
   if (received_pong != nullptr && sender.link.is_open()) sender.route.has_answered = true;
   if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
@@ -232,8 +233,8 @@ bool cache_group::includes_all_nodes() const {
   return gossip_.has_only_members_since(context_.now - context_.reconnect_time(), current());
 }
 
-// Schedules our report for all peers. In a large group it goes to the lease delegate first; see
-// flush().
+// Arranges for our changed view to be reported to all peers. In a large group it first goes only to
+// the oldest node (the lease delegate), which spreads it; see report_to_all_at().
 void cache_group::schedule_reports() {
   unreported_change_at_ = context_.now;
   routes_.schedule_report(lease_.delegate());
@@ -244,7 +245,8 @@ void cache_group::schedule_reports() {
 // nodes report to each other only when the view has stopped changing, or when the delegate doesn't
 // react.
 //
-// A new node waits twice as long. By then it has the members' reports, so its own can be partial.
+// A new node waits twice as long. By then it has received the members' views, so it needs to send
+// them only the differences.
 instant cache_group::report_to_all_at() const {
   duration quiet_time =
       std::min<duration>(quiet_time_per_node * std::ssize(peers_), context_.ping_interval());
@@ -290,7 +292,8 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
   outgoing.asks_admission = admission_.asks_admission();
   if (!outgoing.preliminary) {
     outgoing.assignments = assignments.always;
-    // A relay may drop one message and pass on the next, so each relayed report must be complete.
+    // Most assignments are sent only once for each connection. But a relay may have dropped that
+    // report, so every relayed report carries all of them.
     if (!std::exchange(member->route.has_assignments, true) || member->route.relay != 0)
       std::ranges::copy(assignments.once, std::back_inserter(outgoing.assignments));
   }
@@ -320,8 +323,8 @@ bool cache_group::silent(node_id id) const {
   };
   if (id == self()) return false;
   if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
-  // A removed node is replaced when the view settles. That is worth waiting for only if it takes no
-  // more than a round trip.
+  // The node has been removed, and its shards get new owners once the group agrees on the new view.
+  // Report it as silent, so that requests stop waiting, if that will take more than a round trip.
   return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
 }
 
@@ -331,7 +334,8 @@ bool cache_group::unresponsive(node_id id) const {
   };
   if (silent(id)) return true;
   if (const auto found = peers_.find(id); found != peers_.end()) return is_stalled(*found);
-  // A removed node is not replaced until every member has reported the view.
+  // The shards of a removed node get no new owner until every member has confirmed the new view, so
+  // one stalled peer blocks them too.
   return id != self() && std::ranges::any_of(peers_, is_stalled);
 }
 

@@ -13,10 +13,10 @@
 
 namespace lifering::cache_detail {
 
-/// The assignments that travel with reports; see replicator::to_report().
+/// The shard assignments that a node sends along with its view; see replicator::to_report().
 struct reported_assignments {
-  std::vector<assignment> always;
-  std::vector<assignment> once;  ///< Sent only with the first report on each connection.
+  std::vector<assignment> always;  ///< Sent with every report of the view.
+  std::vector<assignment> once;    ///< Sent only with the first report on each connection.
 };
 
 class cache_group {
@@ -32,7 +32,7 @@ class cache_group {
 
   /// Takes gossip's current state. A node that is leaving has no weight, whatever gossip says.
   void observe(const gossip_view& gossip, bool leaving);
-  /// The module for the inputs that matter only while we have no group.
+  /// The module that decides when to found a group. It matters only while we belong to none.
   bootstrapper& bootstrap() { return bootstrapper_; }
   const bootstrapper& bootstrap() const { return bootstrapper_; }
   /// Requests a lease at the next flush(), and keeps renewing it for two lease periods.
@@ -49,20 +49,24 @@ class cache_group {
   /// Merges a report into our view. Returns false if its sender is not in this group, and then the
   /// caller must ignore the report's assignments.
   bool merge(node_id from, const report& peer_report);
-  /// Handles any message but a report. Returns true if the caller must handle it further.
+  /// Handles pings, pongs and acks. Returns true for any other message that the caller must now
+  /// process, and false for a duplicate or a message from a non-member. Reports go to merge()
+  /// instead.
   bool accept(node_id from, const message& incoming);
-  /// See route_table::on_relayed().
+  /// Handles a message that travels through a third node. Returns true if it is meant for this
+  /// node.
   bool on_relayed(node_id via, const relayed& envelope) {
     return routes_.on_relayed(via, envelope);
   }
   /// Notes that the group has entries, so that it wins a split brain against an empty group.
   void note_write();
 
-  /// Notes that this process didn't run for that long. That time doesn't count as silence of its
-  /// peers.
+  /// Notes that this process was paused for the time `stall`. We couldn't read answers meanwhile,
+  /// so that time is not counted towards the peers' timeouts.
   void discount_stall(duration stall);
-  /// Removes failed nodes, fences removed ones, and bootstraps a group when that is due. Returns
-  /// true if a new view has settled.
+  /// Does the work that is due: removes failed nodes, marks removed nodes as fenced once their
+  /// leases have ended, and bootstraps a group. Returns true if all members have just agreed on a
+  /// new view.
   bool advance();
   /// Sends the reports, pings and acks that are due.
   void flush(const assignment_source& source);
@@ -83,30 +87,35 @@ class cache_group {
   node_id self() const { return view_.self(); }
   const view& current() const { return view_.current(); }
   bool contains(node_id id) const { return view_.contains(id); }
+  /// Whether all members have confirmed the current view, and no removed node can still serve.
   bool settled() const { return view_.settled(); }
   /// Whether every node that gossip lists is in the view, or has had enough time to enter it.
   bool includes_all_nodes() const;
   /// Whether this node was removed, or its group has lost a split brain. It must then start empty,
   /// with a new id.
   bool must_rejoin() const { return must_rejoin_; }
-  /// If our group has lost a split brain, the last round whose changes the winning group has.
+  /// Set if our group has lost a split brain: the last round (version) of our view before the
+  /// split. The winning group may lack the writes that we made in later rounds.
   std::optional<std::uint32_t> last_common_round() const { return last_common_round_; }
   bool was_removed(node_id id) const { return view_.was_removed(id); }
   /// Whether we have needed a lease for that long without getting one.
   bool lacks_lease_for(duration time) const { return failures_.lacks_lease_for(time); }
   bool has_lease() const { return lease_.is_held(); }
-  /// Whether we have a lease, or lack one only because we are idle.
+  /// Whether we have a lease, or have only let it lapse because no request needed it.
   bool can_serve() const { return lease_.can_serve(); }
   instant lease_until() const { return lease_.until(); }
-  /// See lease::is_overdue().
+  /// Whether requests should give up waiting for our lease. As a side effect, it requests the
+  /// lease.
   bool lease_is_overdue() { return lease_.is_overdue(); }
   /// Whether the node has left a ping unanswered for `peer_timeout`. For a removed node, whether
-  /// its replacement is being delayed.
+  /// the takeover of its shards will take longer than a round trip.
   bool silent(node_id id) const;
-  /// Whether the node is silent, or answers only pings. Requests need not wait for such a node.
+  /// Whether the node doesn't answer pings, or answers them but acknowledges no other messages.
+  /// Requests give up on such a node instead of waiting for their deadline.
   bool unresponsive(node_id id) const;
   /// The names of the members that gossip lists, but that have been unresponsive for a while.
   std::vector<std::string> unresponsive_names() const;
+  /// Whether so much that we sent to the node is unacknowledged that further requests must wait.
   bool congested(node_id id) const;
   /// How long a ping takes to a member other than ourselves, and back.
   duration round_trip(node_id id) const { return peers_.at(id).round_trip; }
@@ -119,9 +128,11 @@ class cache_group {
   void update_own_record(node_record next);
   void set_seniority(const view& peer_view);
   bool defers_admission(node_id from, const report& peer_report);
+  /// Handles a report from the other side of a split brain, and decides whether we must rejoin.
   void meet_other_group(node_id from, const report& peer_report);
   void view_changed(std::uint32_t round_min = 0);
   void schedule_reports();
+  /// When a node of a large group sends its changed view to all peers itself.
   instant report_to_all_at() const;
   void send_report(node_id to, const reported_assignments& assignments);
 
@@ -140,6 +151,7 @@ class cache_group {
   std::optional<instant> unreported_change_at_;
   bool has_entries_ = false;
   bool must_rejoin_ = false;
+  /// After a lost split brain, the last round (version) of our view before the split.
   std::optional<std::uint32_t> last_common_round_;
 };
 

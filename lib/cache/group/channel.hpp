@@ -9,6 +9,7 @@
 
 namespace lifering::cache_detail {
 
+/// Numbers the messages to one peer, and retransmits them until they are acknowledged.
 class channel {
  public:
   /// Requests and writes that need a peer wait while this many bytes sent to it are unacknowledged.
@@ -16,9 +17,9 @@ class channel {
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
-  /// Starts transmitting, and first repeats all unacknowledged messages. The ack is sent last.
-  /// Otherwise a peer that our large responses can't reach would take us for responsive after each
-  /// reconnect, and would wait for us again.
+  /// Starts transmitting on a new connection. It first repeats all unacknowledged messages, and
+  /// only then sends our ack. If the small ack went first, it could get through a faulty link that
+  /// blocks large messages, and the peer would wrongly take us for responsive after each reconnect.
   void open() {
     open_ = true;
     for (const message& each : unacknowledged_)
@@ -31,9 +32,9 @@ class channel {
   /// Returns the message's sequence number.
   std::uint64_t send(payload body) {
     backlog_ += cost(body);
-    unacknowledged_.push_back({++sent_, std::move(body)});
+    unacknowledged_.push_back({++last_sent_, std::move(body)});
     if (open_) transmit_(unacknowledged_.back());
-    return sent_;
+    return last_sent_;
   }
 
   void on_ack(std::uint64_t sequence) {
@@ -45,8 +46,8 @@ class channel {
 
   /// Whether the message is the next in order, rather than a duplicate.
   bool accept(const message& incoming) {
-    if (incoming.sequence != received_ + 1) return false;
-    ++received_;
+    if (incoming.sequence != last_received_ + 1) return false;
+    ++last_received_;
     // Nobody waits for the ack of a request or a response, so those acks are delayed and combined.
     const bool can_delay_ack = std::holds_alternative<shard_request>(incoming.body) ||
                                std::holds_alternative<response>(incoming.body);
@@ -61,21 +62,23 @@ class channel {
     if (unacked_received_ != 0) send_ack();
   }
   void send_ack() {
-    if (open_) transmit_({0, ack{received_}});
+    if (open_) transmit_({0, ack{last_received_}});
     unacked_received_ = 0;
   }
 
   bool acknowledged(std::uint64_t sequence) const {
-    return sequence <= sent_ - unacknowledged_.size();
+    return sequence <= last_sent_ - unacknowledged_.size();
   }
-  std::uint64_t last_sent() const { return sent_; }
+  std::uint64_t last_sent() const { return last_sent_; }
   std::size_t backlog() const { return backlog_; }
 
  private:
+  /// An ack is sent once this many bytes have been received since the last one.
   static constexpr std::size_t ack_threshold = std::size_t{128} << 10;
 
   /// Approximately the memory that a message occupies.
   static std::size_t cost(const payload& body) {
+    // An estimate for the fixed part of a message.
     std::size_t bytes = 128;
     if (const auto* as_request = std::get_if<shard_request>(&body)) {
       bytes += as_request->size();
@@ -89,8 +92,8 @@ class channel {
 
   const std::function<void(const message&)> transmit_;
   bool open_ = false;
-  std::uint64_t sent_ = 0;
-  std::uint64_t received_ = 0;
+  std::uint64_t last_sent_ = 0;
+  std::uint64_t last_received_ = 0;
   std::deque<message> unacknowledged_;
   std::size_t backlog_ = 0;
   std::size_t unacked_received_ = 0;  ///< The bytes received since our last ack.

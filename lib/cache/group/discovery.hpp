@@ -11,29 +11,30 @@
 
 namespace lifering::cache_detail {
 
+/// The addresses of the other cache nodes that gossip currently knows of.
 class discovery {
  public:
   /// Replaces the addresses, and returns whether one has been removed.
   bool update(const std::set<std::string>& addresses, instant now) {
     const auto is_gone = [&](const auto& each) { return !addresses.contains(each.first); };
-    const bool has_shrunk = std::erase_if(since_, is_gone) != 0;
+    const bool has_shrunk = std::erase_if(listed_since_, is_gone) != 0;
     for (const std::string& address : addresses)
-      since_.try_emplace(address, now);
+      listed_since_.try_emplace(address, now);
     return has_shrunk;
   }
 
-  bool lists(const std::string& address) const { return since_.contains(address); }
+  bool lists(const std::string& address) const { return listed_since_.contains(address); }
   /// Whether every node that gossip has begun to list after `time` is a member of the view.
   bool has_only_members_since(instant time, const view& current) const {
-    return std::ranges::all_of(since_, [&](const auto& each) {
+    return std::ranges::all_of(listed_since_, [&](const auto& each) {
       return each.second <= time || current.has_address(each.first);
     });
   }
   /// The addresses, each with the time since which gossip lists it.
-  const std::map<std::string, instant>& all() const { return since_; }
+  const std::map<std::string, instant>& all() const { return listed_since_; }
 
  private:
-  std::map<std::string, instant> since_;
+  std::map<std::string, instant> listed_since_;
 };
 
 }  // namespace lifering::cache_detail

@@ -26,8 +26,9 @@ std::vector<tombstone> failure_detector::failed() {
                                                                    context_.reconnect_time()));
   }
   const bool may_remove = lease_.is_held() && now >= no_removal_until_;
-  // A peer that gossip still reaches may be behind a broken link, so relays get time to bridge it.
-  // A new node gets even longer, since it has to connect to all members.
+  // If gossip still reaches a silent peer, only our link to it may be broken. So we wait long
+  // enough to route around that link through another member. A peer that has never answered gets
+  // even longer, since a new node has to connect to all members first.
   const duration blocked_time =
       std::min<duration>(2 * context_.reconnect_time(), context_.settings.partition_timeout);
   const std::uint32_t round = view_.current().round;
@@ -79,9 +80,10 @@ node_list failure_detector::nodes_to_abandon() {
     if (context_.now < peer.evidence.listed_at + context_.reconnect_time()) return {};
     lost.push_back(id);
   }
-  // A new node has no lease until all members have reported, which one sick member can prevent. If
-  // all answer its pings, the others still have their majority, and a branch would only make them
-  // drop their entries.
+  // A new node gets no lease until all members have confirmed its view, which one sick member can
+  // prevent. If all peers answer our pings, this is no partition, and they still have their
+  // majority. So we don't start to serve without them, which would only make them drop their
+  // entries.
   if (lost.empty() && context_.now < newcomer_waited_at_ + context_.reconnect_time()) return {};
   for (const auto& [id, removed] : view_.tombstones()) {
     if (!removed.fenced()) lost.push_back(id);

@@ -28,14 +28,14 @@ class failure_detector {
 
   /// The host refused a connection attempt that began at `dialed`.
   void refused(const std::string& address, instant dialed);
-  /// Notes that this process didn't run for that long. That time doesn't count as silence of its
-  /// peers.
+  /// Notes that this process was paused for the time `stall`. We couldn't read answers meanwhile,
+  /// so that time is not counted towards the peers' timeouts.
   void discount_stall(duration stall);
 
   /// Returns tombstones for the members that must be removed now.
   std::vector<tombstone> failed();
-  /// After `partition_timeout` without a lease, returns the nodes without which we now serve as a
-  /// minority. Otherwise the list is empty.
+  /// After `partition_timeout` without a lease, we give up on the majority and serve as a minority.
+  /// Returns the unreachable nodes that must be dropped for that, or an empty list until then.
   node_list nodes_to_abandon();
 
   /// Whether we have needed a lease for that long without getting one.
@@ -55,7 +55,8 @@ class failure_detector {
   /// Since when we have needed a lease without getting one.
   std::optional<instant> leaseless_since_;
   instant no_removal_until_{};
-  /// The last time at which we, as a new node, still lacked a report for our first view.
+  /// The last time at which we were a new node and still waited for some member to confirm our
+  /// view.
   instant newcomer_waited_at_{};
 };
 

@@ -45,17 +45,17 @@ bool group_view::remove(tombstone removed) {
   const auto [known, is_new] = tombstones_.emplace(removed.id, removed);
   if (is_new || removed.state > known->second.state) note_change(removed.id);
   if (is_new && !removed.fenced()) {
-    ++unfenced_;
+    ++unfenced_count_;
     fence_at_.reset();
   } else if (removed.state > known->second.state) {
     known->second.state = removed.state;
-    if (removed.fenced()) --unfenced_;
+    if (removed.fenced()) --unfenced_count_;
     has_tombstone_change_ = true;
   }
   if (tombstones_.size() > tombstones_max) {
     const auto oldest =
         std::ranges::min_element(tombstones_, {}, [](auto& each) { return each.second.round; });
-    if (!oldest->second.fenced()) --unfenced_;
+    if (!oldest->second.fenced()) --unfenced_count_;
     std::erase_if(changes_, [&](const change& each) { return each.id == oldest->first; });
     tombstones_.erase(oldest);
   }
@@ -151,7 +151,8 @@ void group_view::on_reported(node_id from, const report& peer_report) {
     if (!peer_report.preliminary && !std::exchange(state.agrees, true)) ++agreeing_;
   }
 
-  // The digest says nothing about tombstones, so we repeat those that the peer turns out to lack.
+  // Views are compared by a digest that doesn't cover the tombstones. So if the report shows that
+  // the peer has missed a removal or a fencing, include that tombstone in our next reports again.
   for (const tombstone& each : peer_report.tombstones) {
     if (!each.fenced() && is_fenced(each.id)) note_change(each.id);
   }
@@ -187,7 +188,7 @@ void group_view::fence() {
     if (!removed.fenced()) note_change(id);
     removed.state = removal_state::fenced;
   }
-  unfenced_ = 0;
+  unfenced_count_ = 0;
   has_tombstone_change_ = true;
 }
 
@@ -210,7 +211,7 @@ bool group_view::is_fenced(node_id id) const {
   return removed != nullptr && removed->fenced();
 }
 
-// While no member has had a weight, all of them vote.
+// Only members that have had a weight on the ring vote. If there is no such member, all vote.
 node_list group_view::voters() const {
   const bool all_vote = std::ranges::none_of(view_.members, &node_record::votes);
   node_list ids;

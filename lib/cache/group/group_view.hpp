@@ -13,10 +13,11 @@
 // (Yeger Lotem, Keidar and Dolev 1997): in our last settled view, and in each later view, because
 // any of those may have settled at another node. The voters of these views are the *quorum sets*.
 //
-// A report names the view by its digest, and leaves out what hasn't changed since the last round in
-// which its receiver reported the same view, the *common round*. This is delta-state replication
-// (Almeida, Shoker and Baquero 2018). A node never forgets a member but by removing it, so lost or
-// late reports only make the next one longer.
+// A *report* is the message by which a node sends its view. A partial report has the view's digest,
+// and only what has changed since the last round (version of the view) on which sender and receiver
+// agreed, the *common round*. This is delta-state replication (Almeida, Shoker and Baquero 2018). A
+// member leaves a view only through a tombstone, so a lost or late report merely makes the next one
+// longer.
 //
 // Invariant: merging such a partial report gives the same members, and the same unfenced
 // tombstones, as merging the complete one. The digest doesn't cover tombstones, since nodes forget
@@ -44,8 +45,8 @@ class group_view {
 
   /// Adds a node, or takes a newer version of a member's record.
   bool admit(const node_record& newcomer);
-  /// Removes a node, or advances the state of its tombstone. For a member, the lease is taken from
-  /// its own record instead of from `removed`.
+  /// Removes a node from the view, or advances the state of its tombstone. If the node is still a
+  /// member, the tombstone gets the lease period from the node's record, not `removed.lease_ms`.
   bool remove(tombstone removed);
   /// Adopts the group id, the members and the tombstones from a report of our group.
   bool merge(const report& peer_report);
@@ -54,20 +55,24 @@ class group_view {
   bool remove_predecessors(const view& peer_view);
   /// Makes the nodes in our view a new group.
   void bootstrap();
-  /// Starts a branch of the group, in which a minority serves. The missing majority must have been
-  /// removed as fenced.
+  /// Marks the view as that of a minority which goes on serving without the majority (a *branch*).
+  /// The caller must already have removed the unreachable nodes as `fenced`.
   void branch_off();
+  /// Raises the view's version number, the *round*, to at least `round_min`. All peers must then
+  /// confirm the view again.
   void next_round(std::uint32_t round_min);
 
-  /// Returns a report with the view and the tombstones. It is partial unless `common_round` is 0.
+  /// Returns the message that describes our view to a peer. It has only the members and tombstones
+  /// that changed after `common_round`, or all of them if that is 0.
   report changes_since(std::uint32_t common_round) const;
   /// Notes which view a member has. Call it after merge() and next_round().
   void on_reported(node_id from, const report& peer_report);
-  /// Notes the end of our lease, before which no other node can have fenced us.
+  /// Notes until when our lease lasts. Before then, no other node can have taken over from us.
   void note_lease(instant until);
-  /// Fences the removed nodes once their leases must have ended.
+  /// Marks the removed nodes as fenced (unable to serve), once their leases must have ended.
   void fence();
-  /// Settles the view if that is possible, and returns whether it has settled in this call.
+  /// Marks the view as settled if all members have confirmed it and no removed node can still
+  /// serve. Returns true only in the call that does so.
   bool settle();
   /// Whether the state of a tombstone has advanced since the last call.
   bool take_tombstone_change() { return std::exchange(has_tombstone_change_, false); }
@@ -86,25 +91,30 @@ class group_view {
   const std::map<node_id, tombstone>& tombstones() const { return tombstones_; }
   bool contains(node_id id) const { return id == self_ || peers_.contains(id); }
   bool was_removed(node_id id) const { return tombstones_.contains(id); }
+  /// Whether the node was removed, and is known to be unable to serve.
   bool is_fenced(node_id id) const;
-  bool all_fenced() const { return unfenced_ == 0; }
+  /// Whether all removed nodes are known to be unable to serve.
+  bool all_fenced() const { return unfenced_count_ == 0; }
   /// Whether a removed node may still run and have a lease.
   bool removed_may_serve() const;
   /// Whether every member has reported the current view.
   bool agreed() const { return agreeing_ == peers_.size(); }
+  /// Whether all members have confirmed the current view, and no removed node can still serve.
   bool settled() const { return settled_round_ == view_.round && view_.group_id != 0; }
-  /// Whether we have bootstrapped a group or have been in a settled view. Until then we get no
-  /// lease.
+  /// Whether we know among which nodes a majority must be found, without which we get no lease. We
+  /// know that once we have bootstrapped a group or have been in a view that all members confirmed.
   bool has_quorum_sets() const { return !quorum_sets_.empty(); }
+  /// When the leases of all removed nodes will have ended, if that is known yet.
   std::optional<instant> fence_at() const { return fence_at_; }
 
-  /// Whether we and the peers for which `supports` holds are a majority in each quorum set.
+  /// Whether we and the peers for which `supports` holds are a majority of the voters, both in the
+  /// last view that all members confirmed and in every later view.
   template <class Supports>
   bool has_majority(Supports supports) const;
 
  private:
   struct change {
-    /// The first round that has the change, or a lower bound of that round.
+    /// The first round (version) of the view that includes this change, or an earlier round.
     std::uint32_t round;
     node_id id;  ///< The node whose record or tombstone has changed.
   };
@@ -122,25 +132,31 @@ class group_view {
   peer_map& peers_;              ///< The other members of `view_`.
   route_table& routes_;
   std::map<node_id, tombstone> tombstones_;
-  std::size_t unfenced_ = 0;
+  std::size_t unfenced_count_ = 0;
   bool has_tombstone_change_ = false;
+  /// The voters of the last settled view and of each later one. A lease needs a majority of each.
   std::set<node_list> quorum_sets_;
+  /// The last round (version) of the view that all members confirmed.
   std::optional<std::uint32_t> settled_round_;
-  std::size_t agreeing_ = 0;         ///< How many peers have reported the current view.
-  std::optional<instant> fence_at_;  ///< Set once a majority has agreed on all removals.
+  std::size_t agreeing_ = 0;  ///< How many peers have reported the current view.
+  /// When the removed nodes' leases will have ended. It is set once a majority has removed them.
+  std::optional<instant> fence_at_;
+  /// The latest end of our own lease. Before then, no other node can have taken over from us.
   instant unfenceable_until_{};
+  /// The nodes whose processes ended while we held a lease; see has_majority().
   std::set<node_id> ended_during_lease_;
 };
 
-// Fenced nodes have no vote. Exactly half of the voters is a majority if it includes the oldest.
+// Removed nodes that can no longer serve (fenced nodes) have no vote. Exactly half of the voters is
+// a majority if it includes the oldest.
 //
-// A node whose process has ended counts against us, since it may have voted for another side first.
-// There is one exception: if it ended while we had a lease, and all other voters support us, then
-// no other side can exist.
+// A node whose process has ended counts as a vote against us, since it may first have voted for the
+// other side of a partition. There is one exception: if it ended while we had a lease, and all
+// other voters support us, then no other side can exist.
 template <class Supports>
 bool group_view::has_majority(Supports supports) const {
   const auto wins = [&](const node_list& voters) {
-    int lead = 0;
+    int vote_margin = 0;
     bool unopposed = true;
     std::optional<bool> tie_breaker;
     for (const node_id id : voters) {
@@ -148,10 +164,10 @@ bool group_view::has_majority(Supports supports) const {
       const peer_state* peer = find_or_null(peers_, id);
       const bool vote = id == self_ || (peer != nullptr && supports(*peer));
       unopposed = unopposed && (vote || ended_during_lease_.contains(id));
-      lead += vote ? 1 : -1;
+      vote_margin += vote ? 1 : -1;
       if (!tie_breaker) tie_breaker = vote;
     }
-    return unopposed || lead > 0 || (lead == 0 && tie_breaker.value_or(false));
+    return unopposed || vote_margin > 0 || (vote_margin == 0 && tie_breaker.value_or(false));
   };
   return has_quorum_sets() && std::ranges::all_of(quorum_sets_, wins);
 }

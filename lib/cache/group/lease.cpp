@@ -45,9 +45,9 @@ void lease::count_votes() {
 void lease::discount_stall(duration stall) {
   if (awaited_since_) *awaited_since_ += stall;
   if (needs_all_votes_until_ > context_.now - stall) needs_all_votes_until_ += stall;
-  // If a majority was frozen for this long, the other nodes may have branched off. The majority
-  // must not serve its old values before it has had time to hear of that, so it needs all votes for
-  // a while.
+  // If this process and most others were paused for this long, the remaining minority may have
+  // begun to serve without us, so our values may be stale. To make sure that we hear of that before
+  // we serve again, our lease needs the votes of all peers for a while.
   if (stall >= context_.settings.partition_timeout)
     needs_all_votes_until_ = context_.now + context_.reconnect_time();
 }
@@ -62,9 +62,10 @@ void lease::give_up() {
   is_idle_ = false;
 }
 
-// Only a node that has a lease becomes idle, so a node that is cut off keeps pinging and knows that
-// it can't serve. A silent peer ends the idle state, since either we are cut off or we have to
-// remove that peer.
+// In a large group, a node that needs no lease becomes idle and stops renewing it. Only a node that
+// has a lease may do so, so that a node which is cut off keeps pinging and knows that it can't
+// serve. A peer that stops answering ends the idle state, since either we are cut off or we need a
+// lease to remove that peer.
 void lease::update_idle_state() {
   const bool wanted = group_is_small() || context_.now < needed_until_ ||
                       std::ranges::any_of(peers_, [&](auto& each) {
@@ -114,7 +115,8 @@ void lease::send_pings() {
     if (pinged_at && current != state::voting && !in_doubt && !(asks_delegate && id == delegate()))
       continue;
     duration interval = context_.ping_interval();
-    // The last ping may have overtaken the messages whose acknowledgement it was to bring.
+    // A peer acknowledges our messages when it gets a ping. The last ping may have arrived before
+    // those messages, so ping again soon.
     if (peer.ack_awaited_since) interval = std::min(interval, context_.stall_time() / 4);
     // If a large group is slow to answer because it is overloaded, we must not add to the load.
     if (peer.awaited_since && !group_is_small()) interval = context_.settings.lease;
@@ -123,9 +125,9 @@ void lease::send_pings() {
   }
 }
 
-// Answers the peer's latest ping. We delegate only the lease that a majority has granted us
-// directly. If that doesn't last until the peer's next ping, we answer again as soon as it has been
-// renewed.
+// Answers the peer's latest ping. If the peer has asked to share our lease (a delegated lease), the
+// pong grants it the time that is left of the lease which a majority has voted us. If that is too
+// short to last until the peer's next ping, we send another pong once our lease is renewed.
 void lease::send_pong(node_id id, peer_state& peer) {
   if (peer.vote.awaits_delegation) {
     const duration left =

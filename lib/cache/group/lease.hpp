@@ -23,54 +23,64 @@ class lease {
         const group_view& membership)
       : context_(context), peers_(peers), routes_(routes), view_(membership) {}
 
-  /// Requests a lease at the next flush, and keeps renewing it for two lease periods.
+  /// Requests a lease with the next pings, and keeps renewing it for two lease periods.
   void need() { needed_until_ = context_.now + 2 * context_.settings.lease; }
   void on_ping(node_id from, peer_state& sender, const ping& received);
   void on_pong(peer_state& sender, const pong& answer);
   /// A peer's channel has been opened. Repeats our last pong and ping, which may have been lost.
   void on_route_opened(node_id id, peer_state& peer);
-  /// Asks the lease delegate at once, and gives it a moment to answer before we ping all peers.
+  /// Asks the oldest node (the lease delegate) at once to share its lease with us. If it doesn't
+  /// answer within a moment, we ping all peers for their votes instead.
   void ask_delegate();
-  /// Counts the votes again. Call it whenever the quorum sets or the fenced nodes have changed.
+  /// Recomputes the end of our lease from the peers' votes. Call it whenever the set of voters has
+  /// changed.
   void count_votes();
   /// Restarts the timeout of is_overdue(), because we have just been admitted to a group.
   void restart_wait() { awaited_since_.reset(); }
+  /// Extends the running timeouts, because this process was paused for the time `stall`.
   void discount_stall(duration stall);
   void advance();
   void update_idle_state();
   void send_pings();
   /// Pings a peer that a request is waiting for, unless we have just heard from it.
   void ping_if_quiet(node_id id, peer_state& peer);
+  /// Ends our lease at once, because this node has left the group.
   void give_up();
 
   bool is_held() const { return context_.now < until(); }
   /// The end of the lease. It is instant::max() if our own vote is a majority.
   instant until() const { return until_; }
-  /// Whether we have a lease, or lack one only because we are idle or have just been idle.
+  /// Whether we have a lease, or have only let it lapse because no request needed it. In that case
+  /// the result stays true for one lease period after we begin to ask for a lease again.
   bool can_serve() const { return is_held() || is_idle_ || context_.now < expected_by_; }
+  /// Whether we have stopped renewing the lease because nothing needs it.
   bool is_idle() const { return is_idle_; }
   /// Whether so many peers are silent that no lease can be expected.
   bool is_cut_off() const;
-  /// Whether a request should stop waiting for a lease: we have none, and either most peers are
-  /// silent or requests have been waiting for `peer_timeout`. It also calls need().
+  /// Whether a request should stop waiting for a lease: we have none, and either most peers don't
+  /// answer or requests have been waiting for `peer_timeout`. As a side effect, it requests the
+  /// lease and starts that timeout.
   bool is_overdue();
   bool group_is_small() const { return peers_.size() < context_.small_group_max; }
+  /// The node that collects the votes in a large group, and shares its lease with the others.
   node_id delegate() const { return view_.oldest(); }
   instant next_ping() const { return next_ping_; }
 
  private:
   /// Decides which peers we ping. A peer that owes us an answer is pinged in every state.
   enum class state : std::uint8_t {
-    voting,  ///< Pings all peers, as the delegate and each node of a small group always do.
-    /// Pings the delegate, and one other peer in each lease period. We have a delegated lease, or
-    /// have just asked for one.
+    /// Pings all peers for their votes. The oldest node and the nodes of a small group always do.
+    voting,
+    /// Shares the oldest node's lease, or has just asked to. Pings that node, and one other peer in
+    /// each lease period.
     delegated,
     /// Pings one peer in each lease period. We need no lease, or can't have one yet.
     idle
   };
 
   state current_state() const;
-  /// Until then we rely on the delegate. Afterwards we ping all peers.
+  /// Until this time we rely on the oldest node to share its lease with us. Afterwards we ping all
+  /// peers for their votes.
   instant trusts_delegate_until() const {
     return std::max(delegated_until_ - context_.ping_interval(), waking_until_);
   }
@@ -86,18 +96,22 @@ class lease {
   instant until_{};
   /// The end of the lease that a majority has granted us directly.
   instant voted_until_{};
-  instant delegated_until_{};
-  bool has_new_votes_ = false;       ///< Pongs have arrived since `voted_until_` was computed.
-  instant needs_all_votes_until_{};  ///< Until then, a majority is not enough.
+  instant delegated_until_{};   ///< The end of the lease that the oldest node has shared with us.
+  bool has_new_votes_ = false;  ///< Pongs have arrived since `voted_until_` was computed.
+  /// Until then, our lease needs the votes of all peers, not only of a majority.
+  instant needs_all_votes_until_{};
 
-  instant needed_until_{};
+  instant needed_until_{};  ///< We keep renewing the lease until then.
   /// Since when requests have been waiting for a lease.
   std::optional<instant> awaited_since_;
   bool is_idle_ = false;
+  /// Until then we wait for the oldest node to share its lease, before we ping all peers.
   instant waking_until_{};
   /// After an idle period, the time by which we should have a lease again.
   instant expected_by_{};
 
+  /// A node that doesn't ping all peers still pings one in each lease period, in rotation, to
+  /// detect failures. This is the peer that it pinged last.
   node_id last_probed_ = 0;
   instant next_probe_{};
   instant next_ping_{};

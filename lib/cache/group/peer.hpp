@@ -14,7 +14,7 @@
 
 namespace lifering::cache_detail {
 
-/// The resolution of timeouts while requests or moves are in progress.
+/// How often timeouts are checked while requests or moves of shards are in progress.
 inline constexpr duration tick = std::chrono::milliseconds{10};
 
 struct peer_state {
@@ -28,8 +28,8 @@ struct peer_state {
     return ack_awaited_since && now >= *ack_awaited_since + time;
   }
 
-  /// Updates the estimated round trip. It falls at once but at most doubles, so that one late pong
-  /// changes little.
+  /// Updates the estimated round-trip time. The estimate follows a lower measurement at once, but a
+  /// higher one can at most about double it, so that one late pong changes little.
   void note_round_trip(duration measured) {
     round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
   }
@@ -37,49 +37,53 @@ struct peer_state {
   channel link;
   std::string address;
   instant added_at;
-  instant heard_at;
+  instant heard_at;  ///< When the peer's last message arrived.
   /// When we sent the first ping that is still unanswered.
   std::optional<instant> awaited_since{};
-  /// When we sent a ping while the peer had messages to acknowledge, if it still hasn't
-  /// acknowledged them. Pings take another connection, so they may pass although the messages are
-  /// blocked or congested. Only the embedded cache sets this.
+  /// Since when we have waited for the peer to acknowledge our messages, counted from the first
+  /// ping after them. It detects a peer that answers pings, which take another connection, while
+  /// our messages to it are stuck. Only the embedded cache sets this.
   std::optional<instant> ack_awaited_since{};
-  /// The sequence number of our last message before that ping.
+  /// The sequence number that the peer must acknowledge to end the wait of `ack_awaited_since`.
   std::uint64_t awaited_ack = 0;
   duration round_trip{};  ///< Measured by pings, which don't queue behind other messages.
 
-  /// The fields of `route_table`.
+  /// How our messages reach the peer. `route_table` maintains these fields.
   struct route_state {
     instant relay_at{};  ///< When to try a relay if there is still no connection.
     node_id relay = 0;   ///< The member that relays our messages to the peer, or 0.
     node_id last_relay = 0;
-    bool has_answered = false;     ///< A pong has come since the present route was opened.
-    bool has_assignments = false;  ///< We have sent all our assignments on the current route.
+    bool has_answered = false;  ///< A pong has come since the present route was opened.
+    /// We have sent the peer all our shard assignments since the last reconnect.
+    bool has_assignments = false;
     /// The members whose messages we have relayed to the peer.
     std::set<node_id> relayed_senders{};
   } route{};
 
-  /// The fields of `group_view`.
+  /// How far the peer's view agrees with ours. `group_view` maintains these fields.
   struct agreement_state {
-    /// The last round in which the peer reported the same view as we had, or 0.
+    /// The last round (version) of our view that the peer has confirmed, or 0.
     std::uint32_t common_round = 0;
-    bool agrees = false;  ///< The peer has reported our current view, with its assignments.
+    /// The peer has confirmed our current view, and has sent its shard assignments with it.
+    bool agrees = false;
     bool lists_us = false;
     bool has_group = false;
   } agreement{};
 
-  /// The fields of `lease`.
+  /// The pings and pongs by which we and the peer grant each other leases. `lease` maintains them.
   struct vote_state {
     instant until{};  ///< The peer's vote for our lease counts until then.
     std::optional<instant> pinged_at{};
     /// Our last pong to the peer, which is repeated on each new connection.
     std::optional<pong> last_pong{};
-    /// The peer has asked for a delegated lease when too little of ours was left.
+    /// The peer has asked to share our lease, but too little of it was left. So we owe the peer
+    /// another pong once the lease is renewed.
     bool awaits_delegation = false;
   } vote{};
 
-  /// The fields of `failure_detector`.
+  /// The signs that the peer has failed. `failure_detector` maintains these fields.
   struct evidence_state {
+    /// When the peer's address refused our connection, unless we have heard from the peer since.
     std::optional<instant> refused_at{};
     /// When gossip last listed the peer. It is updated only while we have no lease.
     instant listed_at{};

@@ -18,8 +18,9 @@ class route_table {
  public:
   /// A route that is open at the moment, to a member or to any other node.
   struct open_route {
-    bool report_due = true;
-    /// We may have ignored the other node's reports, so it must send one again.
+    bool report_due = true;  ///< Our view must be sent to the node at the next flush.
+    /// Our next report asks the other node to send its view again, since we may have ignored it so
+    /// far.
     bool wants_reply = true;
   };
 
@@ -30,17 +31,18 @@ class route_table {
   void disconnected(node_id to);
   /// Closes the routes that depend on a peer which has just been removed from the map of peers.
   void on_removed(node_id id, const peer_state& removed);
-  /// Passes on an envelope that a member has sent, or handles a relay's notice of a lost
-  /// connection. Returns true if the envelope holds a message for this node.
+  /// Handles a `relayed` message that came from `via`. Returns true if its content is for this
+  /// node. Otherwise it forwards the message, or closes the route that the relay reports as broken.
   bool on_relayed(node_id via, const relayed& envelope);
-  /// For each peer that gossip reaches but we don't, tries the other members in turn as its relay.
+  /// For each peer that is alive according to gossip but that we can't connect to, picks another
+  /// member to relay our messages. Each new attempt picks the next member.
   void choose_relays(const discovery& gossip);
 
   /// Sends a message once, without retransmission. The route must be open.
   void transmit(node_id to, const message& outgoing);
   /// Sends reliably, and returns the sequence number. A removed peer never acknowledges it.
   std::uint64_t send(node_id to, payload body);
-  /// Sends our report to that node at the next flush, if there is a route.
+  /// Makes the next cache_group::flush() send our view to that node, if we can reach it.
   void schedule_report(node_id to);
   /// Like schedule_report(), and asks the other node to answer with its own report.
   void ask_for_report(node_id from);

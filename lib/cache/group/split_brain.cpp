@@ -15,9 +15,9 @@ void split_brain::meet(node_id from) {
   if (other_side_.insert(from).second) routes_.schedule_report(from);
 }
 
-// We may have admitted the sender, or an earlier node at its address, while that node had no group.
-// Such a node has never been in a settled view of ours, so it holds none of our shards, and we must
-// not wait for its vote.
+// We may have admitted the sender, or an earlier node at its address, before it joined the other
+// group instead. Such a node has never confirmed a view of ours, so it holds none of our shards. It
+// must be removed, or we would wait for its vote.
 node_list split_brain::foreign_members(node_id from, const view& peer_view) const {
   if (peer_view.group_id == view_.current().group_id) return {};
   const node_record* sender = peer_view.find(from);
@@ -30,8 +30,9 @@ node_list split_brain::foreign_members(node_id from, const view& peer_view) cons
 }
 
 // Of two groups that were bootstrapped separately, one that has entries wins against an empty one.
-// Next, several nodes win against a single one, and then the older group wins. Loaded entries count
-// too. Otherwise one new node that has removed a key would empty a cache that has only been read.
+// Next, a group of several nodes wins against a single node, and then the older group wins. Entries
+// that a loader has fetched count too. Otherwise a new node that has merely erased one key would
+// win against a full cache that has only served reads, and would empty it.
 //
 // No group yields to a group without a lease, which may be a leftover of a restarted cluster and
 // have old values. Such a group gets some time to regain its lease, and then it yields.
@@ -55,9 +56,10 @@ bool split_brain::yields_to(node_id from, const report& peer_report, bool has_en
   return peer_report.serving() ? lower || stuck : lower && stuck;
 }
 
-// Of two parts of one group, the one that has kept the majority wins. A part that doesn't serve
-// loses against one that has taken over from it. Otherwise the part that has proceeded without a
-// quorum less often wins, then the larger one. Ids break ties.
+// Decides between two parts of one group that a partition has separated. The part that has kept the
+// majority wins. A part without a lease loses if the other has taken over its shards. Otherwise the
+// winner is the part that has less often gone on serving as a minority, and then the larger part.
+// Ids break ties.
 bool split_brain::yields_to_other_part(node_id from, const report& peer_report) const {
   const view& own_view = view_.current();
   const view& peer_view = peer_report.current;
@@ -67,7 +69,8 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
                             std::ranges::any_of(peer_view.members, [&](const node_record& each) {
                               return view_.is_fenced(each.id);
                             });
-  // A node that has just joined, or whose group is admitting newcomers, lacks a lease for a moment.
+  // We count as replaced only after a whole lease period without a lease, because a short gap is
+  // normal while we or other nodes are joining.
   const bool they_took_over =
       failures_.lacks_lease_for(context_.settings.lease) &&
       std::ranges::any_of(peer_report.tombstones, [&](const tombstone& each) {
@@ -81,8 +84,9 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
   return order(peer_view, from) < order(own_view, view_.self());
 }
 
-// While the other group's members were in our view, each change reached those of them that were
-// replicas of its shard. If none of them was a replica, they have started that shard empty.
+// The other group has all writes from the time when its members were still in our view, since each
+// write reached all replicas of its shard. A shard that had no replica among those members was
+// restarted empty there, so it has no stale values either.
 std::uint32_t split_brain::last_common_round(const view& peer_view) const {
   if (peer_view.group_id != view_.current().group_id) return 0;
   std::set<std::uint32_t> rounds;
@@ -90,12 +94,12 @@ std::uint32_t split_brain::last_common_round(const view& peer_view) const {
     if (view_.contains(each.id)) rounds.insert(view_.current().round);
     if (view_.was_removed(each.id)) rounds.insert(view_.tombstones().at(each.id).round);
   }
-  // If we have never known any of its members, that group may lack all our changes.
+  // If we have never known any member of the other group, it may lack all our writes.
   return rounds.empty() ? 0 : *rounds.begin();
 }
 
-// Repeats our report to the other group, because which group yields depends on leases, and those
-// change without a change of the view.
+// Sends our report to the other group at intervals. Which group must dissolve depends on who has a
+// lease, and that can change without the change of the view that normally triggers a report.
 void split_brain::advance() {
   std::erase_if(other_side_,
                 [&](node_id id) { return !peers_.contains(id) && !routes_.reaches(id); });

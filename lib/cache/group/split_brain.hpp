@@ -14,6 +14,7 @@
 
 namespace lifering::cache_detail {
 
+/// Detects another cache group that has served independently, and decides which must dissolve.
 class split_brain {
  public:
   split_brain(const machine_context& context, const peer_map& peers, route_table& routes,
@@ -28,21 +29,23 @@ class split_brain {
 
   /// Whether the sender belongs to a group that has served independently of ours.
   bool is_revealed_by(node_id from, const report& peer_report) const;
-  /// Notes a node of the other group, which gets our report until one of the groups has yielded.
+  /// Notes a node of the other group. We keep sending it our view until one group has dissolved.
   void meet(node_id from);
   void forget(node_id id) { other_side_.erase(id); }
   bool is_other_side(node_id id) const { return other_side_.contains(id); }
   /// Returns the members of our view that turn out to belong to the sender's separately
   /// bootstrapped group.
   node_list foreign_members(node_id from, const view& peer_view) const;
-  /// Whether our group must yield to the sender's. `has_entries` says whether our group has
-  /// entries.
+  /// Whether our group must dissolve and join the sender's. `has_entries` says whether our group
+  /// has entries.
   bool yields_to(node_id from, const report& peer_report, bool has_entries) const;
-  /// The last round of our view in which the other group still had our changes.
+  /// The last round (version) of our view before the split. The other group may lack the writes
+  /// that we made in later rounds.
   std::uint32_t last_common_round(const view& peer_view) const;
   void advance();
 
  private:
+  /// Like yields_to(), for two parts of one group that a partition has separated.
   bool yields_to_other_part(node_id from, const report& peer_report) const;
 
   const machine_context& context_;
@@ -51,7 +54,7 @@ class split_brain {
   const group_view& view_;
   const lease& lease_;
   const failure_detector& failures_;
-  std::set<node_id> other_side_;
+  std::set<node_id> other_side_;  ///< The nodes that we know to be in the other group.
   instant next_report_{};
 };
 

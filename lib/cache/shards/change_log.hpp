@@ -17,7 +17,8 @@ class change_log {
  public:
   explicit change_log(shard_id shard_count) : forgotten_(shard_count) {}
 
-  /// Records a change in this round of the view. An empty key stands for the whole shard.
+  /// Records that a key was changed while the group's view had the version `round`. An empty key
+  /// stands for the whole shard.
   void add(std::uint32_t round, shard_id shard, std::string_view key) {
     changes_.push_back({round, shard, std::string(key)});
     for (bytes_ += sizeof(change) + key.size(); bytes_ > bytes_max; changes_.pop_front()) {
@@ -26,7 +27,8 @@ class change_log {
     }
   }
 
-  /// Returns at least the keys that were changed after this round.
+  /// Returns the keys that were changed after this round of the view. Where the log has dropped
+  /// such changes, it returns an empty key, which stands for the whole shard.
   key_set after(std::uint32_t round) const {
     key_set keys;
     for (shard_id shard = 0; shard < forgotten_.size(); ++shard) {

@@ -10,10 +10,10 @@ void forwarder::submit(shard_request request) {
     if (!accepts_reads_) return output_.complete(id, outcome::unavailable, {});
     deadline = std::min<instant>(deadline, now_ + 2 * settings_.peer_timeout);
   }
-  ask_next(calls_.emplace(id, call{std::move(request), deadline}).first->second);
+  ask_next_member(calls_.emplace(id, call{std::move(request), deadline}).first->second);
 }
 
-void forwarder::ask_next(call& pending) {
+void forwarder::ask_next_member(call& pending) {
   const bool is_repeatable = pending.request.kind != operation::write;
   const auto next =
       std::ranges::find_if(members_, [&](node_id id) { return !contains(pending.tried, id); });
@@ -42,7 +42,7 @@ void forwarder::on_response(node_id from, response answer) {
   }
   if (answer.result != outcome::unavailable && answer.result != outcome::busy)
     pending.may_have_run = true;
-  ask_next(pending);
+  ask_next_member(pending);
 }
 
 void forwarder::disconnected(node_id member) {
@@ -60,7 +60,7 @@ void forwarder::advance() {
       if (pending.request.kind == operation::read) accepts_reads_ = false;
       fail(pending);
     } else if (now_ >= pending.ask_next_at) {
-      ask_next(pending);
+      ask_next_member(pending);
     }
   }
 }

@@ -16,6 +16,7 @@
 
 namespace lifering::cache_detail {
 
+/// Passes the requests of a node that has left its group to the remaining members.
 class forwarder {
  public:
   /// `members` are the nodes to which we have a connection.
@@ -36,13 +37,14 @@ class forwarder {
   struct call {
     shard_request request;
     instant deadline;
+    /// When the request is sent to the next member, if it is still unanswered.
     instant ask_next_at{};
     node_list tried{};
     node_list awaited{};  ///< The members in `tried` that have not answered yet.
     bool may_have_run = false;
   };
 
-  void ask_next(call& pending);
+  void ask_next_member(call& pending);
   void finish(call_id id, outcome result, std::string body = {});
   void fail(const call& done);
 
@@ -50,8 +52,8 @@ class forwarder {
   effects& output_;
   node_list members_;  ///< The members that have answered recently come first.
   std::map<call_id, call> calls_;
-  /// False once a read has timed out. A get() can call its loader instead, so only the first read
-  /// waits for silent members.
+  /// False once a read has timed out. Later reads then fail at once, so that get() calls its loader
+  /// instead of waiting for members that don't answer.
   bool accepts_reads_ = true;
   instant now_{};
 };

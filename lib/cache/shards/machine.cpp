@@ -47,7 +47,8 @@ void machine::leave() {
 void machine::receive(node_id from, message incoming) {
   if (group_.must_rejoin()) return;
   if (incoming.sequence != 0) return handle(from, std::move(incoming));
-  if (auto* request = std::get_if<shard_request>(&incoming.body)) {  // It comes from a forwarder.
+  // Only the `forwarder` of a node that has left sends requests without a sequence number.
+  if (auto* request = std::get_if<shard_request>(&incoming.body)) {
     const bool accepts = !closed_ && (group_.contains(from) || group_.was_removed(from));
     return accepts ? router_.submit_forwarded(from, std::move(*request))
                    : context_.output.send_back(from, {request->id, outcome::unavailable});
@@ -65,7 +66,7 @@ void machine::handle(node_id from, message incoming) {
     if (!group_.merge(from, *peer_report)) return;
     clear_on_new_branch();
     for (const assignment& each : peer_report->assignments)
-      shards_.adopt(each);
+      replicator_.adopt(each);
   } else if (!group_.accept(from, incoming)) {
     return;
   } else if (auto* request = std::get_if<shard_request>(&body)) {
@@ -73,13 +74,13 @@ void machine::handle(node_id from, message incoming) {
   } else if (auto* answer = std::get_if<response>(&body)) {
     router_.on_response(from, std::move(*answer));
   } else if (const auto* change = std::get_if<update>(&body)) {
-    shards_.on_update(*change);
+    replicator_.on_update(*change);
   } else if (const auto* begin = std::get_if<begin_copy>(&body)) {
-    shards_.on_begin_copy(*begin);
+    replicator_.on_begin_copy(*begin);
   } else if (const auto* notice = std::get_if<relayed>(&body)) {
     group_.on_relayed(from, *notice);
   } else {
-    shards_.adopt(std::get<assignment>(body));
+    replicator_.adopt(std::get<assignment>(body));
   }
 }
 
@@ -91,9 +92,9 @@ std::optional<response> machine::try_read(shard_id shard, std::string_view key,
 void machine::advance() {
   if (group_.must_rejoin()) return;
   if (context_.now > deadline_ + tick) group_.discount_stall(context_.now - deadline_);
-  if (group_.advance()) shards_.on_settled();
+  if (group_.advance()) replicator_.on_settled();
   clear_on_new_branch();
-  shards_.advance();
+  replicator_.advance();
   server_.begin_iteration();
   for (bool answered = true; answered;) {
     router_.advance();
@@ -104,29 +105,31 @@ void machine::advance() {
       router_.on_response(group_.self(), std::move(each));
   }
   closed_ = closed_ || (leaving_ && stats().balanced);
-  if (closed_) {  // Pings bring the acknowledgements that the leave waits for.
+  // A leaving node waits until all its messages are acknowledged, and a ping prompts those acks.
+  if (closed_) {
     for (const node_record& each : group_.current().members)
       group_.ping_if_quiet(each.id);
   }
-  group_.flush([this] { return shards_.to_report(); });
+  group_.flush([this] { return replicator_.to_report(); });
 
   deadline_ = group_.next_deadline();
-  if (router_.busy() || server_.busy() || shards_.busy() || leaving_) {
+  if (router_.busy() || server_.busy() || replicator_.busy() || leaving_) {
     deadline_ = std::min(deadline_, context_.now + tick);
   }
 }
 
-// Drops all entries when we enter a new branch, because a minority has missed the majority's
-// changes. Its callers have been loading every value meanwhile, so dropping the old values causes
-// no extra loads.
+// Drops all entries when our part of the group starts to serve as a minority (a new *branch*),
+// because we may have missed the majority's writes. We had no lease until now, so the application
+// has been loading every value anyway, and its load doesn't rise.
 //
-// The minority's nodes do that at different moments, perhaps each under a branch of its own. So
-// writes wait until all agree, or a later clearing would make an owner differ from its backups.
+// The nodes of the minority clear their stores at different moments, and perhaps more than once. So
+// writes pause until all agree on the view. Otherwise a late clearing would make an owner differ
+// from its backups.
 void machine::clear_on_new_branch() {
   if (std::exchange(branch_, group_.current().branch) != branch_ &&
       context_.source == entry_source::loader) {
     clear_store();
-    shards_.pause_writes_until_settled();
+    replicator_.pause_writes_until_settled();
   }
 }
 
@@ -167,7 +170,7 @@ bool machine::has_left() const {
 rejoin_state machine::end() {
   router_.abort();
   if (!group_.must_rejoin()) {
-    group_.announce_leave(shards_.to_report());
+    group_.announce_leave(replicator_.to_report());
     return {};
   }
   clear_store();
@@ -192,7 +195,7 @@ std::optional<node_condition> machine::report_condition() const {
                            // A leave is complete only when the node has ended.
                            .settled = state.balanced && !leaving_,
                            .summary = std::to_string(state.shards_moving) + " shards moving"};
-  if (!state.balanced) condition.waiting_for = shards_.waiting_for();
+  if (!state.balanced) condition.waiting_for = replicator_.waiting_for();
   if (!difference.empty()) condition.summary = difference;
   if (context_.source == entry_source::clients) return condition;
   condition.unresponsive = group_.unresponsive_names();
@@ -213,7 +216,7 @@ cache_node_stats machine::stats() const {
   cache_node_stats result = context_.counters;
   result.serving = group_.can_serve();
   result.nodes = group_.current().members.size();
-  shards_.add_to_stats(result);
+  replicator_.add_to_stats(result);
   result.balanced = result.balanced && !router_.erasing();
   return result;
 }

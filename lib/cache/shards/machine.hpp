@@ -26,7 +26,9 @@ struct rejoin_state {
 /// The cache node's health, for its member's readiness and status; see component_report.
 struct node_condition {
   bool available = false;
+  /// No shard is left to move to or from this node, so a drain need not wait for it.
   bool settled = false;
+  /// The names of the members that hold up the moves of shards.
   std::vector<std::string> waiting_for{};
   std::string summary{};
   bool degraded = false;
@@ -34,6 +36,7 @@ struct node_condition {
   std::vector<std::string> unresponsive{};
 };
 
+/// All the logic of one cache node, as a state machine without I/O.
 class machine {
  public:
   /// The `replicas` and `lease_ms` of `self` are filled in from the settings.
@@ -42,7 +45,7 @@ class machine {
   machine& operator=(const machine&) = delete;
 
   void set_time(instant now) { context_.now = now; }
-  /// The cache group, which takes the inputs about connections.
+  /// The cache group. The caller tells it directly when connections open, close or are refused.
   cache_group& group() { return group_; }
   const cache_group& group() const { return group_; }
   /// Takes gossip's current state. Call it after construction, after each change, and often while
@@ -66,47 +69,55 @@ class machine {
   void advance();
   instant next_deadline() const { return server_.iteration_is_full() ? context_.now : deadline_; }
 
-  /// Whether we have no group yet. A bootstrap must be based on gossip's latest state.
+  /// Whether the caller should call observe() often. That is so until we have a group, because the
+  /// decision to bootstrap one needs gossip's latest state.
   bool wants_gossip() const { return group_.current().group_id == 0; }
-  /// Whether we serve, hold exactly the shards that belong here, and expect no further node.
+  /// Whether we can serve, hold exactly the shards that the ring gives us, and know of no node that
+  /// is about to join.
   bool is_balanced() const;
   /// Whether a leave has handed all shards over. We must then submit no further request of our own.
   bool is_closed() const { return closed_; }
   /// Whether leave() has got so far that ending now would lose no request and no entry.
   bool has_left() const;
-  /// Fails all requests. Then it announces our leave, or empties the store if we must rejoin. No
-  /// input may follow.
+  /// Shuts the state machine down and fails all requests. If the node must rejoin, empties the
+  /// store and returns the state for the next machine. Otherwise tells the peers that we have left.
+  /// No input may follow.
   rejoin_state end();
 
   cache_node_stats stats() const;
-  /// Returns nothing until the node has a group or has been used. The first request bootstraps the
-  /// group, and a load balancer would never send that request if we reported ourselves unavailable.
+  /// Returns the node's health, or nothing while the node has no group and has not been used. Such
+  /// a node must not be reported as unavailable: only the first request bootstraps the group, and a
+  /// load balancer would then never send that request.
   std::optional<node_condition> report_condition() const;
-  node_id owner_of(shard_id shard) const { return shards_.owners()[shard]; }
+  node_id owner_of(shard_id shard) const { return replicator_.owners()[shard]; }
   bool owns(shard_id shard) const { return owner_of(shard) == group_.self(); }
   /// The time until which the shards that we own may be read without asking the state machine.
   instant readable_until() const {
     return closed_ || group_.must_rejoin() ? instant{} : group_.lease_until();
   }
-  bool replicated(shard_id shard) const { return shards_.replicated(shard); }
-  const std::vector<assignment>& assignments() const { return shards_.assignments(); }
+  /// Whether all writes to the shard have reached all its backups.
+  bool replicated(shard_id shard) const { return replicator_.replicated(shard); }
+  const std::vector<assignment>& assignments() const { return replicator_.assignments(); }
 
  private:
   void handle(node_id from, message incoming);
+  /// Drops the loaded entries when our part of the group starts to serve without the majority.
   void clear_on_new_branch();
   void clear_store();
+  /// Whether each of our shards also has a replica on a node that stays.
   bool others_replicate_all() const;
 
   machine_context context_;
   cache_group group_;
-  replicator shards_{context_, group_};
-  server server_{context_, group_, shards_};
-  router router_{context_, group_, shards_, server_};
+  replicator replicator_{context_, group_};
+  server server_{context_, group_, replicator_};
+  router router_{context_, group_, replicator_, server_};
   gossip_view gossip_;
   instant deadline_ = context_.now;
+  /// The last `view::branch` that we saw. It changes when a minority starts to serve on its own.
   std::uint64_t branch_ = 0;
   bool leaving_ = false;
-  bool closed_ = false;
+  bool closed_ = false;  ///< We are leaving, and have handed all shards over.
 };
 
 }  // namespace lifering::cache_detail

@@ -8,7 +8,7 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// Reads share a request only up to this size of their keys and bodies.
+/// The limit for the total size of the keys and bodies that are batched into one request.
 constexpr std::size_t shared_request_bytes_max = 64 << 10;
 
 }  // namespace

@@ -1,5 +1,6 @@
-// Reads of many keys that end together. Each owner gets one ordinary read, with the other keys that
-// it owns as *batched reads*. The owner answers a batched read only if it can do so at once.
+// Reads many keys as one operation. Each owner gets one ordinary request for one of its keys, which
+// also carries its other keys as *batched reads*. The owner answers a batched read only if it can
+// do so at once.
 //
 // A batched read that comes back unanswered is repeated as a request of its own, unless the owner
 // is overloaded. So batched reads need no rules for moves or failures.
@@ -36,11 +37,12 @@ class multi_reads {
     std::vector<response> responses;
     std::size_t unanswered;
   };
-  /// The reads of a multi_read that one request carries.
+  /// The part of a multi_read that is sent to one owner in a single request.
   struct sub_request {
     call_id parent = 0;
     std::size_t bytes = 0;  ///< The size of its keys and bodies.
-    /// Indexes into `reads`: the request's own key, and then its batched keys.
+    /// The indexes of this request's keys in `multi_read::reads`. The first is the request's main
+    /// key, and the others are batched with it.
     std::vector<std::size_t> positions{};
   };
 

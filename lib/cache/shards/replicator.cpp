@@ -7,7 +7,9 @@
 namespace lifering::cache_detail {
 namespace {
 
+/// The limit for the shards that this node copies to other nodes at the same time.
 constexpr std::size_t copies_max = 32;
+/// A shard is copied in messages of about this size.
 constexpr std::size_t batch_bytes = 32 << 10;
 
 /// The unacknowledged bytes at which copying pauses. Requests, responses and assignments on the
@@ -37,7 +39,7 @@ void replicator::adopt(const assignment& announced) {
   if (announced.owner() != group_.self()) return;
   for (const node_id replica : announced.replicas) {
     if (replica == group_.self()) continue;
-    shards_[announced.shard].announcement.push_back({replica, group_.send(replica, announced)});
+    shards_[announced.shard].assignment_acks.push_back({replica, group_.send(replica, announced)});
   }
 }
 
@@ -53,7 +55,7 @@ void replicator::install(const assignment& next) {
   owners_[id] = next.owner();
   end_copy(id);
   state.receiving = state.paused = false;
-  state.announcement.clear();
+  state.assignment_acks.clear();
   state.writes.clear();
   if (next.owner() == group_.self()) active_.insert(id);
 }
@@ -67,14 +69,15 @@ void replicator::publish(const assignment& next) {
     if (each.id == group_.self()) continue;
     const pending_ack sent{each.id, group_.send(each.id, next)};
     if (contains(before, each.id) || contains(next.replicas, each.id)) {
-      shards_[next.shard].announcement.push_back(sent);
+      shards_[next.shard].assignment_acks.push_back(sent);
     }
   }
 }
 
-// A view must not settle at a node that would choose another successor for a shard than the other
-// nodes do. The node that makes an assignment is one of its replicas, and sends it to all members
-// before its next report. So a report needs an assignment in only three cases:
+// Chooses the assignments to send along with our view. When all nodes agree on a view, they must
+// also agree on who succeeds a removed owner, so they need the same assignments. Normally the node
+// that makes an assignment, which is one of its replicas, sends it to all members before its next
+// report. So a report has to repeat an assignment in only three cases:
 //   - The route is new or relayed, and we may have made this or an earlier assignment of the shard.
 //   - The assignment names a removed replica, which may have made it and told only some nodes.
 //   - The assignment has replaced one of the second kind in this view. The successor may have
@@ -100,7 +103,7 @@ void replicator::on_begin_copy(const begin_copy& begin) {
 }
 
 void replicator::on_update(const update& change) {
-  // The update belongs to an abandoned copy.
+  // An update from another term belongs to a copy of the shard that was abandoned, so ignore it.
   if (change.term != assignments_[change.shard].term) return;
   auto entries = change.entries.unpack();
   if (change.clear) {
@@ -135,11 +138,12 @@ void replicator::commit_writes(shard_id id) {
   }
 }
 
-// Computes the cache's service ring, but from the settled view instead of from gossip, because all
-// nodes must choose the same successors. The two rings are equal as soon as gossip and the view
-// agree.
+// Computes on which nodes each shard belongs. It builds the cache's ring from the view that all
+// members have confirmed instead of from gossip, because all nodes must get the same result. Once
+// gossip and the view agree, this ring equals the service ring that gossip yields.
 void replicator::compute_targets() {
-  // If a node leaves and all others have weight 0, they take its shards nevertheless.
+  // If a node is leaving and all others have weight 0, ignore the weights, so that its shards still
+  // have somewhere to go.
   const auto& members = group_.current().members;
   const bool ignores_weights = std::ranges::any_of(members, &node_record::leaving) &&
                                std::ranges::none_of(members, &node_record::weight);
@@ -165,8 +169,9 @@ void replicator::compute_targets() {
   }
 }
 
-// In a settled view, all nodes have the same assignment for a shard without a live owner, so they
-// choose the same successor. The successor's term exceeds any that the removed owner may have made.
+// Once all members have confirmed the view, they have the same assignment for each shard whose
+// owner was removed, so they all choose the same successor. The successor's new assignment gets a
+// higher term than any that the removed owner can have used, so it overrides those.
 void replicator::on_settled() {
   awaits_settling_ = false;
   compute_targets();
@@ -185,11 +190,12 @@ void replicator::on_settled() {
       context_.entries.clear(id);  // An incomplete copy may lack acknowledged writes.
       ++context_.counters.shards_lost;
     }
-    // Other backups may differ from us in unacknowledged writes, so they get a new copy. Reads
-    // wait until they have dropped the old one.
+    // We take the shard over as its only replica. The other backups may differ from us in writes
+    // that were never acknowledged, so they must drop their data and get a fresh copy. Reads wait
+    // until they have acknowledged the new assignment.
     const std::uint64_t term = std::uint64_t{group_.current().round} << 32;
     publish({id, std::max(term, assignments_[id].term + 1), {successor}});
-    if (alive.size() > 1) shards_[id].writes.push_back({{}, shards_[id].announcement});
+    if (alive.size() > 1) shards_[id].writes.push_back({{}, shards_[id].assignment_acks});
   }
   sender_count_ = std::max<std::int64_t>(std::ssize(senders), 1);
 }
@@ -228,8 +234,8 @@ bool replicator::advance_shard(shard_id id) {
   shard_state& state = shards_[id];
   state.paused = false;
   commit_writes(id);
-  if (progress_of(state.announcement) != progress::ready) return true;
-  state.announcement.clear();
+  if (progress_of(state.assignment_acks) != progress::ready) return true;
+  state.assignment_acks.clear();
 
   if (state.outgoing && should_abandon(id, *state.outgoing)) {
     group_.send(state.outgoing->to, update{id, assignments_[id].term, true});
@@ -250,15 +256,15 @@ bool replicator::advance_shard(shard_id id) {
   return true;
 }
 
-// Whether a copy should be abandoned. It survives a pause of its receiver, unless so much is
-// unacknowledged that writes have to wait.
+// Whether to stop copying a shard, because the receiver is gone or should no longer get it. If the
+// receiver merely doesn't answer, we stop only once its backlog is large enough to block writes.
 bool replicator::should_abandon(shard_id id, const shard_copy& copy) const {
   return !contains(shards_[id].targets, copy.to) || !group_.contains(copy.to) ||
          (group_.unresponsive(copy.to) && group_.congested(copy.to));
 }
 
-// Returns the replicas after the next step towards the targets, or nothing while a copy is in
-// progress.
+// Returns the shard's next list of replicas, one step closer to the list that the ring prescribes.
+// Returns nothing while the shard is still being copied to a new replica.
 std::optional<node_list> replicator::next_replicas(shard_id id) {
   const node_list& targets = shards_[id].targets;
   node_list next = survivors(assignments_[id].replicas);
@@ -318,7 +324,7 @@ void replicator::end_copy(shard_id id) {
 
 progress replicator::write_progress(shard_id id) {
   const shard_state& state = shards_[id];
-  const progress result = progress_of(state.announcement);
+  const progress result = progress_of(state.assignment_acks);
   bool waits =
       awaits_settling_ || state.paused || (state.outgoing && group_.congested(state.outgoing->to));
   for (const node_id replica : assignments_[id].replicas) {
@@ -359,8 +365,8 @@ const pending_acks* replicator::unreplicated(shard_id id, std::string_view key) 
   return latest == writes.rend() ? nullptr : &latest->acks;
 }
 
-// A removed backup never acknowledges, but it may answer reads until it is fenced. So we treat
-// its acknowledgement as missing until the view has settled.
+// A removed backup never acknowledges, but it may serve stale reads until its lease ends. So we
+// keep waiting as if for its ack until the view has settled, by which time that lease has ended.
 progress replicator::progress_of(const pending_ack& sent) {
   const channel* link = group_.channel_to(sent.peer);
   if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {

@@ -43,27 +43,30 @@ class replicator {
 
   /// Whether the owner can execute a write now.
   progress write_progress(shard_id id);
-  /// Sends what a request has changed to the backups, and returns what they must acknowledge.
+  /// Sends the result of an executed write to the shard's backups, and returns the acks to wait
+  /// for.
   pending_acks replicate(const shard_request& executed);
   /// The acknowledgements that the key's latest write still lacks, or null if there are none. A
   /// read must wait for them too, or it could show a value that a failure then undoes.
   const pending_acks* unreplicated(shard_id id, std::string_view key) const;
   /// Whether all writes to the shard have reached all its backups.
   bool replicated(shard_id id) const { return shards_[id].writes.empty(); }
+  /// Whether all these acks have arrived, are still awaited, or are owed by an unresponsive node.
   progress progress_of(const pending_acks& acks);
 
-  /// Whether the shard has no owner, and will get none until some member has a weight. It is true
-  /// only with a loader, since requests can then do without the cache.
+  /// Whether the shard has no owner, and will get none because all members have weight 0. Requests
+  /// then fail at once and use the loader. Without a loader they must wait, so the result is false.
   bool is_unplaced(shard_id id) const {
     return context_.source == entry_source::loader && group_.settled() &&
            shards_[id].targets.empty() && !group_.contains(owners_[id]);
   }
   const std::vector<assignment>& assignments() const { return assignments_; }
+  /// The shard assignments that must be sent to the peers along with our view.
   reported_assignments to_report() const;
   /// The owners from assignments(), by shard. Each request looks one up, and this compact copy fits
   /// into the processor's cache.
   const node_list& owners() const { return owners_; }
-  /// Whether a shard that we own has a move or an unreplicated write.
+  /// Whether a shard that we own is being moved, or has a write that some backup still lacks.
   bool busy() const { return !active_.empty(); }
   /// Adds the numbers of owned, held and moving shards to `out`, and sets `balanced`.
   void add_to_stats(cache_node_stats& out) const;
@@ -71,11 +74,12 @@ class replicator {
   std::vector<std::string> waiting_for() const;
 
  private:
-  /// A copy of a shard to a new replica that is in progress.
+  /// The progress of copying a shard to a new replica.
   struct shard_copy {
     node_id to = 0;
     std::vector<std::string> keys{};  ///< The keys that have not been sent yet.
-    std::uint64_t last_batch = 0;
+    std::uint64_t last_batch = 0;  ///< The sequence number of the last message with copied entries.
+    /// The sequence number of the last write that we passed on to the receiver during the copy.
     std::uint64_t last_update = 0;
   };
   struct pending_write {
@@ -83,28 +87,34 @@ class replicator {
     pending_acks acks;
   };
   struct shard_state {
-    /// The replicas that the shard should have in the last settled view.
+    /// The replicas that the shard should have, according to the ring of the last agreed view.
     node_list targets;
-    bool receiving = false;  ///< A copy has begun to arrive in this term.
+    /// The owner has begun to copy the shard to us under the current assignment.
+    bool receiving = false;
     /// The writes that may not have reached all backups yet.
     std::vector<pending_write> writes;
     bool was_held = false;  ///< This node has been a replica at some time.
-    /// The last round of the view in which we replaced an assignment that named a removed replica.
+    /// The round (version) of the view in which we last replaced an assignment that listed a
+    /// removed node. During that round, every report of our view includes the new assignment.
     std::optional<std::uint32_t> repaired_in;
 
     // Only the shard's owner uses the following fields.
-    /// The acks for this term's assignment, from the old and the new replicas.
-    pending_acks announcement;
+    /// The acks that the old and the new replicas still owe for the current assignment.
+    pending_acks assignment_acks;
+    /// The copy of the shard that we are sending to a new replica, if any.
     std::optional<shard_copy> outgoing;
-    bool paused = false;
+    bool paused = false;  ///< Writes wait, because the shard's replicas are about to change.
   };
 
+  /// Computes on which nodes each shard belongs.
   void compute_targets();
   /// Replaces our assignment of a shard, and resets the shard's state for the new term.
   void install(const assignment& next);
   /// Installs an assignment that we have made, and sends it to all members.
   void publish(const assignment& next);
+  /// Drops the pending writes that all backups have acknowledged, and tells the first backup so.
   void commit_writes(shard_id id);
+  /// Sends often-read entries to the backups again, so that the backups don't evict them.
   void refresh_backups();
   bool advance_shard(shard_id id);
   bool should_abandon(shard_id id, const shard_copy& copy) const;
@@ -118,6 +128,7 @@ class replicator {
   node_list survivors(node_list replicas) const;
   /// Whether all replicas of the assignment are still members of the view.
   bool is_intact(const assignment& current) const;
+  /// Whether the ack has arrived, is still awaited, or is owed by an unresponsive node.
   progress progress_of(const pending_ack& sent);
 
   machine_context& context_;
@@ -130,14 +141,14 @@ class replicator {
   std::set<shard_id> active_;
   /// The greatest `replicas` of any member of the last settled view.
   unsigned replica_count_ = 1;
-  /// Writes are paused until the view has settled.
+  /// Writes are paused until all members have confirmed the current view.
   bool awaits_settling_ = false;
-  std::size_t copy_count_ = 0;
+  std::size_t copy_count_ = 0;  ///< How many shards we are copying to other nodes at the moment.
   /// The number of nodes that have shards to copy. They share the rate limit.
   std::int64_t sender_count_ = 1;
   /// A token bucket for `move_bytes_per_second`, in millionths of a byte. It may be overdrawn.
   std::int64_t copy_budget_ = 0;
-  instant refilled_at_{};
+  instant refilled_at_{};  ///< When `copy_budget_` was last refilled.
 };
 
 }  // namespace lifering::cache_detail

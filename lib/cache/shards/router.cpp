@@ -55,7 +55,8 @@ void router::add(shard_request request) {
 }
 
 void router::start(call& next) {
-  // With a loader, single_flight has coalesced equal reads already.
+  // Let equal reads share one request. A cache with a loader skips this, because its
+  // `single_flight` has merged them already.
   if (context_.source == entry_source::clients && next.request.kind == operation::read &&
       next.request.batched_reads.bytes.empty()) {
     call& leader = *leaders_.emplace(next.request.key, &next).first->second;
@@ -73,20 +74,20 @@ node_id router::destination(const shard_request& request) const {
     const channel* link = group_.channel_to(id);
     return id == group_.self() || (link != nullptr && link->is_open() && !group_.unresponsive(id));
   };
-  const assignment& current = shards_.assignments()[request.shard];
+  const assignment& current = replicator_.assignments()[request.shard];
   if (reachable(current.owner())) return current.owner();
   const bool by_backup = request.kind == operation::read && reachable(current.first_backup());
   return by_backup ? current.first_backup() : 0;
 }
 
 void router::dispatch(call& next) {
-  const assignment& current = shards_.assignments()[next.request.shard];
+  const assignment& current = replicator_.assignments()[next.request.shard];
   const node_id to = destination(next.request);
   if (const std::string_view reason = group_.bootstrap().incompatibility(); !reason.empty())
     return finish(next, {.result = outcome::unavailable, .body = std::string(reason)});
   const bool gives_up = to == 0 && !next.request.waits_for_deadline &&
                         (group_.unresponsive(current.owner()) || group_.lease_is_overdue() ||
-                         shards_.is_unplaced(next.request.shard));
+                         replicator_.is_unplaced(next.request.shard));
   if (next.hops == hops_max || context_.now >= next.deadline || gives_up) return give_up(next);
   if (to == 0 || group_.congested(to)) {
     group_.ping_if_quiet(current.owner());
@@ -96,7 +97,7 @@ void router::dispatch(call& next) {
   next.sent_to = to;
   next.request.term = current.term;
   next.request.timeout_ms = timeout_ms_of(next.deadline - context_.now);
-  if (to == group_.self()) return local_.on_request(to, next.request);
+  if (to == group_.self()) return server_.on_request(to, next.request);
   ++context_.counters.forwarded;
   group_.send(to, next.request);
 }
@@ -120,7 +121,8 @@ void router::advance() {
     }
   }
   start_erasures();
-  // A request that fails at once leaves a new request for each of its batched reads.
+  // Loop, because a request that fails at once makes `multi_reads_` retry each key that was batched
+  // with it as a new request.
   do {
     for (shard_request& each : multi_reads_.take_requests())
       submit(std::move(each));
@@ -139,7 +141,8 @@ void router::check_call(call& pending) {
   const bool is_lost =
       !group_.contains(receiver) || (!request.waits_for_deadline && group_.unresponsive(receiver));
   const bool is_read = request.kind == operation::read;
-  // A repeated erasure can only cause a miss, and with a loader a miss changes no answer.
+  // With a loader, an erasure is safe to repeat: at worst it removes a newer value, which is then
+  // loaded again.
   const bool is_repeatable =
       is_read || (request.kind == operation::clear && context_.source == entry_source::loader);
   if (is_lost && !is_repeatable) return finish(pending, {.result = outcome::unknown});
@@ -152,7 +155,7 @@ void router::check_call(call& pending) {
 
 void router::give_up(call& pending) {
   response answer{.result = outcome_if_dropped(pending)};
-  if (shards_.is_unplaced(pending.request.shard))
+  if (replicator_.is_unplaced(pending.request.shard))
     answer.body = "no member takes keys, since all are joining or drained";
   finish(pending, std::move(answer));
 }
@@ -163,7 +166,8 @@ void router::finish(call& done, response answer) {
   std::vector<call_id> restarted = std::move(done.late_followers);
   for (const call_id follower : done.followers) {
     if (answer.result != outcome::done && context_.now >= done.deadline) {
-      // The leader has timed out, but this read's deadline may be later.
+      // The request that this read shared has timed out. This read's own deadline may be later, so
+      // it starts again.
       restarted.push_back(follower);
     } else if (const auto served = calls_.extract(follower)) {
       bytes_ -= done.request.size();
@@ -189,8 +193,8 @@ void router::abort() {
 }
 
 outcome router::outcome_if_dropped(const call& pending) const {
-  const bool unexecuted = pending.sent_to == 0 ||
-                          (pending.sent_to == group_.self() && local_.withdraw(pending.request.id));
+  const bool unexecuted = pending.sent_to == 0 || (pending.sent_to == group_.self() &&
+                                                   server_.withdraw(pending.request.id));
   return unexecuted ? outcome::unavailable : outcome::unknown;
 }
 

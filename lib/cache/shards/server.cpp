@@ -5,11 +5,12 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// A node's writes wait while this many of their bytes are on the way to the backups. That leaves
-/// room in the channels for the writes of other nodes.
+/// Once this many bytes of one node's writes are on their way to the backups, that node's further
+/// writes wait. That leaves room in the channels to the backups for the writes of other nodes.
 constexpr std::size_t replication_window = channel::backlog_max / 4;
-/// The limit for the responses to one request's batched reads. A frame has room for this beside the
-/// largest response.
+/// The limit for the total size of the answers to the extra keys that are batched with one read. It
+/// keeps the whole response within the frame size limit, even if the main key has the largest
+/// value.
 constexpr std::size_t batched_responses_size_max = 512 << 10;
 
 }  // namespace
@@ -35,7 +36,7 @@ bool server::withdraw(call_id id) {
 }
 
 void server::advance() {
-  replicated_bytes_.clear();
+  unacked_bytes_.clear();
   for (pending_response& each : std::exchange(pending_, {}))
     respond_when_replicated(std::move(each));
   std::erase_if(queue_, [&](const queued_request& next) {
@@ -54,7 +55,7 @@ bool server::serve(const queued_request& next) {
   };
   if (context_.now > next.deadline) return refuse(outcome::unavailable);
 
-  const assignment& current = shards_.assignments()[request.shard];
+  const assignment& current = replicator_.assignments()[request.shard];
   if (current.term < request.term) return false;  // The assignment is on its way to us.
   const bool reads = request.kind == operation::read;
   const bool owns = current.owner() == group_.self();
@@ -65,17 +66,17 @@ bool server::serve(const queued_request& next) {
   group_.need_lease();
   if (!group_.has_lease())
     return !request.waits_for_deadline && group_.lease_is_overdue() && refuse(outcome::unavailable);
-  if (!owns && shards_.unreplicated(request.shard, request.key)) {
+  if (!owns && replicator_.unreplicated(request.shard, request.key)) {
     group_.ping_if_quiet(current.owner());
     return group_.unresponsive(current.owner()) && refuse(outcome::unavailable);
   }
-  const progress state = reads ? progress::ready : shards_.write_progress(request.shard);
+  const progress state = reads ? progress::ready : replicator_.write_progress(request.shard);
   if (state == progress::stalled && !request.waits_for_deadline)
     return refuse(outcome::unavailable);
   if (state != progress::ready || group_.congested(next.from)) return false;
-  if (!reads && replicated_bytes_[next.from] >= replication_window) return false;
+  if (!reads && unacked_bytes_[next.from] >= replication_window) return false;
 
-  ++executed_;
+  ++executed_count_;
   pending_response pending{next.from, next.deadline, request.waits_for_deadline};
   pending.answer = execute(request.kind, request.shard, request.key, request.body);
   pending.answer.id = request.id;
@@ -85,9 +86,9 @@ bool server::serve(const queued_request& next) {
       changes_.add(group_.current().round, request.shard, request.key);
     const channel* backup = group_.channel_to(current.first_backup());
     const std::size_t backlog = backup != nullptr ? backup->backlog() : 0;
-    pending.acks = shards_.replicate(request);
-    if (backup != nullptr) pending.replicated_bytes = backup->backlog() - backlog;
-  } else if (const pending_acks* acks = shards_.unreplicated(request.shard, request.key)) {
+    pending.acks = replicator_.replicate(request);
+    if (backup != nullptr) pending.unacked_bytes = backup->backlog() - backlog;
+  } else if (const pending_acks* acks = replicator_.unreplicated(request.shard, request.key)) {
     pending.acks = *acks;
   }
   if (reads) pending.answer.batched_responses = answer_batched_reads(request.batched_reads);
@@ -101,7 +102,7 @@ entry_batch server::answer_batched_reads(const entry_batch& batched_reads) {
   std::size_t count = 0;
   for (const auto& [key, body] : batched_reads.unpack()) {
     if (key.empty() || !body || ++count > shard_request::batched_reads_max) break;
-    ++executed_;
+    ++executed_count_;
     const auto answer = try_read(shard_of(key, context_.settings), key, *body);
     entry_batch::entry next{};
     if (answer && answer->result == outcome::done) next.value = answer->body;
@@ -112,13 +113,14 @@ entry_batch server::answer_batched_reads(const entry_batch& batched_reads) {
 }
 
 void server::respond_when_replicated(pending_response pending) {
-  if (const progress state = shards_.progress_of(pending.acks); state != progress::ready) {
+  if (const progress state = replicator_.progress_of(pending.acks); state != progress::ready) {
     const bool gives_up =
         pending.waits_for_deadline ? context_.now > pending.deadline : state == progress::stalled;
     if (!gives_up) {
-      // Writes that wait for a silent backup don't count, or they would block the node's writes to
-      // healthy backups.
-      if (state == progress::waiting) replicated_bytes_[pending.to] += pending.replicated_bytes;
+      // Count the write against its sender's `replication_window`, unless it waits for an
+      // unresponsive backup. Such writes would fill the window and block the sender's writes to
+      // other shards.
+      if (state == progress::waiting) unacked_bytes_[pending.to] += pending.unacked_bytes;
       return pending_.push_back(std::move(pending));
     }
     pending.answer = {pending.answer.id, outcome::unknown};
@@ -128,11 +130,11 @@ void server::respond_when_replicated(pending_response pending) {
 
 std::optional<response> server::try_read(shard_id shard, std::string_view key,
                                          std::string_view body) {
-  if (shards_.owners()[shard] != group_.self()) return std::nullopt;
+  if (replicator_.owners()[shard] != group_.self()) return std::nullopt;
   group_.need_lease();
-  if (!group_.has_lease() || (shards_.busy() && shards_.unreplicated(shard, key) != nullptr)) {
+  if (!group_.has_lease() ||
+      (replicator_.busy() && replicator_.unreplicated(shard, key) != nullptr))
     return std::nullopt;
-  }
   return execute(operation::read, shard, key, body);
 }
 

@@ -16,19 +16,20 @@ namespace lifering::cache_detail {
 class server {
  public:
   server(machine_context& context, cache_group& group, replicator& shards)
-      : context_(context), group_(group), shards_(shards) {}
+      : context_(context), group_(group), replicator_(shards) {}
 
   /// Queues a request of a peer or of this node.
   void on_request(node_id from, shard_request request);
   /// Removes a request of this node from the queue. Returns false if it has already been executed
   /// or answered.
   bool withdraw(call_id id);
-  /// Allows the following calls of advance() to execute another batch of requests.
-  void begin_iteration() { executed_ = 0; }
+  /// Starts an iteration of the event loop, in which advance() may execute up to
+  /// `executions_per_iteration` requests.
+  void begin_iteration() { executed_count_ = 0; }
   void advance();
   /// Whether this iteration has executed its limit of requests, so that others may be waiting for
   /// the next one.
-  bool iteration_is_full() const { return executed_ >= executions_per_iteration; }
+  bool iteration_is_full() const { return executed_count_ >= executions_per_iteration; }
 
   /// Executes a read if we own the shard and nothing has to be waited for.
   std::optional<response> try_read(shard_id shard, std::string_view key, std::string_view body);
@@ -39,8 +40,8 @@ class server {
   bool busy() const { return !queue_.empty() || !pending_.empty(); }
 
  private:
-  /// Limits the requests in one iteration of the event loop. A small request can cost as much as a
-  /// copy of the largest entry, and pings wait meanwhile.
+  /// The limit for the requests in one iteration of the event loop, so that pings are answered in
+  /// time. Even a small request can take as long as copying the largest entry.
   static constexpr std::size_t executions_per_iteration = 256;
 
   struct queued_request {
@@ -52,10 +53,11 @@ class server {
   struct pending_response {
     node_id to;
     instant deadline;
+    /// Whether to keep waiting for an unresponsive backup until the deadline, instead of failing.
     bool waits_for_deadline;
     pending_acks acks{};
     response answer{};
-    std::size_t replicated_bytes = 0;
+    std::size_t unacked_bytes = 0;  ///< The bytes that this write has sent to the first backup.
   };
 
   bool serve(const queued_request& next);
@@ -66,13 +68,13 @@ class server {
 
   machine_context& context_;
   cache_group& group_;
-  replicator& shards_;
+  replicator& replicator_;
   std::deque<queued_request> queue_;
   std::size_t queued_bytes_ = 0;
   std::vector<pending_response> pending_;
   /// For each requesting node, the bytes of its writes that the backups have not acknowledged.
-  std::map<node_id, std::size_t> replicated_bytes_;
-  std::size_t executed_ = 0;
+  std::map<node_id, std::size_t> unacked_bytes_;
+  std::size_t executed_count_ = 0;
   std::vector<response> own_responses_;
   change_log changes_{context_.shard_count()};
 };

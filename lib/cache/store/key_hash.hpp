@@ -12,8 +12,8 @@
 
 namespace lifering::cache_detail {
 
-/// A key with its hash, as a ring with the placement `slots` computes it. The key may be given in
-/// two parts, so that a cache need not copy each key behind the cache's name.
+/// A key with its hash, which is the same hash that the default ring uses. The key may be given as
+/// a prefix and a suffix, so that a cache can prepend its name to a key without copying the key.
 struct hashed_key {
   explicit hashed_key(std::string_view key) noexcept : suffix(key), hash(mix32(crc32(key))) {}
   hashed_key(std::string_view first, std::uint32_t crc_of_first, std::string_view second) noexcept

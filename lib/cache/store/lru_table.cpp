@@ -11,8 +11,8 @@ namespace lifering::cache_detail {
 
 namespace {
 
-/// A longer chain in one bucket is taken for an attack. With random keys, fewer than one insertion
-/// in 10^13 makes one.
+/// A bucket with more items than this is taken as a hash-flooding attack. With random keys, that
+/// happens in fewer than one of 10^13 insertions.
 constexpr std::size_t chain_max = 16;
 
 }  // namespace
@@ -82,7 +82,8 @@ void lru_table::erase(item& erased) noexcept {
   ::operator delete(&erased);
 }
 
-// Breadth first, so that the processor fetches the items of many buckets at once.
+// Collects the first item of every bucket, then the second ones, and so on. That lets the processor
+// fetch many items from memory in parallel.
 std::vector<lru_table::item*> lru_table::items_of(shard_id shard) {
   if (shard >= shards_.size()) return {};
   std::vector<item*> all = shards_[shard].buckets;
@@ -115,7 +116,8 @@ void lru_table::heap::remove(item& removed) noexcept {
   if (last.entry != &removed) sift(removed.*position_, last);
 }
 
-// Moves the hole up or down until `moving` fits into it.
+// Stores `moving` in the heap, starting at the vacant index `hole` and sifting up or down until the
+// heap is in order.
 void lru_table::heap::sift(std::size_t hole, slot moving) noexcept {
   const auto fill_hole_from = [&](std::size_t from) {
     slots_[hole] = slots_[from];

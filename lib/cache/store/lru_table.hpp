@@ -23,6 +23,7 @@ namespace lifering::cache_detail {
 class lru_table {
  public:
   using time_point = base::time_point;
+  /// The heap index of an item that is not in the heap.
   static constexpr std::uint32_t no_position = UINT32_MAX;
 
   /// The header of an entry. The bytes of the key and of the value follow it in the same
@@ -33,12 +34,16 @@ class lru_table {
     std::uint32_t key_size;
     std::uint32_t value_size;
     item* next_in_bucket = nullptr;
-    std::uint32_t use_position = 0;
+    std::uint32_t use_position = 0;  ///< The item's index in the heap that is ordered by last use.
+    /// The item's index in the heap that is ordered by expiry, if it expires.
     std::uint32_t expiry_position = no_position;
     time_point expires = time_point::max();
     // memory_store maintains the following fields; the table doesn't use them.
+    /// The store's write generation when the item was last sent to the backups. It tells when the
+    /// backups will soon evict the item; see count_written() in memory_store.cpp.
     std::atomic<std::uint16_t> generation = 0;
-    bool was_found = false;
+    bool was_found = false;  ///< Whether memory_store::find() has ever returned this item.
+    /// The time of the last lock-free read in whole seconds, or 0 once the LRU heap reflects it.
     std::atomic<std::uint32_t> read_in_second = 0;
 
     std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
@@ -71,9 +76,10 @@ class lru_table {
  private:
   /// The hash table of one shard.
   struct shard_index {
-    /// Their number is 0, or a power of two that is at least `size`.
+    /// The number of buckets is 0, or a power of two that is at least `size`.
     std::vector<item*> buckets;
     std::uint32_t size = 0;
+    /// The shard has switched to SipHash, because its keys collided suspiciously often.
     bool uses_secret_hash = false;
 
     item*& bucket(std::uint32_t hash) noexcept { return buckets[hash & (buckets.size() - 1)]; }

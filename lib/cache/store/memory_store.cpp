@@ -34,9 +34,10 @@ struct memory_store::table {
   static constexpr std::size_t overhead = 80;
   /// The size of the header that save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
+  /// The limit for the keys that are queued for keys_to_refresh().
   static constexpr std::size_t refreshes_max = 16384;
-  /// An entry that was read without the lock gets a second chance before eviction. This limits how
-  /// many get one in a row, and so the duration of one eviction.
+  /// Lock-free reads don't update the LRU order, so eviction skips an entry that turns out to have
+  /// been read that way. This limits how many entries one eviction skips, and so its duration.
   static constexpr int second_chances_max = 1024;
 
   /// The key's item, or null. Drops the item if it has expired.
@@ -57,9 +58,9 @@ struct memory_store::table {
     return stored.expires != never && now() >= stored.expires;
   }
 
-  /// Lock-free readers must not touch the LRU heap, so they only note the second of their read in
-  /// the item, rounded up. This function applies that note to the heap, and returns whether there
-  /// was one.
+  /// Lock-free readers must not touch the LRU heap, so they only store the time of their read in
+  /// the item, rounded up to a second. This function moves the item in the heap accordingly, and
+  /// returns whether there was such a read.
   bool apply_noted_read(item& stored) {
     if (stored.read_in_second == 0) return false;
     const clock::time_point noted(std::chrono::seconds{stored.read_in_second.exchange(0)});
@@ -83,9 +84,11 @@ struct memory_store::table {
     return latest_use = std::max(now(), latest_use + clock::duration{1});
   }
 
-  /// Advances the generation each time that an eighth of the memory has been written. Each item has
-  /// the generation in which it was last sent to the backups. Their stores fill at about our rate,
-  /// so after two generations the item has moved up to a quarter of the way to its eviction there.
+  /// Counts written bytes, to estimate when the backups will evict an item. A new *generation*
+  /// begins each time that an eighth of the memory limit has been written, and each item remembers
+  /// the generation in which it was last sent to the backups. They fill at about our rate, so two
+  /// generations later the item has gone up to a quarter of the way to its eviction there, and a
+  /// read sends it again.
   void count_written(std::size_t size) {
     const std::size_t generation_size = bytes_max / 8 + 1;
     written_in_generation += size;
@@ -101,8 +104,8 @@ struct memory_store::table {
     const std::size_t size = key.size() + value.size() + overhead;
     const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
     if (fits) {
-      // A write that has just read the entry has queued a refresh. Drop that refresh, since the
-      // write goes to the backups anyway.
+      // If this write has just read the entry, that may have queued the key for resending to the
+      // backups. Cancel that, since the write goes to the backups anyway.
       if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
       // Insert before evicting, since `key` and `value` may point into the evicted entries.
       items.insert(shard, key, value, used, expires).generation = current_generation.load();
@@ -142,7 +145,8 @@ struct memory_store::table {
   read_gate* gate = nullptr;
   std::function<clock::time_point()> read_clock;  ///< Empty outside of simulations.
   std::atomic<std::uint16_t> current_generation = 0;
-  std::atomic<bool> has_backups = false;  ///< Set by the first call of keys_to_refresh().
+  /// Whether the group keeps backups. We learn that from the first call of keys_to_refresh().
+  std::atomic<bool> has_backups = false;
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;
@@ -253,8 +257,8 @@ memory_store::entry memory_store::find_as_reader(shard_id shard, const hashed_ke
                                                  clock::time_point now) {
   table::item* stored = table_->items.find(shard, key);
   if (stored == nullptr || now >= stored->expires || table_->needs_refresh(*stored)) return {};
-  // The note is written at most once a second, so that the item stays in the caches of all
-  // processors.
+  // Record the read for the LRU order. The item is written at most once a second, because each
+  // write invalidates it in the caches of the other processors.
   const auto second =
       static_cast<std::uint32_t>(now.time_since_epoch() / std::chrono::seconds{1}) + 1;
   if (stored->read_in_second != second)

@@ -48,6 +48,7 @@ class per_processor {
   std::vector<cache_line> lines_ = std::vector<cache_line>(mask_ + 1);
 };
 
+/// Lets threads read a shard's entries without the node's lock while nothing changes the shard.
 class read_gate {
  public:
   /// 0 if the slot is free, and otherwise the reader's shard plus 1.
@@ -63,7 +64,8 @@ class read_gate {
 
   // For readers, on any thread. These functions never wait.
 
-  /// Returns null if the shard is closed.
+  /// Begins a lock-free read of the shard. Returns null if the shard is closed to such reads, or if
+  /// all slots of this processor are taken.
   pass enter(shard_id shard) {
     if (!open_[shard].load(std::memory_order_relaxed)) return nullptr;
     for (slot& each : slots_.local()) {
@@ -77,11 +79,12 @@ class read_gate {
     }
     return nullptr;
   }
+  /// Whether lock-free reading is still allowed at that time.
   bool is_valid_at(instant now) const { return now < until_.load(); }
 
   // For the thread that holds the node's lock.
 
-  /// Opens one shard, and makes all open shards readable up to `until`.
+  /// Allows lock-free reads of the shard, and sets the time at which they end for all shards.
   void open(shard_id shard, instant until) {
     until_ = until;
     open_[shard] = true;
@@ -90,12 +93,14 @@ class read_gate {
   void limit(instant until) {
     if (until < until_.load()) until_ = until;
   }
+  /// Forbids lock-free reads of the shard, and waits for those in progress.
   void close(shard_id shard) {
     if (!covers(shard) || !open_[shard]) return;
     open_[shard] = false;
     for (const auto& line : slots_.lines()) {
       for (const slot& each : line.value) {
-        // A reader stays only for one lookup and one copy, unless it has been preempted.
+        // Spin briefly, since a reader needs only one lookup and one copy. If it takes longer it
+        // has been preempted, so sleep.
         for (unsigned spins = 0; each == shard + 1; ++spins) {
           if (spins > 1000) std::this_thread::sleep_for(std::chrono::microseconds{20});
         }
@@ -106,7 +111,7 @@ class read_gate {
  private:
   std::vector<std::atomic<bool>> open_;
   per_processor<std::array<slot, 8>> slots_;
-  std::atomic<instant> until_{instant{}};
+  std::atomic<instant> until_{instant{}};  ///< Lock-free reading ends at this time, for all shards.
 };
 
 }  // namespace lifering::cache_detail

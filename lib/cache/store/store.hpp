@@ -41,7 +41,8 @@ inline void append_number(std::string& out, std::uint64_t value) {
   base::append_little_endian(out, value, sizeof value);
 }
 
-/// Removes such a number from the front of `bytes`, and returns it. Missing bytes are read as 0.
+/// Removes a little-endian number of 8 bytes from the front of `bytes`, and returns it. Missing
+/// bytes are read as 0.
 inline std::uint64_t take_number(std::string_view& bytes) {
   const std::string_view taken = bytes.substr(0, sizeof(std::uint64_t));
   bytes.remove_prefix(taken.size());
@@ -91,14 +92,16 @@ class memory_store {
 
   /// How full the store is.
   struct usage {
-    std::size_t entries = 0;      ///< The number of stored entries.
-    std::size_t bytes = 0;        ///< Keys, values and 80 bytes for each entry.
+    std::size_t entries = 0;  ///< The number of stored entries.
+    /// The size of all keys and values, plus 80 bytes of overhead for each entry.
+    std::size_t bytes = 0;
     std::uint64_t evictions = 0;  ///< Entries that were removed to make room.
-    std::size_t key_bytes = 0;    ///< The keys alone. A shard's keys are copied while it moves.
+    /// The size of the keys alone. Moving a shard needs extra memory for a copy of its keys.
+    std::size_t key_bytes = 0;
   };
 
-  /// `bytes_max` is the limit for `usage::bytes`. The first `gated_shards` can also be read
-  /// without the node's lock; see read_gate.hpp.
+  /// `bytes_max` is the limit for `usage::bytes`. The shards with a number below `gated_shards` can
+  /// also be read without the node's lock; see read_gate.hpp.
   explicit memory_store(std::size_t bytes_max = SIZE_MAX, std::size_t gated_shards = 0);
   virtual ~memory_store();
 
@@ -138,18 +141,20 @@ class memory_store {
   /// Erases those entries of a shard whose keys begin with `prefix`.
   void clear(shard_id shard, std::string_view prefix = {});
 
-  /// Backups see no reads, so they would evict entries that are read often but seldom written.
-  /// Returns such keys, and the node copies their entries to the backups again. If the group keeps
-  /// backups, this is called at least four times in each `cache_node_options::lease`.
+  /// Returns the keys whose entries the node should send to the backups again. Backups see no
+  /// reads, so they would otherwise evict entries that are read often but seldom written. If the
+  /// group keeps backups, this is called at least four times in each `cache_node_options::lease`.
   std::vector<std::pair<shard_id, std::string>> keys_to_refresh();
 
-  /// The gate for lock-free readers. Each change of an entry first closes the entry's shard there.
+  /// Controls which shards may be read without the lock. Before an entry changes, the store closes
+  /// its shard to such reads.
   read_gate& gate() { return *gate_; }
-  /// Like find(), for a thread that holds a pass of the gate instead of the lock. An empty value
-  /// means that the caller must take the lock and call find().
+  /// Like find(), for a thread that has called read_gate::enter() instead of taking the lock. An
+  /// empty value means that the caller must take the lock and call find().
   entry find_as_reader(shard_id shard, const hashed_key& key, clock::time_point now);
 
-  /// The time by which entries expire. A simulation replaces the clock.
+  /// The current time on the clock that decides when entries expire. A simulation replaces that
+  /// clock.
   clock::time_point now() const;
   void replace_clock(std::function<clock::time_point()> read_clock);
 

@@ -14,8 +14,9 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr std::size_t list_size_max = 1 << 16;
-/// Keeps sums of ages from overflowing.
+/// A received age of a group is kept below this, so that arithmetic with it can't overflow.
 constexpr std::uint64_t group_age_max = std::uint64_t{1} << 60;
+/// The bytes that the buffer reserves for the fields that follow a large value.
 constexpr std::size_t room_after_value = 1024;
 
 struct writer {
@@ -28,8 +29,9 @@ struct writer {
   }
   void put(std::string_view text) {
     put_varint(text.size());
-    // Reserve room for what follows a large value, or those few bytes would double the buffer. Once
-    // glibc has freed such a block, each thread's arena keeps up to twice its size.
+    // Reserve room for the fields after a large value too, or appending those few bytes would
+    // double the buffer. That would waste memory for good: once glibc has freed such a large block,
+    // each thread's malloc arena retains up to twice its size.
     if (text.size() > out.capacity()) out.reserve(out.size() + text.size() + room_after_value);
     out += text;
   }

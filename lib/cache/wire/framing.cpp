@@ -10,12 +10,14 @@ namespace lifering::cache_detail {
 namespace {
 
 constexpr std::string_view protocol_name = "lifering-shards";
+/// One byte each for `protocol_version` and `oldest_reader`.
 constexpr std::size_t versions_size = 2;
 constexpr std::size_t nonce_size = 16;
 constexpr std::size_t greeting_size = protocol_name.size() + versions_size + nonce_size;
-constexpr std::size_t length_size = 8;
+constexpr std::size_t length_size = 8;  ///< The size of the length field in front of each frame.
 constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
 constexpr std::size_t handshake_frame_max = 512;
+/// A sender adds no further message to a frame that has reached this size.
 constexpr std::size_t frame_target = 64 << 10;
 constexpr std::size_t frame_max = value_size_max + (1 << 20);
 
@@ -42,7 +44,7 @@ std::array<std::uint8_t, 12> framing::direction::next_nonce() {
   return nonce;
 }
 
-framing::framing(const credentials& identity, bool dials) : identity_(identity), dials_(dials) {
+framing::framing(const credentials& identity, bool dials) : identity_(identity), is_dialer_(dials) {
   if (!dials) return;
   encryption_key_id_ = primary_key_id();
   send_greeting();
@@ -60,7 +62,7 @@ std::string framing::primary_key_id() const {
 }
 
 bool framing::encryption_is_current() const {
-  if (dials_) return encryption_key_id_ == primary_key_id();
+  if (is_dialer_) return encryption_key_id_ == primary_key_id();
   if (!identity_.keys || !greeted_) return encryption_key_id_.empty();
   if (encryption_key_id_.empty()) return identity_.keys->mode() != encryption_mode::require;
   return std::ranges::count(identity_.keys->ids(), encryption_key_id_) != 0;
@@ -79,7 +81,7 @@ void framing::on_greeting(std::string_view peer_greeting) {
   if (!peer_greeting.starts_with(protocol_name) || peer_greeting.size() < greeting_size)
     return fail("it speaks another protocol");
   greeted_ = true;
-  if (!dials_) {
+  if (!is_dialer_) {
     encryption_key_id_ = peer_greeting.substr(greeting_size);
     send_greeting();
   }
@@ -99,19 +101,20 @@ void framing::on_greeting(std::string_view peer_greeting) {
   };
   encrypted_ = !encryption_key_id_.empty();
   if (!encryption_is_current() ||
-      (encrypted_ && !(derive(greeting_, peer_greeting, dials_, sending_) &&
-                       derive(peer_greeting, greeting_, !dials_, receiving_)))) {
+      (encrypted_ && !(derive(greeting_, peer_greeting, is_dialer_, sending_) &&
+                       derive(peer_greeting, greeting_, !is_dialer_, receiving_)))) {
     return fail(encrypted_ ? "it encrypts with a key that we don't hold"
                            : "it doesn't encrypt, as we require");
   }
   send_hello();
 }
 
-// A later version may append fields to the hello.
+// Sends the second frame of the handshake, with our identity and settings. A later version may
+// append fields to it.
 void framing::send_hello() {
   std::string hello;
   append_number(hello, identity_.id);
-  append_number(hello, dials_ ? identity_.secret : commitment_to(identity_.secret));
+  append_number(hello, is_dialer_ ? identity_.secret : commitment_to(identity_.secret));
   append_number(hello, identity_.has_group ? 1 : 0);
   append_number(hello, identity_.settings.shard_bits);
   append_number(hello, service_name().size());
@@ -134,7 +137,7 @@ void framing::on_hello(std::string_view hello) {
     fail("it is this node itself");
   } else {
     peer_ = id;
-    commitment_ = dials_ ? proof : commitment_to(proof);
+    commitment_ = is_dialer_ ? proof : commitment_to(proof);
   }
 }
 
@@ -153,7 +156,8 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
   if (peer_ == 0) return on_hello(body);
   has_receipt_ = has_receipt_ || body.empty();
   for (const std::size_t size = body.size(); !body.empty();) {
-    // A sender ends a frame at `frame_target`. Enforcing that bounds the messages in one frame.
+    // No message may begin after the first `frame_target` bytes of a frame. This check limits how
+    // many messages a hostile peer can pack into one frame.
     const bool overlong = size - body.size() >= frame_target;
     auto next = decode(body, identity_.settings);
     if (!next || overlong) return fail("it sent a malformed frame");
@@ -190,18 +194,18 @@ void framing::send_frame(std::string_view body) {
 
 void framing::send(const message& outgoing) {
   LIFERING_CHECK(peer_ != 0);
-  encode(outgoing, batch_);
-  if (batch_.size() >= frame_target) output();
+  encode(outgoing, next_frame_);
+  if (next_frame_.size() >= frame_target) output();
 }
 
 std::string& framing::output() {
-  if (!batch_.empty()) send_frame(batch_);
-  batch_.clear();
+  if (!next_frame_.empty()) send_frame(next_frame_);
+  next_frame_.clear();
   return output_;
 }
 
 void framing::release_buffers() {
-  for (std::string* each : {&batch_, &output_}) {
+  for (std::string* each : {&next_frame_, &output_}) {
     if (each->empty()) each->shrink_to_fit();
   }
 }

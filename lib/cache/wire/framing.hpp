@@ -31,10 +31,11 @@ namespace lifering::cache_detail {
 /// Returns a random number from the operating system's secure generator.
 std::uint64_t random_number();
 
-/// The version that this build speaks, the oldest that it reads, and the oldest that can read it.
-/// They follow the rules of gossip's versions; see lib/protocols.md.
+/// The version of the protocol that this build speaks. lib/protocols.md has the rules for versions.
 inline constexpr std::uint8_t protocol_version = 6;
+/// The oldest version of a peer that this build can read.
 inline constexpr std::uint8_t oldest_version = 5;
+/// The oldest version of a peer that can read this build's messages.
 inline constexpr std::uint8_t oldest_reader = 5;
 
 /// The hash by which others can recognize a node's secret without knowing it.
@@ -44,24 +45,26 @@ std::uint64_t commitment_to(std::uint64_t secret);
 struct credentials {
   std::string cluster;
   cache_node_options settings;
-  std::shared_ptr<const keyring> keys;  ///< May be null.
+  std::shared_ptr<const keyring> keys;  ///< The encryption keys, or null if the cluster has none.
   node_id id = 0;
-  std::uint64_t secret = 0;
-  bool has_group = false;
+  std::uint64_t secret = 0;  ///< A random number by which the node proves that `id` is its own.
+  bool has_group = false;    ///< Whether the node already belongs to a cache group.
 };
 
+/// Turns messages into the bytes of one connection and back, with handshake and encryption.
 class framing {
  public:
   framing(const credentials& identity, bool dials);
   ~framing();
 
-  /// Consumes the complete frames at the front of `input`, which it overwrites, and returns their
-  /// size. After the handshake it consumes nothing until the peer is authenticated.
+  /// Decodes the complete frames at the front of `input` into `messages`, and returns how many
+  /// bytes it has used. Decryption overwrites those bytes. After the handshake it consumes nothing
+  /// until the peer is authenticated.
   std::size_t consume(std::span<char> input, std::vector<message>& messages);
   void send(const message& outgoing);
-  /// A receipt is a frame without messages; see liveness.hpp.
+  /// Confirms that we have read the peer's messages, by sending an empty frame; see liveness.hpp.
   void send_receipt() { send_frame({}); }
-  /// Whether a receipt has arrived since the last call.
+  /// Whether the peer has confirmed any of our messages with a receipt since the last call.
   bool take_receipt() { return std::exchange(has_receipt_, false); }
   /// Peers of protocol version 5 send no receipts.
   bool peer_sends_receipts() const { return peer_version_ >= 6; }
@@ -72,12 +75,13 @@ class framing {
 
   /// The peer's node id, or 0 until the handshake is complete.
   node_id peer() const { return peer_; }
-  /// The commitment to the peer's secret, once the handshake is complete.
+  /// The hash of the secret by which the peer proves its id. It is valid after the handshake.
   std::uint64_t commitment() const { return commitment_; }
   /// Whether the peer's messages are read. A peer that we have dialed is authenticated by the
   /// handshake alone.
-  bool is_authenticated() const { return peer_ != 0 && (dials_ || is_verified_); }
-  /// Authenticates the peer if its secret matches `known`, a trusted commitment for its node id.
+  bool is_authenticated() const { return peer_ != 0 && (is_dialer_ || is_verified_); }
+  /// Authenticates the peer if the hash of its secret equals `known`, the hash that a trusted
+  /// source gives for its node id.
   void authenticate(std::uint64_t known) {
     is_verified_ = is_verified_ || (peer_ != 0 && known == commitment_);
   }
@@ -112,21 +116,22 @@ class framing {
   std::string service_name() const { return identity_.cluster + "/" + identity_.settings.name; }
 
   const credentials& identity_;
-  const bool dials_;
+  const bool is_dialer_;
   std::string encryption_key_id_;
   std::string greeting_;
-  bool greeted_ = false;
+  bool greeted_ = false;  ///< The peer's greeting, its first frame, has arrived.
   std::uint8_t peer_version_ = 0;
   bool encrypted_ = false;
   direction sending_;
   direction receiving_;
   node_id peer_ = 0;
-  std::uint64_t commitment_ = 0;
+  std::uint64_t commitment_ = 0;  ///< The hash of the peer's secret.
   bool is_verified_ = false;
+  /// The peer has confirmed our messages since the last take_receipt().
   bool has_receipt_ = false;
   bool peer_has_group_ = false;
   bool met_incompatible_group_ = false;
-  std::string batch_;  ///< Messages for the next frame.
+  std::string next_frame_;  ///< Messages for the next frame.
   std::string output_;
   std::string error_;
 };

@@ -14,12 +14,14 @@
 
 namespace lifering::cache_detail {
 
+/// Detects a dead connection by the absence of answers to our messages.
 class liveness {
  public:
-  /// A node sends one receipt for everything that it has read in this interval.
+  /// A node confirms the messages that it has read with at most one receipt in this interval.
   static constexpr duration receipt_interval = std::chrono::seconds{1};
-  /// An idle connection is tested after this long without an answer. The test only removes
-  /// connections to vanished hosts. It is rare, because a node has two connections to every other.
+  /// An idle connection is tested with a message after this long without an answer. That only
+  /// serves to close connections to hosts that have vanished. The interval is long because there
+  /// are many connections: two for each pair of nodes.
   static constexpr duration idle_max = std::chrono::seconds{200};
 
   /// A pong needs no receipt, because it is an answer itself.

@@ -49,7 +49,8 @@ inline std::uint32_t timeout_ms_of(duration left) {
   return static_cast<std::uint32_t>(rounded.count());
 }
 
-/// A cache node's pins and claims on the cache's service ring.
+/// The keys (pins) and ring segments (claims) that were given to a cache node explicitly,
+/// overriding the hash ring's choice.
 struct node_claims : ring_claims {
   static auto fields(auto& self) {
     return std::tie(self.pins, self.segments, self.dedicated, self.claims_only);
@@ -66,16 +67,17 @@ struct node_record {
   std::uint64_t version = 0;  ///< The node raises it with each change of this record.
   bool leaving = false;
   node_claims claims{};
-  /// Whether the node counts towards a majority, which it does once it has had a weight. Before
-  /// that it holds no shard, so its failure must not cost the others their majority.
+  /// Whether the node counts towards a majority. It does from the time when it first has a weight
+  /// above 0. Before that it holds no shard, so its failure must not cost the others their
+  /// majority.
   bool votes = false;
   /// The node's `cache_node_options::replicas`. The greatest value in the view applies.
   std::uint8_t replicas = 1;
   std::uint16_t lease_ms = 0;  ///< The node's `cache_node_options::lease`.
   /// The hash of the secret by which the node proves its id; see framing.hpp.
   std::uint64_t commitment = 0;
-  /// The number that seniority() returns, followed by the fields of later versions, which are kept
-  /// and passed on.
+  /// Encoded fields that were added to the protocol later. They begin with the number that
+  /// seniority() returns. Fields that this version doesn't know are kept and passed on.
   std::string later_fields{};
 
   /// Orders the nodes by when they joined the group, without a clock. The number is 0 for the nodes
@@ -120,6 +122,7 @@ struct view {
     std::ranges::sort(all, {}, &node_record::seniority);
     return all;
   }
+  /// How often a minority has started to serve without the majority in this view's history.
   std::uint64_t branch_count() const { return branch >> 32; }
   static auto fields(auto& self) {
     return std::tie(self.group_id, self.branch, self.round, self.members);
@@ -139,10 +142,13 @@ enum class removal_state : std::uint8_t {
 /// Records that a node has been removed from the view.
 struct tombstone {
   node_id id = 0;
-  std::uint32_t round = 0;  ///< The round of the last view that had the node.
+  /// The round (version) of the last view in which the node was a member.
+  std::uint32_t round = 0;
   removal_state state = removal_state::silent;
-  std::uint16_t lease_ms = 0;  ///< How long the node may still serve if it is only silent.
+  /// The node's lease period, which is how long it may go on serving if it is still running.
+  std::uint16_t lease_ms = 0;
 
+  /// Whether the removed node is known to be unable to serve.
   bool fenced() const { return state == removal_state::fenced; }
   static auto fields(auto& self) {
     return std::tie(self.id, self.round, self.state, self.lease_ms);
@@ -164,7 +170,8 @@ struct assignment {
 enum class lease_state : std::uint8_t {
   lacking,
   held,
-  idle,  ///< The node has no lease only because it is idle, and may get one on demand.
+  /// The node has let its lease lapse because no request needed it, and can get one on demand.
+  idle,
   last = idle
 };
 
@@ -176,10 +183,11 @@ struct report {
   std::vector<assignment> assignments{};
   lease_state lease = lease_state::lacking;
   bool has_entries = false;  ///< Some node of the sender's group has executed a write.
-  /// Asks for the receiver's report, since the sender may have ignored earlier ones.
+  /// Asks the receiver to send its own report again, since the sender may have ignored earlier
+  /// ones.
   bool wants_reply = false;
-  /// The sender has left out the assignments, because the receiver may still ignore its reports.
-  /// Such a report can't settle a view.
+  /// The sender has left out the shard assignments, because the receiver may not count it as a
+  /// member yet and would ignore them. Such a report doesn't count as a confirmation of the view.
   bool preliminary = false;
   /// The sender has no group, and wants to enter the receiver's.
   bool asks_admission = false;
@@ -188,12 +196,15 @@ struct report {
   /// the same view as the sender had. It implies that the receiver is still in the sender's view.
   std::uint64_t digest = 0;
   /// How long ago the sender's group was bootstrapped. It is a duration, since the clocks of two
-  /// hosts can't be compared. Only a complete report has it, in the string that ends the message.
+  /// hosts can't be compared. Partial reports omit it. encode() appends it after `fields`, where
+  /// older versions skip it.
   duration group_age{};
 
   bool is_partial() const { return digest != 0; }
   bool serving() const { return lease == lease_state::held; }
+  /// Whether the sender's view has the receiver as a member. A partial report implies that.
   bool lists(node_id receiver) const { return is_partial() || current.find(receiver) != nullptr; }
+  /// Whether the report says that this node has been removed from the group.
   bool removes(node_id id) const { return std::ranges::count(tombstones, id, &tombstone::id) != 0; }
   static auto fields(auto& self) {
     return std::tie(self.current, self.tombstones, self.assignments, self.lease, self.has_entries,
@@ -208,12 +219,12 @@ struct ping {
   static auto fields(auto& self) { return std::tie(self.sent_at, self.wants_delegation); }
 };
 
-/// Answers a ping, and is a vote for its sender's lease. The vote counts from when the ping was
-/// sent.
+/// Answers a ping, and is a vote for the lease of the node that sent the ping. The vote is valid
+/// for one lease period from when the ping was sent.
 struct pong {
   std::uint64_t sent_at = 0;
-  /// What was left of the sender's own lease in microseconds, if the ping asked for a delegated
-  /// lease.
+  /// If the ping asked to share the lease of the answering node: the microseconds that were left of
+  /// that lease. Otherwise 0.
   std::uint32_t delegated_us = 0;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.delegated_us); }
 };
@@ -254,7 +265,8 @@ struct update {
   /// entry's key.
   bool clear = false;
   entry_batch entries{};
-  /// Tells the first of several backups that this many more writes have reached all backups.
+  /// How many more of the shard's writes have now reached all backups. It is sent to the first
+  /// backup, which may show only such writes when it answers reads in place of the owner.
   std::uint32_t committed = 0;
   /// The entries haven't changed. They are sent again so that the backup doesn't evict them.
   bool refresh = false;
@@ -270,7 +282,8 @@ enum class operation : std::uint8_t {
   /// Erases the request's key. If the key is empty, erases those keys of the shard that begin with
   /// the request's body.
   clear,
-  /// A write that only caches what is stored elsewhere, so it needs no undoing after a split brain.
+  /// A write that stores a value which the loader has fetched. It changes no data at the source, so
+  /// unlike other writes its key need not be erased after a lost split brain.
   fill,
   last = fill
 };
@@ -280,7 +293,7 @@ struct shard_request {
   call_id id = 0;
   operation kind = operation::read;
   shard_id shard = 0;
-  /// The term of the assignment by which the sender chose the receiver.
+  /// The term (version) of the shard's assignment that the sender knew when it chose the receiver.
   std::uint64_t term = 0;
   std::uint32_t timeout_ms = 0;
   std::string key{};
@@ -326,8 +339,9 @@ struct response {
   }
 };
 
-/// A message that a third node passes on, because its sender has no connection to its receiver. If
-/// `bytes` is empty, the relay tells `to` that messages for `from` may have been lost.
+/// A message that a third node (the relay) passes on, because its sender has no connection to its
+/// receiver. With empty `bytes` it is the relay's own notice to node `to`: what that node has sent
+/// to node `from` may have been lost.
 struct relayed {
   node_id from = 0;
   node_id to = 0;
@@ -365,7 +379,8 @@ class effects {
   virtual void complete_many(call_id id, std::vector<response> responses) = 0;
   /// Answers a request that a `forwarder` has sent, on the connection that it came by.
   virtual void send_back(node_id, const response&) {}
-  /// The shard's assignment is about to change. No other node has been told yet.
+  /// Announces that the shard's assignment is about to change on this node, before this node tells
+  /// any other.
   virtual void reassigned(shard_id) {}
 
  protected:
@@ -375,8 +390,11 @@ class effects {
 /// Where a node's entries come from. That decides what the node does when it can't keep the
 /// guarantees in examples/guide/choosing.md.
 enum class entry_source : std::uint8_t {
-  clients,  ///< The entries exist only here. The node waits, and its member is not ready.
-  /// The entries can be loaded again. The member stays ready, and an isolated node starts empty.
+  /// Clients write the entries, which exist nowhere else. A node that can't serve safely lets
+  /// requests wait, and reports its member as not ready.
+  clients,
+  /// A loader can fetch the entries again. So the member stays ready even if its node can't serve,
+  /// and a node that is cut off from all others starts again empty.
   loader
 };
 
@@ -386,9 +404,10 @@ struct gossip_view {
   std::set<std::string> addresses{};
   /// Every present member has published a cache node's address.
   bool all_have_address = true;
-  /// No seed is left to wait for, so a cache group may be bootstrapped.
+  /// Gossip has finished trying its seed addresses, so a new cache group may be bootstrapped.
   bool may_bootstrap = false;
-  bool isolated = false;  ///< No peer answers, so gossip declares none of them failed.
+  /// This member reaches no peer at all. Gossip then declares none of them failed.
+  bool isolated = false;
 
   std::string own_address{};
   std::uint32_t weight = 0;  ///< In thousandths, and 0 unless the member's phase is `serving`.
@@ -402,15 +421,16 @@ struct machine_context {
   effects& output;
   cache_node_stats& counters;
   instant now{};
+  /// Whether clients write the entries, or a loader can fetch them again.
   entry_source source = entry_source::clients;
   /// In a group of up to this many nodes, all nodes ping each other all the time. Only the
   /// simulator changes it.
   std::size_t small_group_max = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
-  /// The limit for the total size of this node's unanswered requests, and separately for that of
-  /// the other nodes' requests that wait here. lifering-cache promises to use at most twice its
-  /// `memory`.
+  /// The limit for the total size of this node's unanswered requests. The same limit applies to the
+  /// requests that are queued here for execution. In the lifering-cache server it scales with
+  /// `memory`, because that program promises to use at most twice that setting.
   std::size_t request_bytes_max() const {
     if (source == entry_source::loader) return std::size_t{256} << 20;
     return std::max<std::size_t>(settings.memory, 64 << 20) / 4;
