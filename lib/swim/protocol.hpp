@@ -88,10 +88,11 @@ class protocol {
   using visitor = std::function<void(const record_ptr&, std::uint64_t, member_state)>;
   void for_each_member(const visitor& visit) const;
 
-  /// The failed and left members whose place no new member has taken; see membership.hpp.
+  /// The failed and left members that no newly joined member has replaced. membership.hpp says
+  /// which newcomer counts as a replacement.
   std::vector<view_row> unreplaced() const { return members_.unreplaced(); }
 
-  /// Fills in the row of that name. False if the name is unknown.
+  /// Copies the member table's entry for `name` into `row`. Returns false if the name is unknown.
   bool find_member(std::string_view name, view_row& row) const;
 
   /// Whether the member table has that name at that address.
@@ -109,7 +110,8 @@ class protocol {
   /// equal digests have the same view.
   std::uint64_t view_digest() const noexcept { return shared_.table.digest(); }
 
-  /// Whether other members count us as one of them; see the effect connectivity_changed.
+  /// Whether other members currently accept us as a member of their cluster. Each change is also
+  /// reported by a `connectivity_changed` effect.
   lifering::connectivity connectivity() const noexcept { return shared_.connectivity; }
 
   /// Whether we currently own no keys because the other members refuse us, or because flap damping
@@ -117,8 +119,8 @@ class protocol {
   /// when that begins, and a `joined` event when it ends.
   bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
 
-  /// The peers that were lately reachable by only one of UDP and TCP. An entry is renewed whenever
-  /// the same is found again.
+  /// The peers that were recently reachable by only one of UDP and TCP. An entry's time is updated
+  /// whenever we observe the same problem again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
   /// When each member that flap damping keeps out of the ring will return, ourselves included. Only
@@ -133,6 +135,7 @@ class protocol {
 
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
+  /// The error with which a seed has recently refused our join, such as wrong_key, if there is one.
   std::error_code recent_refusal() const noexcept { return joiner_.recent_refusal(); }
 
   /// The other present members, in no particular order. O(members).
@@ -177,17 +180,18 @@ class protocol {
   void handle(const answer_command& command) { querier_.answer(command); }
   void handle(const inspect_command& command) { inspector_.inspect(command); }
 
+  /// Tells the modules that a member's record was stored. `unknown` is true for a new name.
   void on_record(row_id id, bool unknown);
-  void answer_replaced(const packet_received& input, const judged_sender& peer);
+  void answer_replaced_process(const packet_received& input, const judged_sender& peer);
   void handle_member_request(const packet_received& input, const judged_sender& peer);
   void on_ack(const sender& from, const judged_sender& peer, const ack& answer);
   void compare_digests(const sender& from, const judged_sender& peer);
   void stop_modules();
-  void plan_next_call() noexcept;
+  void update_next_deadline() noexcept;
 
   /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
-  void notice_lateness();
+  void handle_late_wakeup();
   void shed_load();
 
   shared_state shared_;
@@ -207,6 +211,7 @@ class protocol {
   inspector inspector_{shared_, streams_, joiner_};
 
   base::time_point next_deadline_;
+  /// Failed sends before this time don't worsen our local health again.
   base::time_point next_send_failure_{};
 
   // The state at begin_call(), from which finish_call() tells what the call has changed.

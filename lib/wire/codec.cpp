@@ -152,7 +152,8 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   receipt_.encrypted = true;
   receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
   receipt_.number = message.sender().counter();
-  // A large frame can have thousands of vouchers; we don't keep that much memory.
+  // A large frame can have thousands of vouchers (encryption/vouchers.hpp). Free that memory
+  // instead of keeping it for reuse.
   constexpr std::size_t capacity_max = 32;
   if (last_vouchers_.capacity() > capacity_max) last_vouchers_ = std::vector<std::uint64_t>();
   const int count = std::min(message.vouchers_size(), static_cast<int>(items_max));

@@ -34,7 +34,8 @@ inline constexpr std::size_t handshake_size_max = 18;
 /// The security properties of a received packet, which the codec finds while decoding it.
 struct receipt {
   bool encrypted = false;
-  /// The packet is encrypted, and its sender has passed the handshake or has been vouched for.
+  /// The packet is encrypted, and we can rule out replays from its sender: the sender has passed
+  /// the handshake with us, or with a peer that told us so (encryption/vouchers.hpp).
   bool verified = false;
   std::uint64_t number = 0;  ///< The sender's sequence number of an encrypted packet.
   handshake_numbers handshake;
@@ -50,8 +51,8 @@ class codec {
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
 
   /// How many bytes a datagram may need in addition to swim::size_bound() of its packet and the
-  /// handshake numbers. If there is a keyring, this includes the room for encryption and vouchers
-  /// even in mode `off`, because the mode can change at any time.
+  /// handshake numbers. If there is a keyring, this includes the room for encryption and replay
+  /// protection even while encryption is off, because it can be switched on at any time.
   std::size_t overhead() const;
 
   /// Whether packets are encrypted at this moment.
@@ -65,7 +66,8 @@ class codec {
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
               const handshake_numbers& handshake = {});
 
-  /// Appends a frame for a stream. Unlike a datagram, a frame carries vouchers for all its records.
+  /// Appends a frame for a stream. Unlike a datagram, a frame has room for a voucher for every
+  /// member record in it; vouchers spare the receiver a handshake (encryption/vouchers.hpp).
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
 
@@ -74,7 +76,8 @@ class codec {
   /// returns false.
   bool encode_within(const swim::packet& from, const handshake_numbers& handshake, std::size_t size,
                      std::vector<std::uint8_t>& out);
-  // The bytes of Protobuf's tag and length for the padding field.
+  // Room for Protobuf's tag and length of the padding field. encode_within() may fall short of
+  // `size` by up to this many bytes.
   static constexpr std::size_t padding_slack = 5;
 
   /// Appends a datagram of at most `size_max` bytes. If the packet is too large, its piggybacked
@@ -92,17 +95,19 @@ class codec {
   /// handshake does that.
   decode_error decode_frame(bytes_view from, swim::packet& to);
 
-  /// Describes the packet that was decoded last.
+  /// Whether the last decoded packet was encrypted and verified, and its handshake numbers.
   const receipt& last_receipt() const noexcept { return receipt_; }
 
   /// Records that the sender of the packet that was decoded last has passed the handshake. From now
   /// on, packets that it sent before that one are refused as replays.
   void mark_verified(const swim::sender& sender);
 
-  /// Treats the members for which the last decoded packet has vouchers as if they had passed the
-  /// handshake (encryption/vouchers.hpp). The sender of that packet must be verified.
+  /// Treats the members that the last decoded packet vouches for as if they had passed the
+  /// handshake with us (encryption/vouchers.hpp). The sender of that packet must itself have passed
+  /// it.
   void accept_vouchers(const swim::packet& decoded);
 
+  /// Whether the named sender has passed the handshake against replays, or was vouched for.
   bool is_verified(std::string_view name, std::uint64_t epoch) const {
     return replay_guard_.is_verified(name, epoch);
   }
@@ -124,7 +129,8 @@ class codec {
   std::shared_ptr<const keyring> keys_;
   replay_guard replay_guard_{senders_max};
   std::uint64_t packets_encrypted_ = 0;
-  receipt receipt_;
+  receipt receipt_;  ///< The security properties of the last decoded packet.
+  /// The sequence numbers by which the last decoded packet vouches for other members.
   std::vector<std::uint64_t> last_vouchers_;
 };
 

@@ -14,6 +14,7 @@ constexpr std::array<std::uint8_t, 2> magic{'l', 'r'};
 constexpr std::uint8_t encrypted_flag = 1;
 
 constexpr std::size_t version_offset = 2;
+/// The byte with the oldest protocol version that can read the packet.
 constexpr std::size_t oldest_reader_offset = 3;
 constexpr std::size_t flags_offset = 4;
 constexpr std::size_t id_size_offset = 5;

@@ -31,6 +31,7 @@ inline constexpr std::uint8_t oldest_version = 1;
 /// The oldest protocol version that can read the packets of this build.
 inline constexpr std::uint8_t oldest_reader = 1;
 
+/// The size of the header's fixed part, which comes before the cluster id.
 inline constexpr std::size_t envelope_prefix_size = 10;
 
 using bytes_view = std::span<const std::uint8_t>;

@@ -7,8 +7,8 @@
 
 namespace lifering::wire {
 
-/// The most updates, broadcasts and rows of a member list that one packet may have in total. The
-/// frames that we send have fewer than a tenth of this.
+/// The most updates, broadcasts and member list entries that a received packet may have in total.
+/// Our own packets stay below a tenth of this limit.
 inline constexpr std::size_t items_max = 8192;
 
 /// The largest packet: a user message of the greatest size, plus envelope, sender and updates.

@@ -109,7 +109,8 @@ class body_reader {
     require(pb::State_IsValid(from.kind()));
     require(is_alive == from.has_record() && is_alive == from.name().empty());
     require_at_most(from.accuser().size(), swim::name_max);
-    // Apart from its record, an update that says "alive" has only default values.
+    // An "alive" update consists only of the member's record. Read its other fields from the
+    // default instance, so that whatever the sender has put there is ignored.
     const pb::Update& given = is_alive ? pb::Update::default_instance() : from;
     to.kind = static_cast<swim::update_kind>(from.kind());
     to.name = text(from.name());

@@ -23,7 +23,7 @@ struct text_accessors {
   std::string* (pb::Record::*set)();
 };
 
-/// In the order of swim::text_field.
+/// The Protobuf accessors of each text field, in the order of the enum swim::text_field.
 constexpr text_accessors accessors[]{{&pb::Record::name, &pb::Record::mutable_name},
                                      {&pb::Record::zone, &pb::Record::mutable_zone},
                                      {&pb::Record::service, &pb::Record::mutable_service},
@@ -33,9 +33,9 @@ constexpr text_accessors accessors[]{{&pb::Record::name, &pb::Record::mutable_na
                                      {&pb::Record::version, &pb::Record::mutable_version}};
 static_assert(std::size(accessors) == swim::text_descriptions.size());
 
-/// We pass a record's unknown fields on, possibly inside more messages than they arrived in. Groups
-/// that are nested almost up to Protobuf's limit of 100 would then make our own packets unreadable
-/// for every peer, so they are limited to much less.
+/// Whether it is safe to pass a record's unknown Protobuf fields on to peers. We may wrap them in
+/// more layers of messages than they arrived in. If they were already nested almost to Protobuf's
+/// depth limit of 100, no peer could parse our packets. So we allow only a small depth.
 bool may_relay(const std::string& unknown_fields) {
   constexpr int depth_max = 8;
   if (unknown_fields.empty()) return true;
@@ -72,7 +72,8 @@ decode_error read_endpoint(const pb::Endpoint& from, endpoint& to) {
 void write_record(const swim::record& from, pb::Record& to) {
   LIFERING_CHECK(!from.name().empty());
   write_endpoint(from.address, *to.mutable_address());
-  // In proto2 a field that is set is encoded even if it is zero or empty.
+  // Set only the fields that are not zero or empty, to save space: proto2 encodes every field that
+  // is set.
   if (from.epoch != 0) to.set_epoch(from.epoch);
   if (from.incarnation != 0) to.set_incarnation(from.incarnation);
   if (!from.weight.owns_nothing()) to.set_weight_thousandths(from.weight.thousandths());

@@ -26,8 +26,8 @@ peer_agreement agreement_tracker::agreement_of(row_id id) const noexcept {
   const row& peer = shared_.table.at(id);
   if (!peer.ever_heard || peer.heard <= ring_changed_) return peer_agreement::unknown;
   if (peer.fingerprint != shared_.ring_fingerprint) return peer_agreement::differs;
-  // The fingerprint covers names, not epochs. A peer that does not count us as a member has the
-  // same fingerprint if it still lists an earlier epoch of our name, perhaps at another address.
+  // Equal ring checksums are not enough if the peer says that we are not a member. The checksum
+  // covers only names, so the peer's ring may still have our previous process at another address.
   return peer.denies_us && !shared_.out_of_ring() ? peer_agreement::unknown
                                                   : peer_agreement::agrees;
 }
@@ -48,7 +48,7 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 
 /// Incarnations begin anew in each epoch, so we forget what peers have confirmed when our epoch
 /// changes.
-void agreement_tracker::follow_epoch() {
+void agreement_tracker::reset_if_our_epoch_changed() {
   if (epoch_ == shared_.self->epoch) return;
   epoch_ = shared_.self->epoch;
   confirmed_.clear();
@@ -66,7 +66,8 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
 
 bool agreement_tracker::has_confirmed(row_id id, const waiter& waiting) const noexcept {
   const bool agrees = agreement_of(id) == peer_agreement::agrees;
-  // No peer has a record of a member that is refused or under flap damping.
+  // While we are out of the ring, no peer's ring contains our record, so peers can't confirm it.
+  // Equal ring checksums are then enough.
   if (shared_.out_of_ring()) return agrees;
   return id < confirmed_.size() && confirmed_[id] >= waiting.incarnation &&
          (agrees || waiting.wanted == confirmation::own_record);
@@ -97,7 +98,7 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
 }
 
 void agreement_tracker::wait(const agree_command& command) {
-  follow_epoch();
+  reset_if_our_epoch_changed();
   waiters_.push_back(
       {command.id, shared_.now + command.deadline, command.wanted, shared_.self->incarnation});
   if (!shared_.active()) return stop();
@@ -116,7 +117,7 @@ void agreement_tracker::stop() {
 
 void agreement_tracker::complete_confirmed() {
   if (waiters_.empty()) return;
-  follow_epoch();
+  reset_if_our_epoch_changed();
   complete_if({}, [this](const waiter& waiting) {
     return std::ranges::all_of(shared_.table.others(),
                                [&](row_id id) { return has_confirmed(id, waiting); });
@@ -128,7 +129,8 @@ void agreement_tracker::complete_confirmed() {
 std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
   last_round_ = shared_.now;
   sequence_ = shared_.next_sequence();
-  // Each member starts at a random row, so that no peer is pinged by everybody at once.
+  // We start at a random position in the member table, so that the members don't all ping the same
+  // peer at once.
   const std::size_t rows = shared_.table.id_limit();
   const auto first = shared_.random_index(rows);
   const bool is_overdue =
@@ -161,8 +163,9 @@ void agreement_tracker::advance() {
               [this](const waiter& waiting) { return waiting.deadline <= shared_.now; });
   if (next_deadline() <= shared_.now) ping_unconfirmed(pings_per_urgent_round);
   if (!waiters_.empty()) return;
-  // Idle rounds set no timer of their own; they run when the prober wakes us anyway. They begin one
-  // probe interval after the last change, when the peers have had time to learn of it.
+  // No command is waiting, so we ping only a few unconfirmed peers, and set no timer for it: the
+  // prober's timer calls us often enough. We begin one probe interval after the last change of the
+  // ring or the member list, when the peers have had time to learn of it.
   const base::duration interval = shared_.probe_interval();
   const bool is_quiet =
       shared_.now - std::max(ring_changed_, shared_.view_changed_at) >= interval &&

@@ -30,19 +30,19 @@ class agreement_tracker {
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
   std::vector<peer_observation> peers() const;
 
-  /// Called when row `id` has an epoch that we have not heard from yet. What an earlier process in
-  /// that row has confirmed no longer counts. Idle rounds run again, although the ring may be the
-  /// same as before.
+  /// Called when the member `id` is new or has restarted. What its earlier process has confirmed no
+  /// longer counts, so we start pinging unconfirmed peers again, even if the ring is unchanged.
   void on_new_epoch(row_id id) noexcept;
 
-  /// Notes which of our records the sender's rings have.
+  /// Notes which incarnation (version) of our own record the sender has built into its rings.
   void on_packet(row_id peer, const packet& content);
 
   void wait(const agree_command& command);
   void cancel(command_id target);
   void stop();
 
-  /// True if the ack answers one of our extra pings.
+  /// Returns true if the ack answers one of the pings that this class has sent to get
+  /// confirmations.
   bool on_ack(std::uint64_t sequence, row_id peer) noexcept;
 
   /// Completes the waiting commands if all peers agree. Called after each input.
@@ -62,29 +62,33 @@ class agreement_tracker {
   peer_agreement agreement_of(row_id id) const noexcept;
   bool has_confirmed(row_id id, const waiter& waiting) const noexcept;
   bool needs_ping(row_id id) const noexcept;
-  void follow_epoch();
+  void reset_if_our_epoch_changed();
+  /// Refills `pings_left_`, so that unconfirmed peers are pinged even while no command waits.
   void restart_idle_rounds() noexcept;
+  /// Pings up to `limit` peers that have not confirmed yet. Returns how many it has pinged.
   std::size_t ping_unconfirmed(std::size_t limit);
   template <class Predicate>
   void complete_if(std::error_code error, Predicate should_complete);
 
   shared_state& shared_;
   std::vector<waiter> waiters_;
-  /// By row: the highest of our incarnations in `epoch_` that the peer's rings are known to have.
+  /// For each peer, indexed by row_id: the highest incarnation (version) of our own record that the
+  /// peer's rings are known to contain. It is valid only for our epoch `epoch_`.
   std::vector<std::uint64_t> confirmed_;
   std::uint64_t epoch_ = 0;
   base::time_point ring_changed_ = shared_.now;
-  base::time_point waiting_since_{};
+  base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
   base::time_point last_round_{};
   std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
-  /// The pings that idle rounds may still send. They are limited, because a peer may never answer.
+  /// How many more pings we may send to unconfirmed peers while no command waits. There is a limit
+  /// because a peer may never answer.
   std::size_t pings_left_ = 0;
 
-  /// Idle rounds cost one ping for each pair of members after each change, so clusters with more
-  /// peers than this go without them.
+  /// Pinging unconfirmed peers while no command waits (idle rounds) costs one ping for each pair of
+  /// members after each ring change. So clusters with more peers than this don't do it.
   static constexpr std::size_t idle_peers_max = 256;
-  static constexpr std::size_t pings_per_idle_round = 8;
-  static constexpr std::size_t pings_per_urgent_round = 128;
+  static constexpr std::size_t pings_per_idle_round = 8;      ///< While no command waits.
+  static constexpr std::size_t pings_per_urgent_round = 128;  ///< While a command waits.
 };
 
 }  // namespace lifering::swim

@@ -36,13 +36,13 @@ void broadcaster::on_record(row_id id, bool unknown) {
   const record& subject = shared_.record_of(id);
   if (subject.broadcasts == 0 && !deliveries_.contains(id)) return;
   delivery_state& delivery = delivery_state_of(id);
-  // The origin's latest sequence number never falls, unless the previous record was forged. The
-  // origin is yet to use the numbers in between, so we must not count them as delivered.
+  // A member's count of broadcasts can only fall if its previous record was forged. Its future
+  // broadcasts will use the numbers above the true count, so those must not count as delivered.
   if (subject.broadcasts < delivery.latest) {
     delivery.delivered = std::min(delivery.delivered, subject.broadcasts);
     delivery.delivered_ahead = 0;
   }
-  // A member that has just started does not pull broadcasts that were sent before it joined.
+  // If we have just started, we don't ask for the broadcasts that were sent before we joined.
   const base::duration recent = 20 * shared_.probe_interval();
   const bool newcomer = unknown && shared_.now - shared_.started < recent;
   if (newcomer) delivery.skip_to(subject.broadcasts);
@@ -54,8 +54,9 @@ void broadcaster::on_record(row_id id, bool unknown) {
 void broadcaster::on_broadcast(const broadcast& received) {
   if (shared_.is_self(received.origin)) return;
   const row_id id = shared_.find_epoch(received.origin, received.origin_epoch);
-  // A number that the origin's record does not cover yet may be forged, and would then displace the
-  // real broadcast with that number. We pull the broadcast when the origin's record has arrived.
+  // Drop a broadcast whose number is higher than its sender's record has announced. It may be
+  // forged, and the real one with that number would then be ignored as a duplicate. If it is
+  // genuine, we ask for it again once the newer record has arrived.
   if (id == no_row || received.sequence > shared_.record_of(id).broadcasts)
     return drop(shared_.counters.broadcasts_early);
   delivery_state& delivery = delivery_state_of(id);

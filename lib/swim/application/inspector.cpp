@@ -50,7 +50,7 @@ void inspector::open_stream(std::uint64_t sequence, attempt& pending) {
     if (outcome.error == errc::wrong_key || outcome.error == errc::wrong_cluster ||
         outcome.error == errc::wrong_version)
       ended.next_try = base::never;
-    end_finished();
+    report_finished_inspections();
   };
   pending.stream_is_open = streams_.request(pending.address, inspect_request{sequence},
                                             shared_.probe_timeout() * tries_max / 2, done);
@@ -80,7 +80,7 @@ bool inspector::on_datagram(const endpoint& from, const packet& content) {
     record_reply(entry->second, content.from, *reply);
     entry->second.found.udp.clear();
     entry->second.next_try = base::never;
-    end_finished();
+    report_finished_inspections();
   }
   return true;
 }
@@ -104,11 +104,11 @@ void inspector::on_port_closed(const endpoint& address) {
     pending.found.udp = errc::unreachable;
     pending.next_try = base::never;
   }
-  end_finished();
+  report_finished_inspections();
 }
 
-/// Ends the inspections that have a result for both protocols.
-void inspector::end_finished() {
+/// Ends the inspections that have a result for both UDP and TCP.
+void inspector::report_finished_inspections() {
   for (auto next = attempts_.begin(); next != attempts_.end();) {
     const auto current = next++;
     auto& [sequence, pending] = *current;
@@ -128,7 +128,7 @@ void inspector::advance() {
     pending.next_try = base::never;
     if (pending.tries < tries_max) send_datagram(sequence, pending);
   }
-  end_finished();
+  report_finished_inspections();
 }
 
 base::time_point inspector::next_deadline() const noexcept {

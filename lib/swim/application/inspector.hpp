@@ -38,17 +38,18 @@ class inspector {
   struct attempt {
     command_id id;
     endpoint address;
-    inspection found{};
+    inspection found{};           ///< The results so far.
     base::time_point next_try{};  ///< When the next datagram is due; `never` once UDP has a result.
     unsigned tries = 0;
     bool stream_is_open = false;
+    /// We have opened the second stream, which asks whether our datagrams arrived.
     bool asked_again = false;
   };
 
   void send_datagram(std::uint64_t sequence, attempt& pending);
   void open_stream(std::uint64_t sequence, attempt& pending);
   void record_reply(attempt& pending, const sender& from, const inspect_reply& reply) const;
-  void end_finished();
+  void report_finished_inspections();
 
   shared_state& shared_;
   stream_handler& streams_;
@@ -57,8 +58,9 @@ class inspector {
   /// The sequence numbers of the latest requests that reached us by UDP.
   std::array<std::uint64_t, 16> recent_requests_{};
 
-  /// The datagrams of one inspection, sent half a probe timeout apart. Together they must span more
-  /// than a second, because Linux reports a closed port to the same host only once a second.
+  /// How many datagrams one inspection sends at most, half a probe timeout apart. Together they
+  /// must span more than a second, because Linux reports a closed port to the same host only once a
+  /// second.
   static constexpr unsigned tries_max = 14;
 };
 

@@ -143,7 +143,8 @@ void querier::on_request(row_id peer, const endpoint& source, const query_reques
                          std::optional<stream_id> stream) {
   if (request.target != hash_bytes(shared_.self->name()))
     return drop(shared_.counters.dropped_not_for_us);
-  // A real member will repeat this query over TCP.
+  // This kind of query is accepted only over TCP, since a datagram may be forged. If the sender is
+  // genuine, it will repeat the query over TCP.
   if (!stream && peer != shared_.self_row && needs_stream(request))
     return drop(shared_.counters.dropped_bad_sender);
   const record_ptr& asker = shared_.table.at(peer).subject;

@@ -50,10 +50,11 @@ class querier {
   static constexpr std::size_t remembered_max = 256;
 
  private:
+  /// The retry state for one member that has not answered a query yet.
   struct target_state {
     unsigned tries = 0;
     base::time_point next_try{};
-    unsigned stream_after = tries_before_stream;  ///< The tries after which a stream is opened.
+    unsigned stream_after = tries_before_stream;  ///< After this many tries we also ask over TCP.
   };
 
   struct pending_query {
@@ -61,13 +62,15 @@ class querier {
     query_request request;
     base::time_point deadline;
     base::time_point next_round{};
+    /// The members that have not answered yet, by name.
     std::map<std::string, target_state> waiting{};
-    std::string last_asked{};  ///< The next round goes on after this name.
+    /// The next round of requests continues with the member after this name.
+    std::string last_asked{};
     query_result result{};
   };
 
   struct received_query {
-    std::uint64_t ticket;
+    std::uint64_t ticket;  ///< Identifies the query in the application's answer_command.
     record_ptr asker;
     std::uint64_t sequence;
     std::optional<stream_id> stream;
@@ -75,6 +78,7 @@ class querier {
   };
 
   bool needs_stream(const query_request& request) const;
+  /// Sends the query to up to `requests_per_round` of the members that have not answered yet.
   void send_round(pending_query& query);
   void send_request(const pending_query& query, row_id to, target_state& state);
   void send_reply(received_query& query);
@@ -84,13 +88,15 @@ class querier {
   shared_state& shared_;
   stream_handler& streams_;
   std::list<pending_query> pending_;
-  std::list<received_query> received_;  ///< The latest comes last.
+  std::list<received_query> received_;  ///< The queries that peers have sent us, oldest first.
   std::size_t open_streams_ = 0;
 
-  /// The answers to one round must fit into a socket's default receive buffer.
+  /// The most members asked in one round. Their answers must fit into a socket's default
+  /// receive buffer.
   static constexpr std::size_t requests_per_round = 64;
   static constexpr unsigned tries_before_stream = 5;
-  /// The first tries are half a probe timeout apart; after this many, a whole probe interval.
+  /// A query is resent every half probe timeout. After this many tries it is resent only once per
+  /// probe interval.
   static constexpr unsigned quick_tries = 20;
   static constexpr std::size_t streams_max = 16;
 };

@@ -1,4 +1,5 @@
-// Application broadcasts that wait to be gossiped, and recent ones that peers may still pull.
+// Application broadcasts that wait to be gossiped. Recent ones are kept afterwards, so that we can
+// resend them to a peer that has missed them.
 #pragma once
 
 #include <cstddef>
@@ -15,7 +16,7 @@ class broadcast_queue {
     broadcast content;
     std::size_t bytes = 0;
     unsigned times_sent = 0;
-    bool is_waiting = true;
+    bool is_waiting = true;  ///< False once it has been gossiped often enough.
   };
 
   /// Queues a broadcast that is not in the queue yet. If that exceeds a limit, the oldest ones are
@@ -45,9 +46,9 @@ class broadcast_queue {
   std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.
   std::vector<std::size_t> send_order_;
   std::size_t bytes_ = 0;
-  std::size_t waiting_ = 0;
+  std::size_t waiting_ = 0;  ///< How many entries are still being gossiped.
   std::size_t never_sent_ = 0;
-  std::uint64_t generation_ = 0;
+  std::uint64_t generation_ = 0;  ///< Grows with each queued broadcast.
 };
 
 }  // namespace lifering::swim

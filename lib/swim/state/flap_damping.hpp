@@ -35,7 +35,8 @@ constexpr base::duration failure_memory(unsigned failures, base::duration base_t
   return 5 * base_time + damping_time(failures, base_time);
 }
 
-/// Whether fewer than a quarter of the members have failed recently, the current failure included.
+/// Whether a failure is an isolated one, rather than a sign of a network partition: fewer than a
+/// quarter of the members have failed recently, the current failure included.
 constexpr bool is_single_failure(std::size_t recently_failed, std::size_t present) noexcept {
   return 4 * recently_failed < recently_failed + present;
 }

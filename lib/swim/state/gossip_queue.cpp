@@ -62,8 +62,8 @@ bool gossip_queue::add_accuser(row_id subject, const accuser& accused_by) {
   if (item->times_sent != 0) ++never_sent_;
   ++generation_;
   item->times_sent = 0;
-  // The new accuser is named in the next copy. `bytes` must be large enough for the accuser with
-  // the longest name.
+  // Put the new accuser first, so that the next transmission names it. `bytes` must be large enough
+  // for the accuser with the longest name.
   item->accusers.insert(item->accusers.begin(), accused_by);
   item->bytes = std::max(item->bytes, static_cast<std::uint32_t>(size_bound(item->next_update())));
   return true;

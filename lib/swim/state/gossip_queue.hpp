@@ -25,16 +25,18 @@ inline constexpr std::size_t gossip_classes = 6;
 
 class gossip_queue {
  public:
-  /// An update larger than `update_size_max` bytes fits into no packet and is left to anti-entropy.
+  /// An update larger than `update_size_max` bytes fits into no packet, so it is not queued. Peers
+  /// learn of it when they compare their member lists with ours (anti-entropy).
   explicit gossip_queue(std::size_t update_size_max = ~std::size_t{0}) noexcept
       : update_size_max_(update_size_max) {}
 
-  /// Queues an update, which must have its record, in place of any queued one about `subject`.
+  /// Queues an update about the member `subject`, replacing any queued update about that member.
+  /// `item.subject` must not be null.
   void put(row_id subject, gossip_class kind, const update& item);
 
-  /// Adds an accuser to the queued suspicion of `subject`. An update names only one accuser, so
-  /// successive copies name them in turn, and the count of copies starts again. Returns false if no
-  /// suspicion of `subject` is queued, or if it has no room for another accuser.
+  /// Adds an accuser (a member whose probe has failed) to the queued suspicion of `subject`, and
+  /// resets its count of transmissions. An update names only one accuser, so the retransmissions
+  /// rotate through them. Returns false if no such suspicion is queued, or if its list is full.
   bool add_accuser(row_id subject, const accuser& accused_by);
 
   void remove(row_id subject) noexcept;
@@ -66,13 +68,14 @@ class gossip_queue {
     std::uint64_t incarnation = 0;
     std::vector<accuser> accusers;
     std::uint32_t accuser_count = 0;
-    std::uint32_t failures = 0;
+    std::uint32_t failures = 0;  ///< As update::failures.
     std::uint32_t bytes = 0;
-    row_id subject = no_row;
+    row_id subject = no_row;  ///< The member that the update is about.
     std::uint16_t times_sent = 0;
     update_kind kind{};
-    std::uint8_t urgency = 0;  ///< Its gossip_class.
+    std::uint8_t urgency = 0;  ///< The update's gossip_class as a number; 0 is the most urgent.
 
+    /// The update to send next. Successive transmissions name different accusers.
     update next_update() const;
   };
   /// Entries move between lists by splicing, which keeps iterators valid and allocates nothing.
@@ -82,10 +85,13 @@ class gossip_queue {
   list& list_of(const entry& item);
   void drop(list& from, list::iterator item) noexcept;
   void drop_exhausted(std::vector<list>& lists, unsigned limit) noexcept;
+  /// Drops the entries that were sent `limit` times or more.
   void drop_exhausted(unsigned limit) noexcept;
+  /// Like take(), but only for the updates of one gossip_class.
   std::size_t take_class(std::size_t urgency, std::size_t budget, row_id except,
                          std::vector<update>& out);
 
+  /// The most list nodes that `spare_` keeps for reuse.
   static constexpr std::size_t spare_max = 16;
 
   /// The queued entries, indexed by class and then by how often they were sent.
@@ -93,10 +99,10 @@ class gossip_queue {
   list taken_;  ///< The entries of the packet that is being filled.
   list spare_;  ///< List nodes that are kept for reuse, so that queueing allocates nothing.
   std::vector<std::optional<list::iterator>> by_row_;
-  std::array<std::size_t, gossip_classes> counts_{};
+  std::array<std::size_t, gossip_classes> counts_{};  ///< The number of entries per gossip_class.
   std::size_t size_ = 0;
   std::size_t never_sent_ = 0;
-  std::uint64_t generation_ = 0;
+  std::uint64_t generation_ = 0;  ///< Grows with each queued update or accuser.
   std::size_t update_size_max_;
   unsigned limit_ = 0;  ///< The retransmission limit in the last call of take().
 };

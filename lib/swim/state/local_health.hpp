@@ -1,5 +1,5 @@
-// Local health (Lifeguard, section IV) estimates how likely it is that we are the slow or badly
-// connected member. SWIM lets such a member accuse healthy ones, because it misses their acks.
+// Local health (Lifeguard, section IV) estimates how likely it is that we ourselves are slow or
+// badly connected. In plain SWIM such a member accuses healthy ones, because it misses their acks.
 #pragma once
 
 #include "base/time.hpp"

@@ -62,7 +62,8 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   if (!known.is_peer) return;  // Our own row is never probed and never expires.
   if (was_present && !known.present()) remove_from_probe_order(id);
   if (!was_present && known.present()) add_to_probe_order(id, random);
-  // If the row was a tombstone before, its earlier entry stays in the list and is skipped later.
+  // If the member had failed or left before, `tombstones_` may list it twice now. Readers skip
+  // the outdated one.
   if (!known.present() && entered_state) add_tombstone(id, now);
 }
 
@@ -76,7 +77,8 @@ void member_table::erase(row_id id) {
 }
 
 void member_table::add_tombstone(row_id id, base::time_point since) {
-  // A tombstone from a peer's view may be older than the last of ours.
+  // Keep the list sorted by time. A failure that we learn from a peer may be older than the newest
+  // entry.
   auto position = tombstones_.end();
   while (position != tombstones_.begin() && std::prev(position)->since > since)
     --position;

@@ -28,32 +28,36 @@ namespace lifering::swim {
 using row_id = std::uint32_t;
 inline constexpr row_id no_row = base::slot_index::none;
 
+/// What we know about one member.
 struct row {
   record_ptr subject;  ///< The member's record; null in an erased row.
   /// The highest incarnation that we have heard of. A suspicion can raise it above the record's.
   std::uint64_t incarnation = 0;
   base::time_point since{};       ///< When the member entered its state.
-  base::time_point heard{};       ///< When the last packet of this epoch arrived.
+  base::time_point heard{};       ///< When the member's current process last sent us a packet.
   base::time_point failed_at{};   ///< When the member last failed; valid if `failures` > 0.
-  std::uint64_t fingerprint = 0;  ///< The ring fingerprint in its last packet.
+  std::uint64_t fingerprint = 0;  ///< The ring checksum in the member's last packet.
   /// The last measured round trip in microseconds; 0 if there is none.
   std::uint32_t round_trip = 0;
   /// The member's position in the probe order; no_row for ourselves and for tombstones.
   std::uint32_t order_index = no_row;
   member_state state = member_state::alive;
-  bool is_peer = false;       ///< False for our own row, which is never probed.
-  bool ever_heard = false;    ///< A packet of this epoch has arrived, so `heard` is valid.
-  bool denies_us = false;     ///< The member's last ack said that we are not a member.
-  std::uint8_t failures = 0;  ///< Recent failures in this epoch (flap_damping.hpp).
+  bool is_peer = false;  ///< False for our own row, which is never probed.
+  /// A packet of the member's current process has arrived, so `heard` is valid.
+  bool ever_heard = false;
+  bool denies_us = false;  ///< The member's last ack said that we are not a member.
+  /// How often its current process has failed recently (flap_damping.hpp).
+  std::uint8_t failures = 0;
   /// The member has failed, and another process answers at its address.
   bool address_reused = false;
 
   bool present() const noexcept { return subject && is_present(state); }
   bool alive() const noexcept { return subject && state == member_state::alive; }
-  /// What this member adds to the digest of the view while it is present.
+  /// This member's hash. The sum of these over all present members is the member table's digest.
   std::uint64_t digest() const noexcept {
     return digest_of(hash_bytes(subject->name()), subject->epoch, subject->incarnation);
   }
+  /// The values that decide whether an incoming update is newer than this row.
   swim::precedence precedence() const noexcept { return {subject->epoch, incarnation, state}; }
 };
 static_assert(sizeof(row) <= 64, "10,000 full views of 10,000 members must fit into memory");
@@ -83,15 +87,20 @@ class member_table {
   /// Forgets a member altogether.
   void erase(row_id id);
 
+  /// Stores the member's number of recent failures and the time of the last, for flap damping.
   void mark_failures(row_id id, std::uint32_t failures, base::time_point when) noexcept;
 
+  /// Stores the arrival time and the ring checksum of the member's latest packet.
   void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
+  /// Stores whether the member's last ack said that it does not count us as a member.
   void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
   void mark_address_reused(row_id id) noexcept { rows_[id].address_reused = true; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
+  /// The number of alive and suspect members.
   std::size_t present() const noexcept { return present_; }
   std::size_t tombstones() const noexcept { return rows_.size() - free_.size() - present_; }
+  /// A hash of all present members, by which two members see whether their tables agree.
   std::uint64_t digest() const noexcept { return digest_; }
 
   /// The digest of the present members whose name's hash is `bucket` modulo `count`. `count` is a
@@ -103,7 +112,7 @@ class member_table {
   /// them.
   row_id find_hash(std::uint64_t name_hash) const noexcept;
 
-  /// The other present member at that address, or no_row. O(members).
+  /// The alive or suspect peer at that address, or no_row. O(members).
   row_id find_address(const endpoint& address) const noexcept;
 
   /// The present members except ourselves, in probe order.
@@ -119,8 +128,8 @@ class member_table {
   /// The oldest tombstone, no_row if there is none.
   row_id oldest_tombstone();
 
-  /// A random failed member among the newest `within` tombstones, or no_row if all of those have
-  /// left or have lost their address to another process.
+  /// A random failed member among the `within` members that have most recently failed or left.
+  /// Returns no_row if all of those have left or have lost their address to another process.
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
@@ -134,7 +143,7 @@ class member_table {
   std::vector<row_id> free_;
   base::slot_index index_;  ///< Finds a row by the hash of its name.
   std::vector<row_id> probe_order_;
-  std::size_t cursor_ = 0;
+  std::size_t cursor_ = 0;  ///< The position in `probe_order_` of the next member to probe.
   struct tombstone {
     row_id id;
     base::time_point since;
@@ -144,6 +153,7 @@ class member_table {
   std::deque<tombstone> tombstones_;
   std::size_t present_ = 0;
   std::uint64_t digest_ = 0;
+  /// The digest, split by the hash of the members' names; see bucket_digest().
   std::array<std::uint64_t, view_buckets_max> buckets_{};
 };
 

@@ -1,10 +1,10 @@
 // Whether this process gets too little processor time, which it notices by timers that fire late.
 //
-// There are two degrees of overload. A process that *is late* defers optional work. A *mass start*
-// is a late process in a large cluster that many members are joining. Their probes would fail for
-// lack of processor time, and the gossip about the false suspicions and about the joins would keep
-// their machines overloaded. So all pauses are stretched, and protocol::shed_load() drops that
-// work.
+// There are two degrees of overload. A process whose timers have recently fired late defers
+// optional work. If it is also in a large cluster that many members are joining, we call that a
+// *mass start*. Probes would then fail for lack of processor time, and gossip about the false
+// suspicions and the joins would keep the machines overloaded. So periodic work runs less often,
+// and protocol::shed_load() drops repeated pings and the gossip about joins.
 //
 // A mass start delays the detection of failures, so it must end soon. Each joining member prolongs
 // it by a short time, and so does each member by which a peer's view differs in size from ours. It
@@ -31,20 +31,22 @@ class overload {
   overload(base::time_point start, base::duration probe_interval) noexcept
       : interval_(probe_interval), startup_ends_(start + std::chrono::minutes(2)) {}
 
-  /// The protocol was called `late` after its deadline. `is_large` says whether the cluster has
-  /// more than `mass_join_size` members.
+  /// Records that a timer has fired `late` after its deadline. `is_large` says whether the cluster
+  /// has more than `mass_join_size` members.
   void on_late(base::time_point now, base::duration late, bool is_large) noexcept {
     late_until_ = now + 2 * std::min(late, 2 * interval_);
-    // We could not see further joins while we were not running, so that time does not count.
+    // Extend the period in which members count as joining by the time that our process was paused,
+    // because we could not have seen further joins meanwhile.
     if (std::exchange(has_seen_joins_, false)) joins_until_ += std::min(late, 2 * window());
     if (is_large) overloaded_until_ = now + window();
   }
 
-  /// That many members are new to us, or a peer knows that many more or fewer than we do.
+  /// Records a sign that `count` members are joining: they are new to us, or a peer's member list
+  /// differs from ours in size by that many.
   void on_joins(base::time_point now, std::size_t count) noexcept {
     if (count == 0) return;
-    // While views differ by many members the mass start goes on, even if we are punctual again
-    // because we do less work.
+    // While member lists still differ by many members, we keep counting as overloaded. Our timers
+    // may be punctual again only because we are skipping work.
     if (count > mass_join_size / 2 && is_mass_start(now)) overloaded_until_ = now + window();
     const auto extension =
         interval_ / 2 * static_cast<std::int64_t>(std::min(count, mass_join_size));
@@ -52,7 +54,9 @@ class overload {
     has_seen_joins_ = true;
   }
 
+  /// Whether a timer has recently fired late, so that optional work should wait.
   bool is_late(base::time_point now) const noexcept { return now < late_until_; }
+  /// Whether we have just started, are overloaded, and see many members join a large cluster.
   bool is_mass_start(base::time_point now) const noexcept {
     return now < std::min({overloaded_until_, joins_until_, startup_ends_});
   }
@@ -61,12 +65,14 @@ class overload {
   int slowdown_factor(base::time_point now) const noexcept { return is_mass_start(now) ? 4 : 1; }
 
  private:
+  /// How long we count as overloaded after the last sign of overload.
   base::duration window() const noexcept { return 6 * interval_; }
 
   base::duration interval_;
   base::time_point startup_ends_;
   base::time_point late_until_ = base::time_point::min();
   base::time_point overloaded_until_ = base::time_point::min();
+  /// Until this time we assume that members are still joining.
   base::time_point joins_until_ = base::time_point::min();
   bool has_seen_joins_ = false;  ///< Whether we have seen a join since we were last late.
 };

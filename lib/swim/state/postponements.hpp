@@ -19,7 +19,7 @@ class postponements {
     return true;
   }
 
-  static constexpr std::uint8_t limit = 6;
+  static constexpr std::uint8_t limit = 6;  ///< The most times that one deadline is postponed.
 
  private:
   std::uint8_t count_ = 0;

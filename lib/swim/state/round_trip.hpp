@@ -71,10 +71,10 @@ class congestion {
   }
 
  private:
-  std::uint32_t last_peer_ = 0;
-  base::time_point last_seen_{};
+  std::uint32_t last_peer_ = 0;   ///< The peer whose ack was last late.
+  base::time_point last_seen_{};  ///< When that late ack arrived.
   base::duration round_trip_{};
-  base::time_point until_{};
+  base::time_point until_{};  ///< When we stop assuming congestion.
 };
 
 }  // namespace lifering::swim

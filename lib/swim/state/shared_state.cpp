@@ -32,8 +32,8 @@ shared_state::shared_state(config given_settings, record_fields own, base::rng g
       gossip(settings.datagram_budget -
              std::min(settings.datagram_budget, size_bound(sender{.name = own.name}))),
       health(settings.local_health_max),
-      // The first timestamp is random, so that acks for an earlier process at our address do not
-      // match our probes.
+      // The sequence numbers of our pings start at a random value, so that acks for an earlier
+      // process at our address do not match our probes.
       first_tick_(random.next() >> 17) {
   if (own.epoch == 0) own.epoch = make_epoch(1, epoch_salt(random.next(), own));
   own.incarnation = 1;
@@ -77,7 +77,8 @@ std::optional<base::duration> shared_state::age_of(std::uint64_t sequence) const
   const std::uint64_t tick = sequence / 2;
   if (sequence % 2 != 0 || tick <= first_tick_ || tick > last_tick_) return std::nullopt;
   const std::chrono::microseconds sent(static_cast<std::int64_t>(tick - first_tick_));
-  // Pings of the same moment have consecutive numbers, which lie slightly in the future.
+  // Pings sent in the same microsecond get consecutive timestamps, which may lie slightly in the
+  // future. So the age is clamped to stay positive.
   return std::max<base::duration>(now - started - sent, std::chrono::microseconds(1));
 }
 
@@ -110,7 +111,8 @@ packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
   return outgoing;
 }
 
-// A suspicion raises the incarnation without bringing the record, so only an alive one counts.
+// Only an alive member gets a nonzero result. A suspicion can raise the stored incarnation although
+// we have not received the record of that incarnation.
 std::uint64_t shared_state::ring_incarnation_of(row_id id) const {
   if (!is_alive(id)) return 0;
   const record& known = *table.at(id).subject;
@@ -151,7 +153,8 @@ update shared_state::update_of(row_id id) const {
     result.accuser = self->name();
     result.accuser_epoch = self->epoch;
   }
-  // Our own announcement that flap damping keeps us out needs no further accuser.
+  // If flap damping makes us announce our own failure, claim the full number of accusers, so that
+  // peers accept the failure without waiting for confirmations.
   if (result.kind == update_kind::failed && id == self_row)
     result.accuser_count = accusers_needed_max;
   return result;

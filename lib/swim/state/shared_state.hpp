@@ -41,7 +41,8 @@ struct shared_state {
   base::rng random;
   swim::stats counters{};
   base::time_point now;
-  effects* out = nullptr;  ///< The effect buffer of the current call.
+  /// Collects the effects (packets to send, events) of the current protocol call.
+  effects* out = nullptr;
 
   member_table table;
   gossip_queue gossip;
@@ -51,29 +52,31 @@ struct shared_state {
   swim::congestion congestion;
   /// Any module may add members here. The prober probes them immediately, at the end of the call.
   std::vector<row_id> urgent_probes;
-  std::vector<blocked_path> blocked_paths;  ///< The latest finding comes last.
+  /// Peers that only one of UDP and TCP reaches, oldest finding first.
+  std::vector<blocked_path> blocked_paths;
 
   record_ptr self;
   row_id self_row = no_row;
   run_state state = run_state::running;
   lifering::connectivity connectivity = connectivity::alone;
   bool is_damped = false;  ///< Flap damping keeps us out of the ring (flap_damping.hpp).
-  /// Whether another member has accepted our epoch. Until then we assume that a higher epoch of our
-  /// name belongs to an earlier process, and simply raise ours above it.
+  /// Whether another member has accepted our epoch, the number that tells this process from earlier
+  /// ones with its name. Until then, if we hear of a higher epoch for our name, we assume that it
+  /// is an earlier process's and raise ours above it.
   bool epoch_confirmed = false;
-  /// We have stalled for longer than tombstones are kept. Our view may then hold dead members that
-  /// the cluster has forgotten, and sending it would bring them back. So we don't send it until we
-  /// have merged a peer's view.
+  /// Our process was paused for longer than the cluster remembers dead members. Our member list may
+  /// then show forgotten members as alive, and sending it would bring them back. So we don't send
+  /// it until we have merged a peer's list.
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;
 
-  base::time_point started = now;          ///< When this state machine was constructed.
-  base::time_point last_heard = now;       ///< When the last packet of a present member arrived.
-  base::time_point differed_at = now;      ///< When a peer's digest last differed from ours.
-  std::size_t peer_view_size = 0;          ///< How many members the last peer that we heard knows.
-  base::time_point view_changed_at = now;  ///< When the view digest last changed.
-  /// Until this time, the packets that we read may have waited throughout a stall and be out of
-  /// date.
+  base::time_point started = now;      ///< When this state machine was constructed.
+  base::time_point last_heard = now;   ///< When the last packet of a present member arrived.
+  base::time_point differed_at = now;  ///< When a peer's member list last differed from ours.
+  std::size_t peer_view_size = 0;      ///< The member count that a peer has most recently reported.
+  base::time_point view_changed_at = now;  ///< When our list of present members last changed.
+  /// Shortly after our process was paused, the packets that we read may have waited in the socket
+  /// throughout the pause. Until this time we therefore treat them as possibly out of date.
   base::time_point stale_until = now;
   swim::overload overload{now, timing.probe_interval};
 
@@ -83,8 +86,10 @@ struct shared_state {
   bool is_large() const noexcept {
     return std::max(table.present(), peer_view_size) > mass_join_size;
   }
+  /// Whether a timer has recently fired late, so that optional work should wait.
   bool is_late() const noexcept { return overload.is_late(now); }
   bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
+  /// Whether the other members refuse to accept us as a member.
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
   bool out_of_ring() const noexcept { return is_damped || is_refused(); }
   bool is_self(std::string_view name) const noexcept { return name == self->name(); }
@@ -105,7 +110,7 @@ struct shared_state {
   const record& record_of(row_id id) const noexcept { return *table.at(id).subject; }
   const endpoint& address_of(row_id id) const noexcept { return record_of(id).address; }
 
-  /// The value of sender::addressee in a packet for this member.
+  /// The number that marks a packet as meant for this member's current process (sender::addressee).
   std::uint32_t addressee_of(row_id id) const noexcept { return salt_of(record_of(id).epoch); }
 
   /// The row of the member with this name and exactly this epoch, or no_row.
@@ -114,8 +119,8 @@ struct shared_state {
     return find_epoch(known.name(), known.epoch);
   }
 
-  /// Changes a row and notes the time if the view digest has changed. A null record keeps the
-  /// stored one.
+  /// Updates a member's entry in the table, and sets `view_changed_at` if that changes the table's
+  /// digest. If `subject` is null, the stored record is kept.
   void set_row(row_id id, record_ptr subject, std::uint64_t incarnation, member_state to);
 
   /// Returns the record to store in place of `created`: an equal, shared one in a simulation (see
@@ -136,8 +141,9 @@ struct shared_state {
   /// to it. For a distant peer or on a congested link this can exceed the option probe_timeout, up
   /// to six intervals.
   base::duration ping_timeout(row_id peer) const noexcept;
-  /// The pause between two rounds of regular work. On a congested network, rounds that follow each
-  /// other faster than their packets travel would only fill the queues further.
+  /// Returns `pause`, the time between two rounds of periodic work, lengthened if we are overloaded
+  /// or the network is congested. Rounds that follow each other faster than their packets travel
+  /// would only fill the network's queues further.
   base::duration paced(base::duration pause) const noexcept {
     return std::max(overload.slowdown_factor(now) * pause, 2 * congestion.round_trip(now));
   }
@@ -148,15 +154,18 @@ struct shared_state {
   // option (RFC 7323). So every ack gives a round trip, even if the ping was one of several, or if
   // its probe has long ended. Requests that may be repeated or relayed get an odd number.
 
+  /// The sequence number for a request that may be repeated or relayed. It is odd.
   std::uint64_t next_sequence() noexcept { return next_timestamp() + 1; }
-  /// The sequence number for a ping that is sent once, now, and directly to its target.
+  /// The sequence number for a ping that is sent once, now, and directly to its target. It encodes
+  /// the current time, so that age_of() can compute the round trip from the ack.
   std::uint64_t next_timestamp() noexcept;
   /// The time since next_timestamp() returned this number, or nothing if it never did.
   std::optional<base::duration> age_of(std::uint64_t sequence) const noexcept;
 
   /// Writes our name, epoch and view digest into a packet.
   packet& fill_sender(packet& outgoing) const;
-  /// The value of sender::ring_incarnation in a ping or an ack for this member, or for no_row.
+  /// The incarnation (version) of this member's record that our rings contain, which we report to
+  /// it in pings and acks. Returns 0 if they don't contain it, or if `id` is no_row.
   std::uint64_t ring_incarnation_of(row_id id) const;
   /// The bytes that our `sender` header takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
@@ -180,27 +189,28 @@ struct shared_state {
   /// Buddy System).
   void piggyback(packet& outgoing, row_id target);
 
-  /// What our table says about a member: in the form of gossip, and in the form used to exchange
-  /// views.
+  /// What our table says about a member, as an update for gossip.
   update update_of(row_id id) const;
+  /// The same information as update_of(), in the form in which member lists are exchanged.
   view_row row_of(row_id id) const;
   update own_update() const { return update_of(self_row); }
 
   /// Adds an effect to the buffer of the current call.
   void emit(auto output) const { out->push(std::move(output)); }
 
-  /// Adds an event about a row for the application.
+  /// Emits a membership event about the member `id` for the application.
   void notify(event_kind kind, row_id id);
 
   /// Records that UDP or TCP does not reach this peer, for the log and the status.
   void note_blocked(row_id peer, transport_protocol blocked, bool is_certain);
 
  private:
-  std::uint64_t first_tick_;  ///< Timestamps count microseconds from this number on.
+  /// The random value at which the microsecond clock of next_timestamp() starts.
+  std::uint64_t first_tick_;
   std::uint64_t last_tick_ = first_tick_;
 };
 
-/// Converts a row of a view into an update. The update names no accuser.
+/// Converts an entry of a member list into a gossip update. The update's `accuser` stays empty.
 update to_update(const view_row& from);
 
 }  // namespace lifering::swim

@@ -9,7 +9,7 @@ base::duration suspicion_timeout(base::duration min, base::duration max, unsigne
   if (confirmations >= expected) return min;
   const auto share = std::uint64_t{base::log2_q16(confirmations + 1)} * 65536 /
                      base::log2_q16(std::uint64_t{expected} + 1);
-  // Whole microseconds keep the product within 64 bits for suspicions of weeks.
+  // Compute in microseconds, so that `range * share` fits into 64 bits even for timeouts of weeks.
   const auto range = std::chrono::floor<std::chrono::microseconds>(max - min).count();
   const auto removed = static_cast<std::int64_t>(static_cast<std::uint64_t>(range) * share / 65536);
   return std::max(min, max - std::chrono::microseconds(removed));

@@ -33,8 +33,8 @@ base::duration suspicion_minimum(unsigned multiplier, std::size_t members,
 struct accuser {
   std::string name;
   std::uint64_t epoch = 0;
-  bool refused = false;
-  bool unreachable = false;
+  bool refused = false;      ///< The suspect's port was closed.
+  bool unreachable = false;  ///< The suspect's host did not accept a TCP connection.
 
   /// Names this accuser in an update.
   void write_to(update& item) const {
@@ -45,24 +45,25 @@ struct accuser {
   }
 };
 
-/// A failure never needs more independent accusers than this.
+/// The most independent accusers that are ever required to declare a suspect failed.
 inline constexpr std::uint32_t accusers_needed_max = 3;
 
 struct suspicion {
   row_id subject = no_row;
   base::time_point started{};
   base::time_point deadline = base::never;
-  /// After a postponement, further accusers cannot make the deadline earlier than this time, so
-  /// that we can first read a refutation that waits in the socket's buffer.
+  /// When a pause of our process has postponed the deadline, further accusers cannot move it before
+  /// this time. That lets us first read a refutation that waits in the socket's buffer.
   base::time_point not_before{};
-  postponements postponed{};
+  postponements postponed{};  ///< How often pauses of our process have moved the deadline.
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
-  unsigned extensions = 0;  ///< Times that the deadline was extended because the suspect was heard.
+  /// How often we extended the deadline because the suspect still sent packets.
+  unsigned extensions = 0;
   /// Each accuser is listed once. The first one started the suspicion.
   std::vector<accuser> accusers{};
 
-  /// If a `failed` update started this suspicion, that update's counts of accusers and of failures;
-  /// otherwise 0.
+  /// If a peer's `failed` update started this suspicion, these are that update's number of accusers
+  /// and its number of recent failures of the suspect. Otherwise both are 0.
   std::uint32_t reported_accusers = 0;
   std::uint32_t reported_failures = 0;
 
@@ -70,17 +71,17 @@ struct suspicion {
     return std::max<std::size_t>(reported_accusers, accusers.size());
   }
 
-  /// Counts an accuser once. True if it is new and there was room.
+  /// Adds an accuser. Returns false if it is already listed or the list is full.
   bool add(const accuser& accused_by);
   bool accused_by(std::string_view name) const noexcept;
-  /// Accusers that found the suspect's port closed.
+  /// The number of accusers that found the suspect's port closed.
   std::size_t refusals() const noexcept;
   /// Whether at least accusers_needed_max accusers found the suspect's host unreachable, and no
   /// accuser reached it.
   bool host_vanished() const noexcept;
 
   static constexpr std::size_t accusers_max = 8;
-  static constexpr unsigned extensions_max = 3;
+  static constexpr unsigned extensions_max = 3;  ///< The limit for `extensions`.
 };
 
 }  // namespace lifering::swim

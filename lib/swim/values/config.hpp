@@ -26,24 +26,27 @@ struct config {
 
   /// Bytes that a packet may take in a datagram: the datagram limit less the codec's overhead.
   std::size_t datagram_budget = 1400;
-  /// Additional bytes that a datagram without member records may use. With encryption, the codec
-  /// reserves them in other datagrams for data about each record (wire/encryption/vouchers.hpp).
+  /// The bytes beyond `datagram_budget` that a datagram may use if it has no member records. In
+  /// other datagrams the codec needs this room for replay protection
+  /// (wire/encryption/vouchers.hpp).
   std::size_t vouching_room = 0;
 
-  /// Bytes that a packet may take in a stream frame. A frame is handled in one call, so this limits
-  /// how long a call can take: the default holds some 150 members, which take about 0.3 ms.
+  /// Bytes that a packet may take in a stream frame. A frame is processed without interruption, so
+  /// this limits how long the protocol's thread is busy: the default holds some 150 members, which
+  /// take about 0.3 ms.
   std::size_t frame_budget = std::size_t{20} * 1024;
 
-  // These three mean the same as the fields of lifering::options with their names.
+  // Copies of the public options with the same names; lifering::options documents them.
   bool serve_alone = true;
   unsigned bootstrap_expect = 0;
   bool take_all_when_isolated = false;
 
   unsigned local_health_max = 8;  ///< The highest local health score (Lifeguard's S).
-  /// Confirmations at which a suspicion's timeout is shortest (Lifeguard's K).
+  /// A suspicion's timeout reaches its minimum when this many further members have confirmed the
+  /// suspicion (Lifeguard's K).
   unsigned suspicion_confirmations = 3;
-  /// New suspicions that we accept from one accuser in ten probe intervals, or half the cluster's
-  /// size if that is more.
+  /// Limits the harm of a faulty member: in ten probe intervals we accept at most this many new
+  /// suspicions from one accuser, or half the cluster's size if that is more.
   unsigned suspicions_per_accuser = 16;
   unsigned leave_acks = 3;  ///< Peers that must acknowledge a leave.
 
@@ -59,9 +62,10 @@ struct config {
   /// datagram.
   std::function<bool(const query_request&)> needs_stream;
 
-  /// Rings are built some time after the view has changed. This returns the oldest record of that
-  /// member that is in one of the application's rings or waits to be built into one, or null if
-  /// there is none. If the function is empty, rings follow the view at once.
+  /// Tells which version of a member's record the application's rings use, since rings are rebuilt
+  /// some time after the member table changes. Returns the oldest record of `name` that is in a
+  /// ring or is queued for one, or null. If the function is empty, rings count as always up to
+  /// date.
   std::function<record_ptr(std::string_view name)> record_in_rings;
 
   /// Lets the members of a simulation share equal records. Empty: each keeps its own copies.

@@ -26,14 +26,16 @@ namespace lifering::swim {
 /// limits what it sends to addresses that are not known to be a member's.
 enum class recipient : std::uint8_t {
   member,  ///< The address is a member's, so there is no limit.
-  /// A ping to an unverified address. It is dropped if the socket is short of room.
+  /// A ping to an address that is not known to be a member's. It is dropped if the socket's send
+  /// buffer is short of room.
   unknown_sender,
-  /// A reply to an unverified address. It is dropped likewise, and all such replies together may be
-  /// no larger than the datagram that they answer.
+  /// A reply to an address that is not known to be a member's. It is dropped like `unknown_sender`.
+  /// All replies to one datagram together may be no larger than it, to prevent amplification
+  /// attacks.
   unknown_sender_reply,
 };
 
-/// Send packet number `packet` of the buffer to this address.
+/// Send a datagram to this address. `packet` is the index for effects::packet_at().
 struct send_datagram {
   endpoint to;
   std::size_t packet;
@@ -47,8 +49,8 @@ struct open_stream {
   base::duration deadline;
 };
 
-/// Send packet number `packet` as a frame, after those queued before on the stream. Frames may be
-/// queued before the stream is connected.
+/// Send a frame, after those queued before on the stream. `packet` is the index for
+/// effects::packet_at(). Frames may be queued before the stream is connected.
 struct send_frame {
   stream_id stream;
   std::size_t packet;
@@ -81,7 +83,7 @@ struct member_renewed {
   member_state state;
 };
 
-/// protocol::connectivity() has changed. It starts as `alone`, without an effect.
+/// Reports a new value of protocol::connectivity(). The initial value, `alone`, is not reported.
 struct connectivity_changed {
   lifering::connectivity connectivity;
 };
@@ -89,7 +91,7 @@ struct connectivity_changed {
 /// We have joined a cluster or bootstrapped a new one, and may own keys; joiner.hpp has the rules.
 /// This happens at most once.
 struct bootstrapped {
-  bool is_new_cluster;  ///< No other member of our view has taken keys yet.
+  bool is_new_cluster;  ///< True if no other member that we know has started to own keys yet.
 };
 
 /// We have refused to admit a process. This is for the log, which must limit its rate, because
@@ -108,8 +110,8 @@ struct join_refused {
 struct completed {
   command_id command;
   std::error_code error;
-  /// For a join, the seeds that answered. For a leave or an agree_command, the peers that
-  /// confirmed.
+  /// For a join, the number of seeds that answered. For a leave or an agree_command, the number of
+  /// peers that confirmed.
   std::uint32_t count = 0;
   std::string detail{};   ///< A human-readable reason with the values concerned. May be empty.
   std::string lookups{};  ///< For a join: why seeds could not be resolved.
@@ -127,7 +129,7 @@ struct user_received {
 /// A member has sent a query. The application must reply with an answer_command that repeats
 /// `ticket`.
 struct query_received {
-  std::uint64_t ticket;
+  std::uint64_t ticket;  ///< Identifies this query in the answer_command.
   std::string from;
   std::string topic;
   std::string payload;
@@ -192,6 +194,7 @@ class effects {
   }
 
  private:
+  // clear() keeps memory for this many effects and packets, and frees the rest.
   static constexpr std::size_t effects_kept = 64;
   static constexpr std::size_t packets_kept = 8;
 

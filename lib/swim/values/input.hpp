@@ -22,8 +22,10 @@ namespace lifering::swim {
 /// their top bit.
 enum class stream_id : std::uint64_t {};
 
+/// Set in the id of a stream that a peer has opened to us.
 inline constexpr std::uint64_t accepted_stream_bit = std::uint64_t{1} << 63;
 
+/// Whether a peer has opened this stream to us.
 constexpr bool is_accepted(stream_id id) noexcept {
   return (static_cast<std::uint64_t>(id) & accepted_stream_bit) != 0;
 }
@@ -38,8 +40,8 @@ enum class command_id : std::uint64_t {};
 struct packet_received {
   endpoint from;
   const packet& content;
-  bool is_verified =
-      false;  ///< The datagram was encrypted, and the handshake has shown that it is no replay.
+  /// The datagram was encrypted, and the handshake has shown that it is no replay.
+  bool is_verified = false;
 };
 
 /// An encrypted datagram of our cluster arrived, and none of our keys decrypts it.
@@ -71,7 +73,8 @@ struct stream_ended {
   std::error_code error;
   /// A human-readable reason, if the I/O driver knows more than the code says.
   std::string detail{};
-  /// With errc::unreachable: there was no route to the host, so no host has refused the connection.
+  /// Set with errc::unreachable if the cause was a missing route, rather than a host that refused
+  /// the connection.
   bool had_no_route = false;
 };
 
@@ -87,13 +90,13 @@ struct send_failed {
   std::error_code error;
 };
 
-/// The addresses of a seed text, or why there are none.
+/// The result of resolving a seed's name: its addresses, or the error.
 struct seed_resolved {
   std::string seed;
   std::vector<endpoint> addresses;
   std::error_code error;
-  /// The addresses are those of our peers before this process restarted, and not those of a
-  /// configured seed.
+  /// True if these are not the addresses of a configured seed, but those of the peers that we had
+  /// before this process restarted.
   bool is_remembered = false;
 };
 
@@ -117,12 +120,12 @@ struct leave_command {
 
 /// What peers must confirm; see application/agreement_tracker.hpp.
 enum class confirmation : std::uint8_t {
-  own_record,  ///< Their rings are built from our record as it is now, or from a later one.
+  own_record,  ///< The peers' rings contain our current record, or a later one.
   same_rings,  ///< As `own_record`, and their rings are also equal to ours.
 };
 
-/// Complete when every other present member has given that confirmation, or at the deadline with
-/// errc::timed_out and the names of the members that have not.
+/// Wait until every other present member has given the confirmation `wanted`. At the deadline it
+/// completes with errc::timed_out and the names of the members that have not.
 struct agree_command {
   command_id id;
   base::duration deadline;
@@ -134,7 +137,8 @@ struct probe_command {
   std::string name;
 };
 
-/// Ends a pending join, wait for agreement or query early; it completes with errc::canceled.
+/// Cancels a pending join_command, agree_command or query_command, which then completes with
+/// errc::canceled.
 struct cancel_command {
   command_id target;
 };
@@ -146,9 +150,11 @@ struct update_command {
   std::optional<member_phase> phase{};
   std::optional<std::string> metadata{};
   std::optional<std::string> service{};
-  std::optional<endpoint> address{};  ///< A new address, which keeps our epoch.
+  /// Our new address. Peers don't treat the change as a restart.
+  std::optional<endpoint> address{};
   std::optional<service_map> services{};
-  std::optional<claim_map> claims{};  ///< Replaces the claims on all rings.
+  /// Replaces the segments and keys that we claim, on all rings.
+  std::optional<claim_map> claims{};
 };
 
 /// Force-leave: mark a failed member as left, here and everywhere, so that no member tries to
@@ -176,7 +182,7 @@ struct query_command {
 
 /// The application's reply to `query_received`. Only the first reply with a given ticket counts.
 struct answer_command {
-  std::uint64_t ticket;
+  std::uint64_t ticket;                ///< Copied from the `query_received` that this answers.
   std::optional<std::string> payload;  ///< Empty if the application declines the query.
 };
 

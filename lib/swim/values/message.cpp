@@ -10,6 +10,7 @@ namespace {
 
 using namespace encoded_size;
 
+/// An upper bound of the encoded size of a packed Protobuf list of 64-bit values.
 constexpr std::size_t packed_fixed64(std::size_t count) noexcept {
   return prefix + 8 * count;
 }
@@ -22,6 +23,7 @@ std::size_t sum_of_bounds(const auto& items) noexcept {
   return sum;
 }
 
+/// A visitor that computes an upper bound of the encoded size of each kind of message body.
 struct body_bound {
   std::size_t operator()(const std::monostate&) const noexcept { return 0; }
   std::size_t operator()(const ping& value) const noexcept {
@@ -45,7 +47,7 @@ struct body_bound {
     return prefix + any_varint64 + bytes(value.payload);
   }
   std::size_t operator()(const broadcast_pull& value) const noexcept {
-    // The field's tag takes two bytes.
+    // Protobuf field numbers from 16 on have a two-byte tag, hence the extra `tag` from here on.
     return tag + prefix + bytes(value.origin) + 2 * any_varint64;
   }
   std::size_t operator()(const query_request& value) const noexcept {

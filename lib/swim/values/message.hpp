@@ -28,25 +28,28 @@ inline constexpr std::size_t query_payload_max = 65507;
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
-  /// In a ping or an ack: the sender's rings are built from the receiver's record of this
-  /// incarnation, or from a later one. 0 if they have no record of the receiver.
+  /// Tells the receiver how up to date the sender's rings are: they contain the receiver's record
+  /// in this incarnation (version) or a later one. Set only in pings and acks; 0 if they don't have
+  /// it.
   std::uint64_t ring_incarnation = 0;
   std::uint64_t placement = 0;    ///< A hash of the rule that maps keys to members.
   std::uint64_t view_digest = 0;  ///< A hash of the present members in the sender's view.
   /// The checksum of the sender's ring; 0 if it has no ring yet.
   std::uint64_t ring_fingerprint = 0;
   std::uint32_t known_members = 0;  ///< Present members in the sender's view, itself included.
-  /// The process that the packet is meant for, as the salt of its epoch (see record.hpp). 0 if it
-  /// is meant for whoever listens at the address, as a reply or a request to a seed is.
+  /// The random low bits of the intended receiver's epoch (see record.hpp), so that another process
+  /// at that address can tell that the packet is not for it. 0 if any process at the address may
+  /// take the packet, as with a reply or a request to a seed.
   std::uint32_t addressee = 0;
 
-  /// False in packets of the encryption handshake, which carry no digest and no fingerprint.
+  /// Whether the fields about the sender's member list and ring are filled in. They are not in
+  /// packets of the encryption handshake.
   bool has_view() const noexcept { return known_members != 0; }
 
   friend bool operator==(const sender&, const sender&) = default;
 };
 
-// Bodies. A packet has at most one of them, beside its updates.
+// The types of message body follow. A packet has at most one body, in addition to its gossip.
 
 /// A direct probe (SWIM 3.1). It names its target, so that another process which has taken over the
 /// address does not answer for a dead member.
@@ -84,8 +87,10 @@ struct nack {
 
 /// Opens a stream to join or to compare views. Followed by `view_rows` packets of the sender.
 struct sync_request {
-  bool join = false;   ///< The sender wants to join.
-  bool fresh = false;  ///< No member has accepted the sender's epoch yet, so it may still raise it.
+  bool join = false;  ///< The sender wants to join.
+  /// No member has accepted the sender's epoch yet. If the receiver remembers a higher one for that
+  /// name, the sender may still raise its own.
+  bool fresh = false;
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
 
@@ -94,10 +99,13 @@ inline bool same_record(const record_ptr& a, const record_ptr& b) noexcept {
   return a == b || (a && b && *a == *b);
 }
 
-/// One row of a view: a present member's record, or the tombstone of a failed or left one.
+/// One entry of a member list (view) as it is sent to peers: a present member's record, or the
+/// tombstone of a failed or left member.
 struct view_row {
-  record_ptr subject;             ///< The member's record, which tombstones keep too.
-  std::uint64_t incarnation = 0;  ///< As in the sender's table; may be above the record's.
+  record_ptr subject;  ///< The member's record, which tombstones keep too.
+  /// The highest incarnation that the sender has heard of. A suspicion can raise it above the one
+  /// in `subject`.
+  std::uint64_t incarnation = 0;
   member_state state = member_state::alive;
   std::uint32_t failures = 0;     ///< How often the member has failed recently in this epoch.
   std::uint32_t age_seconds = 0;  ///< A tombstone's age, so that it expires everywhere at once.
@@ -109,10 +117,10 @@ struct view_row {
   }
 };
 
-/// A part of the sender's view. A long view takes several packets.
+/// A part of the sender's member list (view). A long list takes several packets.
 struct view_rows {
   std::vector<view_row> rows;
-  bool last = false;
+  bool last = false;  ///< True in the final packet of the list.
   friend bool operator==(const view_rows&, const view_rows&) = default;
 };
 
@@ -129,11 +137,12 @@ struct sync_reply {
 // power of two if the digests of so many don't fit into a datagram.
 
 inline constexpr std::size_t view_buckets_max = 128;
-/// A view_summary divides the buckets further, up to this number, if the members of one bucket
-/// would not fit into a datagram.
+/// If the members of one hash bucket would not fit into a datagram, a view_summary uses more and
+/// smaller buckets, up to this number.
 inline constexpr std::size_t summary_buckets_max = 32768;
 
-/// The sender's digest of each bucket: the sum of digest_of() over its present members.
+/// Starts a comparison of member lists. The members are grouped into buckets by the hash of their
+/// names, and this has a checksum of each bucket: the sum of digest_of() over its present members.
 struct view_compare {
   std::vector<std::uint64_t> buckets;  ///< The number of buckets is a power of two.
   friend bool operator==(const view_compare&, const view_compare&) = default;
@@ -150,10 +159,11 @@ struct view_summary {
   friend bool operator==(const view_summary&, const view_summary&) = default;
 };
 
-/// Rows that the receiver lacks or has in another version, and the hashes of the names whose rows
-/// the sender wants in return.
+/// Repairs a difference between two member lists. It has the entries that the receiver lacks or has
+/// in another version, and asks for those that the sender needs.
 struct view_delta {
   std::vector<view_row> rows;
+  /// The name hashes of the members whose entries the sender asks for.
   std::vector<std::uint64_t> wanted;
   friend bool operator==(const view_delta&, const view_delta&) = default;
 };
@@ -164,9 +174,9 @@ enum class refusal_reason : std::uint8_t {
   wrong_placement,
   name_in_use,
   too_many_members,
-  invalid_member,  ///< The asker cannot be reached at its advertised address.
+  invalid_member,  ///< The joining process cannot be reached at its advertised address.
   busy,
-  ourselves,      ///< The asker has connected to itself.
+  ourselves,      ///< The joining process has connected to itself.
   not_listening,  ///< The application takes no messages.
 };
 
@@ -183,8 +193,8 @@ struct refusal {
 
 /// A message of the application. It is best-effort in a datagram, and acknowledged on a stream.
 struct user_message {
-  /// hash_bytes() of the receiver's name, so that another process at that address ignores the
-  /// message. On a stream, the ack repeats this number.
+  /// Despite its name, this is hash_bytes() of the receiver's name, so that another process at that
+  /// address ignores the message. On a stream, the ack repeats it as its sequence number.
   std::uint64_t sequence = 0;
   std::string payload;
   friend bool operator==(const user_message&, const user_message&) = default;
@@ -195,7 +205,7 @@ struct user_message {
 struct broadcast_pull {
   std::string origin;
   std::uint64_t epoch = 0;
-  std::uint64_t after = 0;
+  std::uint64_t after = 0;  ///< The number of the last broadcast that the sender has without a gap.
   friend bool operator==(const broadcast_pull&, const broadcast_pull&) = default;
 };
 
@@ -219,7 +229,8 @@ struct query_reply {
 /// not be a member, but must have our cluster id.
 struct inspect_request {
   std::uint64_t sequence = 0;
-  /// Filler bytes: an unknown sender gets no reply larger than its request.
+  /// The number of filler bytes. They make room for the reply, since a reply to an unknown sender
+  /// may be no larger than the request.
   std::size_t padding = 0;
   friend bool operator==(const inspect_request&, const inspect_request&) = default;
 };
@@ -228,10 +239,11 @@ struct inspect_request {
 /// name_max bytes each.
 struct inspect_reply {
   std::uint64_t sequence = 0;
-  endpoint advertised;
-  bool heard_datagram = false;  ///< A request of this sequence number has come by datagram.
-  std::string placement{};
-  std::string join_problem{};
+  endpoint advertised;  ///< The address at which the replying process tells peers to reach it.
+  /// The request has also arrived by UDP, so UDP works in that direction.
+  bool heard_datagram = false;
+  std::string placement{};     ///< The name of its algorithm for assigning keys to members.
+  std::string join_problem{};  ///< The last seed that it failed to join, and why.
   friend bool operator==(const inspect_reply&, const inspect_reply&) = default;
 };
 
@@ -302,12 +314,15 @@ struct packet {
   swim::body body;
   std::vector<update> updates;
   std::vector<broadcast> broadcasts;
-  std::string spare;  ///< Keeps the storage of a ping's target name for the next ping.
+  /// Not sent. A string buffer that is reused for the next ping's target name, to save an
+  /// allocation.
+  std::string spare;
 
-  /// clear() keeps storage for this many updates and broadcasts, which is enough for a datagram.
+  /// clear() keeps the vectors' memory up to this capacity, which is enough for a datagram's
+  /// updates or broadcasts.
   static constexpr std::size_t updates_kept = 64;
 
-  /// Empties the packet and keeps the storage that a steady state needs.
+  /// Empties the packet, but keeps enough memory that refilling it normally allocates nothing.
   void clear();
 
   // These make the body a ping or a ping request. They reuse `spare` for the target's name, so that

@@ -1,4 +1,5 @@
-// The precedence of updates about one member (SWIM 4.2, extended by epochs).
+// Decides which of two updates about the same member is newer and overrides the other (SWIM 4.2,
+// extended by epochs, which tell a member's restarts apart).
 #pragma once
 
 #include <compare>

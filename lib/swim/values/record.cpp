@@ -33,11 +33,12 @@ std::string to_text(const service_map& value) {
   return text;
 }
 
-// The first byte of a ring's claims holds `segment_bits` and these flags.
+// In the encoded claims of one ring, the byte after the ring's name holds ring_claims::segment_bits
+// in its low bits, and these two flags of ring_claims in its high bits.
 constexpr unsigned dedicated_flag = 0x80;
 constexpr unsigned claims_only_flag = 0x40;
-constexpr std::size_t segment_bytes = 3;
-constexpr std::size_t generation_bytes = 6;
+constexpr std::size_t segment_bytes = 3;     ///< The encoded size of a segment's number.
+constexpr std::size_t generation_bytes = 6;  ///< The encoded size of a pinned key's version number.
 static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
 
 /// Encodes the claims in the format that wire/record.proto describes.
@@ -73,7 +74,8 @@ std::optional<std::string_view> take_length_prefixed(std::string_view& text) noe
   return taken;
 }
 
-/// Removes the claims on one ring from the front of `text`. False if they are malformed.
+/// Parses a member's claimed segments and pinned keys for one ring, and removes them from the front
+/// of `text`. Returns false if they are malformed.
 bool take_claims(std::string_view& text, ring_claims& claims) {
   if (text.empty()) return false;
   const unsigned first = static_cast<unsigned char>(text.front());

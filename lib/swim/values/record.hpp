@@ -24,7 +24,8 @@ inline constexpr std::size_t service_max = 255;
 /// pair.
 inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 512;
-/// The limit for the encoded claims on all rings together; `claim_map` says how they are counted.
+/// The size limit for the segments and keys that a member claims, encoded, on all rings together.
+/// `claim_map` says how the bytes are counted.
 inline constexpr std::size_t claims_max = 1000;
 inline constexpr std::size_t version_max = 32;
 inline constexpr std::size_t unknown_fields_max = 1024;
@@ -50,13 +51,14 @@ struct record_fields : member {
 
 enum class text_field : std::uint8_t { name, zone, service, services, metadata, claims, version };
 
+/// The size limit and the Protobuf field number of one text field of a member.
 struct text_description {
   text_field field;
   std::size_t size_max;
   int wire_number;  ///< The field number in wire/record.proto.
 };
 
-/// In the order of `text_field`.
+/// One description for each text field, in the order of the enum `text_field`.
 inline constexpr std::array text_descriptions{
     text_description{text_field::name, name_max, 1},
     text_description{text_field::zone, zone_max, 7},
@@ -85,7 +87,7 @@ bool from_text(std::string_view text, std::string& value);
 bool from_text(std::string_view text, service_map& value);
 bool from_text(std::string_view text, claim_map& value);
 
-/// The size of the text in which the claims are stored and sent.
+/// The number of bytes that a member's claimed segments and keys take in its record.
 std::size_t encoded_claims_size(const claim_map& claims) noexcept;
 
 /// Whether no service name is empty, and `service_max` and `services_max` are kept.
@@ -116,7 +118,7 @@ class record {
   // These fields mean the same as those of record_fields.
   std::uint64_t epoch;
   std::uint64_t incarnation;
-  std::uint64_t broadcasts;
+  std::uint64_t broadcasts;  ///< The sequence number of the member's latest broadcast.
   endpoint address;
   lifering::weight weight;
   member_state state;  ///< Always `alive`, except in records that with_state() makes.
@@ -149,7 +151,7 @@ class record {
 
 using record_ptr = record::pointer;
 
-/// The fields must lie within the limits above.
+/// Creates an immutable record. The fields must respect the size limits at the top of this file.
 record_ptr make_record(const record_fields& from);
 
 /// An editable copy, from which a changed record can be made.
@@ -172,7 +174,7 @@ std::size_t size_bound(const record& value) noexcept;
 /// FNV-1a with a finaliser, 64 bits: for indexes and digests, the same on every machine.
 std::uint64_t hash_bytes(std::string_view bytes) noexcept;
 
-/// A member's term in the view digest: a function of its name's hash, epoch and incarnation.
+/// A hash of one member. The digest by which peers compare member lists is the sum of these.
 std::uint64_t digest_of(std::uint64_t name_hash, std::uint64_t epoch,
                         std::uint64_t incarnation) noexcept;
 
@@ -188,10 +190,12 @@ std::uint64_t hash_name_and_epoch(std::string_view name, std::uint64_t epoch) no
 
 inline constexpr unsigned epoch_salt_bits = 32;
 
+/// The high bits of an epoch, which rise when the member restarts.
 constexpr std::uint64_t generation_of(std::uint64_t epoch) noexcept {
   return epoch >> epoch_salt_bits;
 }
 
+/// The random low bits of an epoch.
 constexpr std::uint32_t salt_of(std::uint64_t epoch) noexcept {
   return static_cast<std::uint32_t>(epoch);
 }
@@ -200,20 +204,22 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
   return (generation << epoch_salt_bits) | salt_of(salt);
 }
 
-// A forged or corrupt packet must not be able to claim a number that its subject cannot exceed to
-// refute it. So the incarnation and the epoch's generation have limits, and updates beyond them are
-// dropped.
+// A member refutes a false report about itself by announcing a higher incarnation or epoch. A
+// forged or corrupt packet with the highest possible number would make that impossible. So both
+// numbers have limits, and updates beyond them are dropped.
 
-/// A member that is accused with an incarnation in the upper half of this range does not refute
-/// with a higher one. It takes the next epoch, where incarnations begin at 1 again.
+/// The highest incarnation that we accept. A member that is accused with more than half of this
+/// value refutes by moving to its next epoch, where incarnations begin at 1 again.
 inline constexpr std::uint64_t incarnation_max = std::uint64_t{1} << 48;
 
-/// How far one packet may raise the generation of a name.
+/// The most by which one packet may raise a member's generation (the high bits of its epoch), so
+/// that a forged packet can't use up the range.
 inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
 
-/// The highest generation that we accept for a name whose epoch we know as `known` (0 if unknown).
-/// A view that we have fetched from a peer of our choice may go far beyond the window. Otherwise a
-/// newcomer could never learn of a member whose generation a forger had once pushed up.
+/// The highest generation (the high bits of an epoch) that we accept for a member whose epoch we
+/// know as `known`, or 0 if unknown. The limit is much higher if the value is from a member list
+/// that we requested ourselves (`is_fetched`). Otherwise a newcomer could never learn of a member
+/// whose generation an attacker had once pushed up.
 constexpr std::uint64_t highest_generation(std::uint64_t known, bool is_fetched) noexcept {
   return is_fetched ? std::uint64_t{1} << 31 : generation_of(known) + generation_window;
 }

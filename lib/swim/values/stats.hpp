@@ -12,7 +12,8 @@
 
 namespace lifering::swim {
 
-/// Counters, which only grow. Every field must be a base::counter, and becomes a metric by that.
+/// Counters, which only grow. Every field must be a base::counter, because each is automatically
+/// exported as a metric.
 struct stats {
   // Probes.
   base::counter probes{"probes", "Probes of members."};
@@ -22,10 +23,12 @@ struct stats {
   base::counter stream_probes_saved{"stream_probes_saved", "Probes answered over TCP only."};
   base::counter udp_blocked{"udp_blocked", "Times that a peer answered over TCP but not over UDP."};
   base::counter tcp_blocked{"tcp_blocked", "Times that a peer answered over UDP but not over TCP."};
+  /// A peer that answers with another encryption key is still running, so we don't suspect it.
   base::counter presumed_acks{"presumed_acks", "Undecryptable packets counted as acks."};
   base::counter nacks_missed{"nacks_missed", "Indirect probes without an ack or nack."};
   base::counter round_trips{"round_trips", "Round trips of pings that were measured."};
   base::counter round_trip_microseconds{"round_trip_sum_microseconds", "Sum of round trips."};
+  /// Our process woke up late, so we postponed the deadlines of probes and suspicions.
   base::counter late_wakes{"late_wakes", "Timers that fired too late to blame a peer."};
   base::counter stalls{"stalls", "Detected pauses of this process."};
 
@@ -43,6 +46,7 @@ struct stats {
   base::counter syncs_started{"syncs_started", "Push-pull exchanges that we started."};
   base::counter syncs_served{"syncs_served", "Push-pull exchanges that peers started."};
   base::counter digest_mismatches{"digest_mismatches", "Contacts with a peer whose view differed."};
+  /// A view is a member's list of all members, and a row is one entry of it.
   base::counter compares_started{"compares_started", "Comparisons of views row by row."};
   base::counter delta_rows_sent{"delta_rows_sent",
                                 "Rows of our view sent because a peer's differed."};
@@ -50,15 +54,21 @@ struct stats {
   // Dropped input, by reason.
   base::counter dropped_wrong_placement = base::dropped("wrong_placement");
   base::counter dropped_from_self = base::dropped("from_self");
+  /// The sender is invalid, or is not allowed to send this.
   base::counter dropped_bad_sender = base::dropped("bad_sender");
   base::counter dropped_not_for_us = base::dropped("not_for_us");
+  /// An ack or nack that matches no pending probe.
   base::counter dropped_unknown_sequence = base::dropped("unknown_sequence");
+  /// A suspicion or failure reported in the name of an unknown or implausible member.
   base::counter dropped_bad_accuser = base::dropped("bad_accuser");
+  /// One member has raised too many suspicions in a short time.
   base::counter dropped_accuser_limit = base::dropped("accuser_limit");
   base::counter dropped_not_allowed = base::dropped("member_not_allowed");
   base::counter dropped_bad_record = base::dropped("bad_record");
+  /// An epoch or incarnation so high that it is probably forged.
   base::counter dropped_beyond_window = base::dropped("beyond_window");
   base::counter dropped_member_limit = base::dropped("member_limit");
+  /// A would-be member did not answer our ping, or too many were waiting for that check.
   base::counter dropped_unanswered = base::dropped("unanswered");
   base::counter dropped_stream_limit = base::dropped("stream_limit");
   base::counter dropped_query_limit = base::dropped("query_limit");
@@ -68,6 +78,7 @@ struct stats {
   base::counter updates_sent{"updates_sent", "Membership updates sent."};
   base::counter updates_received{"updates_received", "Membership updates received."};
   base::counter updates_new{"updates_new", "Received updates that changed our view."};
+  /// A tombstone is the entry of a failed or left member. Their number is limited.
   base::counter tombstones_evicted{"tombstones_evicted", "Tombstones dropped at their limit."};
 
   // Broadcasts of applications.
@@ -77,8 +88,8 @@ struct stats {
   base::counter broadcasts_missed{"broadcasts_missed", "Broadcasts that could not be recovered."};
 };
 
-// With these a handler ends on bad input: `return drop(reason)`, or `return reject(reason)` if it
-// returns whether the input was accepted.
+// These count a dropped input, so that a handler can end in one line: `return drop(reason)`, or
+// `return reject(reason)` if the handler returns false for bad input.
 inline void drop(base::counter& reason) noexcept {
   ++reason;
 }
@@ -99,20 +110,22 @@ struct gauges {
   std::uint64_t queued_broadcasts = 0;
 
   std::uint64_t suspicions = 0;  ///< Running suspicion timers.
-  /// Exchanges of views in which the peer has accepted our connection, but has not answered yet.
+  /// Exchanges of member lists in which the peer has accepted our connection, but has not answered
+  /// yet.
   std::uint64_t exchanges_awaited = 0;
 
   // The round trip over all peers, in microseconds.
   std::uint64_t round_trip = 0;  ///< Smoothed; 0 until one was measured.
   std::uint64_t round_trip_deviation = 0;
-  std::uint64_t probe_timeout = 0;  ///< Derived from the two values above.
+  /// The current ping timeout, derived from the round trip and its deviation.
+  std::uint64_t probe_timeout = 0;
 };
 
 /// How a peer's ring compares with ours.
 enum class peer_agreement : std::uint8_t {
   agrees,
   differs,
-  unknown,  ///< The peer has not been heard since our own ring changed.
+  unknown,  ///< Our ring has changed since the peer's last packet, or the peer rejects us.
 };
 
 /// What the packets of another present member have told us.
@@ -131,7 +144,8 @@ struct blocked_path {
   record_ptr peer;
   transport_protocol protocol;  ///< The protocol that is blocked.
   base::time_point seen;
-  /// False until the peer has answered by the other protocol. Until then it may simply be dead.
+  /// True once the peer has answered by the other of UDP and TCP. Until then the path may not be
+  /// blocked at all, and the peer may simply be dead.
   bool is_certain;
 };
 

@@ -23,7 +23,8 @@ std::uint64_t challenger::challenge_for(std::string_view name, std::uint64_t epo
   crypto_generichash_state state;
   std::array<std::uint8_t, crypto_generichash_BYTES_MIN> hash{};
   crypto_generichash_init(&state, secret_.data(), secret_.size(), hash.size());
-  // Only this process computes the number, so the order of the bytes doesn't matter.
+  // Only this process ever computes this hash, so hashing the integers in native byte order is
+  // fine.
   const std::uint64_t numbers[] = {period, epoch, at.port, at.scope};
   crypto_generichash_update(&state, reinterpret_cast<const std::uint8_t*>(numbers), sizeof numbers);
   crypto_generichash_update(&state, at.bytes.data(), at.bytes.size());

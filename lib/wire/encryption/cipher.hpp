@@ -20,6 +20,7 @@ namespace lifering::wire {
 
 inline constexpr std::size_t nonce_size = 24;
 inline constexpr std::size_t tag_size = 16;
+/// The bytes that the cipher adds around the ciphertext.
 inline constexpr std::size_t encryption_size = nonce_size + tag_size;
 
 /// How many bytes encryption adds to a packet: the nonce, the tag, and the field with the packet's

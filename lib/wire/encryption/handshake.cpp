@@ -10,16 +10,18 @@
 namespace lifering::wire {
 namespace {
 
-/// A challenge is valid in the period in which it was made and in the next.
+/// Time is divided into periods of this length. A challenge is valid in the period in which it was
+/// made and in the next.
 constexpr std::chrono::seconds period_length{5};
 /// How long we keep echoing a peer's challenge in our packets.
 constexpr std::chrono::seconds echo_lifetime{2};
-// How long we remember a request in order to repeat it. After this time the protocol repeats it by
-// itself.
+// How long we keep a sent request, to resend it if the peer answers with a challenge. After this
+// time the protocol's own retry takes over.
 constexpr std::chrono::seconds request_lifetime{1};
 /// How many challenges, and how many requests, are remembered.
 constexpr std::size_t recent_max = 32;
 
+/// The number of the time period that a challenge made at `time` belongs to.
 std::uint64_t period_of(base::time_point time) {
   return static_cast<std::uint64_t>(time.time_since_epoch() / period_length) + 1;
 }
@@ -38,6 +40,7 @@ bool is_empty(const swim::packet& packet) noexcept {
          std::holds_alternative<std::monostate>(packet.body);
 }
 
+/// Appends the entry, and drops the oldest one if the list is full.
 template <class Entry>
 void remember(std::list<Entry>& in, Entry entry) {
   if (in.size() == recent_max) in.pop_front();
@@ -181,7 +184,7 @@ stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
     if (echo != our_challenge_ || frame.number <= last_number_) return step::refuse;
     last_number_ = frame.number;
   } else if (is_waiting() && challenge == 0 && echo != 0) {
-    return step::refuse;  // The peer has sent key_mismatch().
+    return step::refuse;  // The peer can't decrypt our frames; see key_mismatch().
   }
   if (challenge == 0) return step::deliver;
   if (!is_waiting()) return step::refuse;

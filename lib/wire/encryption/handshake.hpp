@@ -36,9 +36,11 @@ class datagram_handshake {
   datagram_handshake(codec& coder, std::size_t datagram_max)
       : codec_(coder), datagram_max_(datagram_max) {}
 
+  /// What to do with a received datagram.
   struct verdict {
-    bool deliver = false;     ///< Hand the packet to the protocol.
-    bool is_dropped = false;  ///< The packet had content, but its sender is unverified.
+    bool deliver = false;  ///< Hand the packet to the protocol.
+    /// The packet's content is discarded, since its sender has not passed the handshake.
+    bool is_dropped = false;
     /// If this is not empty, pass it to encode_reply() and send the result.
     handshake_numbers reply{};
   };
@@ -91,12 +93,13 @@ class datagram_handshake {
 class stream_handshake {
  public:
   enum class step : std::uint8_t {
-    deliver,      ///< Hand the frame to the protocol.
-    ignore,       ///< The frame only served the handshake.
-    answer,       ///< We have the opener's challenge: send a frame with challenge().
-    established,  ///< The acceptor has answered: send echo(), then the held frames.
-    retry,        ///< End the stream; another one may succeed.
-    refuse,       ///< End the stream; the keys differ, or the frame is a replay.
+    deliver,  ///< Hand the frame to the protocol.
+    ignore,   ///< The frame had only handshake numbers, and nothing for the protocol.
+    answer,   ///< We have the opener's challenge: send a frame with challenge().
+    /// The handshake is done: send a frame with echo(), then the frames that were held back.
+    established,
+    retry,   ///< End the stream; another one may succeed.
+    refuse,  ///< End the stream; the keys differ, or the frame is a replay.
   };
 
   explicit stream_handshake(bool is_opener) : is_opener_(is_opener) {}
@@ -115,7 +118,9 @@ class stream_handshake {
   /// holds the key: the opener's first frame could be a recording.
   bool has_proved_key() const noexcept { return has_proved_key_; }
 
+  /// The numbers for a frame that carries our challenge, and echoes the peer's if we have it.
   handshake_numbers challenge() const noexcept { return {our_challenge_, peer_challenge_}; }
+  /// The numbers for a frame that only sends the peer's challenge back.
   handshake_numbers echo() const noexcept { return {0, peer_challenge_}; }
 
   /// The numbers for the frame by which an acceptor says that it can't decrypt the opener's frame.
@@ -124,10 +129,11 @@ class stream_handshake {
   static handshake_numbers key_mismatch() { return {0, challenger::random_for_stream()}; }
 
  private:
+  // These handle a frame that arrives before, or after, we have sent our own challenge.
   step before_challenge(const receipt& frame, bool we_encrypt);
   step after_challenge(const receipt& frame);
 
-  bool is_opener_;
+  bool is_opener_;  ///< True at the end that has opened the connection.
   bool has_proved_key_ = false;
   std::uint64_t our_challenge_ = 0;   // The number that the peer must echo; 0 until it is drawn.
   std::uint64_t peer_challenge_ = 0;  // The number that we echo.

@@ -12,7 +12,7 @@ namespace lifering::wire {
 /// A keyring never changes its key_set, but replaces it by a changed copy. So the codec can use one
 /// for a whole packet without holding a lock.
 struct key_set {
-  /// The mode that applies while there is a key.
+  /// The encryption mode that the application has set. It takes effect only while there is a key.
   encryption_mode chosen_mode = encryption_mode::require;
   std::vector<key_ptr> keys;         ///< The first key encrypts; decryption tries all keys.
   std::vector<std::string> files;    ///< The paths that were given to add_file().

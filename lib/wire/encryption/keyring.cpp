@@ -19,6 +19,7 @@ namespace {
 using wire::key_ptr;
 using wire::key_set;
 
+/// Throws an invalid_option error with this message.
 void reject(std::string message) {
   throw_if(problem{errc::invalid_option, std::move(message)});
 }
@@ -41,6 +42,7 @@ auto find_key(auto& keys, std::string_view id) {
   return std::ranges::find(keys, id, &wire::secret_key::id);
 }
 
+/// Appends those of `more` that `keys` lacks. Throws if that exceeds the limit of keys.
 void append_missing(std::vector<key_ptr>& keys, const std::vector<key_ptr>& more) {
   for (const auto& key : more) {
     if (!has_key(keys, key->id())) keys.push_back(key);
@@ -73,7 +75,8 @@ std::shared_ptr<const key_set> keyring::snapshot() const {
   return current_;
 }
 
-/// Lets `apply` change a copy of the content, which then becomes current, unless `apply` throws.
+/// Calls `apply` on a copy of the key set, and then makes the copy current. If `apply` throws, the
+/// keyring stays unchanged.
 template <class Change>
 void keyring::change(Change apply) {
   const std::lock_guard lock(mutex_);
@@ -142,7 +145,8 @@ result<> keyring::reload() {
   return as_result([&] {
     std::vector<key_ptr> keys;
     for (const auto current = snapshot(); const auto& path : current->files) {
-      // An operator who has added a key from a second file may have deleted that file since.
+      // Skip an additional key file that no longer exists: the operator may have deleted it after
+      // adding its key. The first file must exist.
       std::error_code error;
       const bool is_gone = !std::filesystem::exists(path, error) && !error;
       if (keys.empty() || !is_gone) append_missing(keys, wire::load_keys(path).or_throw());

@@ -92,7 +92,7 @@ replay_guard::slot replay_guard::add(std::uint64_t id) {
   return added;
 }
 
-/// Makes the sender the newest of its list.
+/// Inserts the sender as the newest entry of the LRU list for verified or for unverified senders.
 void replay_guard::link(slot which) {
   sender_entry& sender = senders_[which];
   lru_list& list = sender.verified ? verified_ : unverified_;
@@ -121,7 +121,8 @@ void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  // If all entries are verified, the sender is either verified already or would evict another one.
+  // If the table is full of verified senders, do nothing: this sender is either one of them, or
+  // adding it would evict one.
   const bool is_full_of_verified = senders_.size() == senders_max_ && unverified_.oldest == none;
   if (!is_full_of_verified) mark_verified(name, epoch, number);
 }

@@ -31,15 +31,19 @@ class replay_window {
   std::uint64_t highest() const noexcept { return highest_; }
 
  private:
+  /// All sequence numbers up to this one count as already received.
   std::uint64_t floor() const noexcept { return highest_ - window_size_; }
+  /// Restores a sequence number from its low 16 bits.
   std::uint64_t full_number(std::uint16_t low) const noexcept;
+  /// Slides the window forward, so that `number` is the highest sequence number.
   void advance(std::uint64_t number) noexcept;
+  /// Frees a place in `recent_` by raising floor() to the smallest number in it.
   void forget_smallest() noexcept;
 
   std::uint64_t highest_ = 0;
-  // The low 16 bits of the received numbers that are above the floor.
+  // The sequence numbers above floor() that we have received, as their low 16 bits.
   std::array<std::uint16_t, recent_max> recent_{};
-  std::uint16_t window_size_ = 0;  // `highest_` minus the floor.
+  std::uint16_t window_size_ = 0;  ///< `highest_` minus floor().
   std::uint8_t count_ = 0;         // How many entries of `recent_` are in use.
 };
 
@@ -77,7 +81,7 @@ class replay_guard {
   std::size_t size() const noexcept { return senders_.size(); }
 
  private:
-  using slot = std::uint16_t;
+  using slot = std::uint16_t;  ///< An index into `senders_`.
   static constexpr slot none = UINT16_MAX;
 
   /// The ends of a doubly linked list of senders, ordered by the time of their last packet. The
@@ -89,7 +93,8 @@ class replay_guard {
 
   struct sender_entry {
     std::uint64_t id = 0;
-    [[no_unique_address]] replay_window window;  // The next fields fit into its padding.
+    /// The attribute lets the next fields use this one's tail padding, which saves memory.
+    [[no_unique_address]] replay_window window;
     bool verified = false;
     slot newer = none;  ///< The neighbours in `verified_` or `unverified_`.
     slot older = none;
@@ -98,6 +103,7 @@ class replay_guard {
 
   slot find(std::uint64_t id) const;
   slot add(std::uint64_t id);
+  // link() inserts a sender into its LRU list as the newest entry, and unlink() removes it.
   void link(slot which);
   void unlink(slot which);
 

@@ -10,6 +10,7 @@
 namespace lifering::wire {
 namespace {
 
+/// The member list entries in a message body, or null if this kind of body has none.
 const std::vector<swim::view_row>* rows_of(const swim::body& body) {
   if (const auto* view = std::get_if<swim::view_rows>(&body)) return &view->rows;
   if (const auto* delta = std::get_if<swim::view_delta>(&body)) return &delta->rows;
@@ -37,8 +38,8 @@ constexpr std::size_t list_header_size = 2 + 3;
 void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
                     pb::Packet& to) {
   std::size_t size = list_header_size;
-  // A record without a voucher gets a 0, but only if a voucher follows it. This counts the records
-  // since the last voucher.
+  // Vouchers are matched to records by position, so a record without one needs a 0 as a
+  // placeholder. Trailing zeros are omitted. This counts the records since the last voucher.
   int zeros = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
     const auto number = is_present ? guard.last_verified(subject.name(), subject.epoch) : 0;

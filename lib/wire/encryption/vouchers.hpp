@@ -17,12 +17,14 @@ namespace pb {
 class Packet;
 }
 
-/// The bytes of a datagram that are reserved for vouchers. That is enough for all its updates while
-/// sequence numbers are small, and for a third of them once they have grown for years. A member
-/// whose voucher doesn't fit just goes through the handshake.
+/// The bytes of a datagram that are reserved for vouchers, which are varints. That is enough for
+/// all its updates at first, and for a third of them when the sequence numbers have grown for
+/// years. A member whose voucher doesn't fit just goes through the handshake.
 inline constexpr std::size_t vouchers_size_max = 64;
 
-/// Adds up to `size_max` bytes of vouchers for the verified members among the packet's records.
+/// Adds a voucher (the last sequence number that we have seen) for each member in the packet that
+/// we have verified, so that the receiver needs no handshake with it. Uses at most `size_max`
+/// bytes.
 void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
                     pb::Packet& to);
 
