@@ -33,6 +33,7 @@ std::optional<problem> balancer_options::validate() const {
   return check.result();
 }
 
+/// The balancer's implementation: the thread, the listeners and the lock around its state machine.
 class balancer::shell : part {
  public:
   shell(cluster& member, const balancer_options& options)
@@ -94,9 +95,9 @@ class balancer::shell : part {
     double load;
   };
 
-  /// Asks our peers whether the operator has paused the cluster, as soon as we have any. A rollout
-  /// can replace all members before the first of them has had a round, and a pause would then end
-  /// with the last old one.
+  /// Until the first round, keeps asking our peers whether the operator has paused balancing. The
+  /// pause is stored only in the memory of members. A rolling restart can replace all of them in
+  /// less than one round, so a new member that waited for its first round could miss the pause.
   void fetch_pause_command(clock::time_point first_round) {
     std::chrono::milliseconds retry_after{100};
     base::unique_lock lock(mutex_);
@@ -111,7 +112,8 @@ class balancer::shell : part {
         const auto replies = messenger(cluster_).query(std::move(request), question_timeout_);
         lock.lock();
         if (machine_.learn_pause_command(replies.value)) return;
-        retry_after *= 2;  // Perhaps no peer has a balancer.
+        // No peer has answered. Perhaps none runs a balancer, so we ask less often.
+        retry_after *= 2;
       }
       if (wake_.wait_until(lock, std::min(clock::now() + retry_after, first_round), is_stopping))
         return;
@@ -133,6 +135,7 @@ class balancer::shell : part {
       machine_.set_warming_up(extension(cluster_).warming_up());
       const bool was_refusing = machine_.backoff().refusing_rounds() > 0;
       auto request = machine_.begin_round(ring(), counted.loads);
+      // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
       // Runbook: did not arrive
       if (!was_refusing && machine_.backoff().refusing_rounds() > 0)
         extension(cluster_).log(log_level::warning, "The balancer " + describe_backoff());
@@ -149,13 +152,15 @@ class balancer::shell : part {
     return routing(cluster_, ring_name_).snapshot();
   }
 
-  /// If the application now places its keys by another ring, starts anew on that ring and returns
-  /// true. The only such service ring is that of `ownership`, whose keys can't be shared.
+  /// If the application has switched to routing its keys by another ring, resets the balancer to
+  /// work on that ring, and returns true. Besides the cluster ring, that can only be the ring of
+  /// `ownership`. There each key has a single holder, so a segment is limited to one member.
   bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
     const std::string name = extension(cluster_).default_ring();
     const placement_options placement = routing(cluster_, name).snapshot().placement();
     if (name == ring_name_ && counter_.is_for(placement)) return false;
-    static_cast<void>(extension(cluster_).claim(ring_name_, {}));  // It fails only after stop().
+    // Withdraw our claims on the old ring. That fails only if the member has stopped.
+    static_cast<void>(extension(cluster_).claim(ring_name_, {}));
     published_claims_ = {};
     hottest_.clear();
     ring_name_ = name;
@@ -164,9 +169,10 @@ class balancer::shell : part {
     return true;
   }
 
-  /// Pauses the state machine if the application asks for it, or if the lease store is slow.
-  /// Ownership then doesn't follow our claims. New claims would only misdirect clients, and we
-  /// would back off because the accepted load doesn't arrive.
+  /// Pauses the state machine if the application asks for it, or if the lease store is slow. With a
+  /// slow store, `ownership` can't move keys to the members that claim them. New claims would then
+  /// send clients to the wrong member, and we would back off because the accepted load doesn't
+  /// arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
     const auto reports = extension(cluster_).component_reports();
     const auto found = reports.find(ring_name_);
@@ -189,6 +195,7 @@ class balancer::shell : part {
     const base::unique_lock lock(mutex_);
     if (query.payload == "pause" || query.payload == "resume") {
       machine_.set_cluster_paused(query.payload == "pause");
+      // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
       // Runbook: Control request
       extension(cluster_).log(log_level::warning, "Control request from the member " +
                                                       base::quoted(query.from) + " at " +
@@ -229,7 +236,8 @@ class balancer::shell : part {
     std::ranges::partial_sort_copy(counted.loads, top, std::greater{},
                                    &balancer_detail::segment_load::load,
                                    &balancer_detail::segment_load::load);
-    // If the counter has no key for a segment in this round, we keep showing the previous one.
+    // The counter samples a key as the tenant's name for only some segments in each round. For the
+    // others, the metrics keep showing the name from the previous round.
     for (const tenant& before : std::exchange(hottest_, {}))
       counted.names.emplace(before.segment, before.name);
     for (const auto& [segment, load] : top)

@@ -44,6 +44,8 @@ class counter {
     service_ring_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
     collect(1);
   }
+  /// Whether the counter maps keys to the segments of this placement, so that change_to() is not
+  /// needed.
   bool is_for(const placement_options& placement) const {
     return service_ring_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
   }
@@ -59,8 +61,9 @@ class counter {
     sums_[segment].fetch_add(cost, std::memory_order_relaxed);
     remember_name(segment, key);
 
-    // All threads share the total, so only one in 16 counted calls adds to it, 16 times over. An
-    // error in the total changes the size of the sample, but biases no sum.
+    // Writing the shared `total_` is slow, so only a random one in 16 counted calls does it, and
+    // adds 16 times its cost. An error in the total changes how many calls are sampled, but biases
+    // no sum.
     if (random >> 60 != 0) return;
     const std::uint64_t total = total_.fetch_add(16 * cost, std::memory_order_relaxed) + 16 * cost;
     if (total / steps_per_total >= 2 * step)
@@ -69,16 +72,19 @@ class counter {
 
   struct round_totals {
     std::vector<segment_load> loads;
-    std::map<std::uint32_t, std::string> names;  ///< One sample key each, for some segments.
+    /// For some of the segments, one key that was requested in it. It serves as the tenant's name.
+    std::map<std::uint32_t, std::string> names;
   };
 
   /// Returns the costs since the last call, divided by `seconds`. Only one thread may call it.
   round_totals collect(double seconds) {
     round_totals result;
     for (name_slot& each : names_) {
-      if (each.state.load(std::memory_order_acquire) != slot_state::filled) continue;  // (3)
+      // Pairs with the release in remember_name(), so the key of a filled slot is complete.
+      if (each.state.load(std::memory_order_acquire) != slot_state::filled) continue;
       result.names[each.segment].assign(each.bytes.data(), each.size);
-      each.state.store(slot_state::vacant, std::memory_order_release);  // (4)
+      // Pairs with the acquire in remember_name(), which may now overwrite the key.
+      each.state.store(slot_state::vacant, std::memory_order_release);
     }
     const unsigned bits =
         service_ring_bits_ != 0 ? service_ring_bits_.load() : empty_ring_.placement().segments;
@@ -117,7 +123,7 @@ class counter {
   void remember_name(std::uint32_t segment, std::string_view key) noexcept {
     name_slot& slot = names_[segment % names_.size()];
     slot_state state = slot.state.load(std::memory_order_relaxed);
-    // (1) The acquire pairs with (4): collect() has finished reading the previous name.
+    // The acquire pairs with the release in collect(), which has finished reading the previous key.
     if (state != slot_state::vacant ||
         !slot.state.compare_exchange_strong(state, slot_state::filling, std::memory_order_acquire,
                                             std::memory_order_relaxed)) {
@@ -125,10 +131,13 @@ class counter {
     }
     slot.segment = segment;
     slot.size = key.copy(slot.bytes.data(), key_bytes_max);
-    slot.state.store(slot_state::filled, std::memory_order_release);  // (2) Pairs with (3).
+    // Pairs with the acquire in collect(), which may now read the key.
+    slot.state.store(slot_state::filled, std::memory_order_release);
   }
 
-  const ring_snapshot empty_ring_;  ///< Maps keys to segments without the cost of taking a view.
+  /// A ring without members, used only to map keys to segments. That is cheaper than taking a view
+  /// of the cluster's current ring for each request.
+  const ring_snapshot empty_ring_;
   std::vector<std::atomic<std::uint64_t>> sums_;  ///< The counted cost of each segment.
   /// The base-2 logarithm of the number of segments while we count for a service ring, or else 0.
   std::atomic<unsigned> service_ring_bits_ = 0;

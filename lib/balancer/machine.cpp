@@ -11,37 +11,44 @@ namespace {
 
 constexpr std::size_t peers_polled_per_round = 8;
 constexpr unsigned offers_per_round = 32;
+/// Loads are smoothed by moving averages over about this many rounds.
 constexpr unsigned rounds_averaged = 4;
 
 // Sizes of segments.
 
-/// A segment is tracked if it has this fraction of our load. That bounds the number of segments.
+/// A segment's load is measured separately if it exceeds this fraction of our load. That bounds the
+/// number of entries in `tracked_`.
 constexpr double least_tracked_fraction = 0.001;
-/// A segment is worth a claim if it has this fraction of the usual load.
+/// A segment is worth moving by a claim if its load is at least this fraction of a typical
+/// member's.
 constexpr double least_claimed_fraction = 0.005;
-/// A segment gets more assignees until each share is below this fraction of the usual load.
+/// A hot segment is spread over more members until each one's part of its load is below this
+/// fraction of a typical member's load.
 constexpr double largest_share_fraction = 0.33;
 
 // How the response to an overload escalates.
 
-/// We offer segments after this many overloaded rounds. The first round doesn't suffice, because it
-/// may be a spike, or show only a part of a jump.
+/// We offer segments to peers after this many overloaded rounds. One round doesn't suffice, because
+/// it may be a brief spike, or may have seen only the start of a rise in load.
 constexpr unsigned rounds_until_offers = 2;
 /// If we are well overloaded after this many rounds, ordinary offers have failed.
 constexpr unsigned rounds_until_stuck = 4;
-/// After this many overloaded rounds we offer small segments too, although many must then move.
+/// After this many overloaded rounds we also offer segments with little load. They come last,
+/// because many of them must move to make a difference.
 constexpr unsigned rounds_until_small_moves = 7;
-/// We evacuate only for a segment that has been too hot for this many rounds. The wait doubles each
+/// As a last resort, a member with a hot segment gives all its small segments away ("evacuates").
+/// It first waits until the segment has been too hot for this many rounds. The wait doubles each
 /// time that such a segment cools down, so a tenant with repeated bursts soon causes no more moves.
 constexpr unsigned evacuation_wait_rounds_min = 24;
 constexpr unsigned evacuation_wait_rounds_max = 384;
 
-// How the response ends.
+// When the measures against an overload are undone.
 
-/// We end an evacuation after this many rounds with room for the evacuated segments.
+/// We take back the segments that an evacuation gave away once we have had room for them for this
+/// many rounds.
 constexpr unsigned rounds_until_evacuation_ends = 6;
-/// We withdraw a claim that wasn't needed for this many rounds. The wait lets us learn whether the
-/// loads of all members have fallen.
+/// We withdraw our claim on a segment that has had little load for this many rounds. In that time
+/// we learn whether the loads of all members have fallen, in which case the claim is still useful.
 constexpr unsigned rounds_until_withdrawal = 4;
 /// The wait before a withdrawal while the cluster is idle. It is long, so that the balance is still
 /// there when the traffic returns from an outage.
@@ -52,20 +59,27 @@ constexpr unsigned shared_rounds_until_withdrawal = 24;
 
 // What happens after a move.
 
-/// Accepted load may be late, since clients learn of a move after us, and a tenant's state may have
-/// to be handed over. We wait for it this long, and for at least two whole rounds.
+/// How long we wait for the requests of a segment that we have accepted (but at least two whole
+/// rounds). They may be late, since clients learn of a move after us, and a tenant's state may have
+/// to be handed over.
 constexpr std::chrono::milliseconds arrival_timeout{3000};
-/// A segment that costs this many times the expected load is taken to have cold caches.
+/// If a newly accepted segment has this many times the expected load, we assume that its caches are
+/// cold.
 constexpr double costly_factor = 1.5;
-/// We wait this many rounds for a cold cache to warm. Each wait in vain doubles the next one.
+/// For this many rounds we attribute a new segment's extra load to cold caches. If the load is
+/// still high afterwards, the next such wait is twice as long.
 constexpr unsigned cache_wait_rounds_min = 48;
-/// Until some member has measured the cost of a move, we assume this factor.
+/// Just after a move, cold caches multiply a segment's load by some factor, the "move cost". Until
+/// some member has measured that factor, we assume this value.
 constexpr double unknown_move_cost = 10;
-/// If this many rounds of offers bring no measurement, we assume that moves cost nothing.
+/// If we have made offers for this many rounds and no member has measured the cost of a move, we
+/// assume that moves cost nothing.
 constexpr unsigned move_cost_test_rounds_max = 4;
-/// After this many overloaded rounds in which no member has measured a move, we lower its cost.
+/// If we have been overloaded for this many rounds since any member last measured the cost of a
+/// move, we lower our estimate of that cost.
 constexpr unsigned rounds_until_cost_is_stale = 96;
-/// A wait that has been doubled is halved again after this many rounds without a use for it.
+/// After this many rounds without a cold cache or an evacuation, `cache_wait_rounds_` and
+/// `evacuation_wait_rounds_`, which may have been doubled, are halved.
 constexpr unsigned rounds_until_shorter_waits = 720;
 
 /// Whether and how a ring assigns one segment to one member.
@@ -97,7 +111,8 @@ bool takes_part_in_balancing(const ring_node* node) {
 void machine::moving_average::add(double sample, double least_jump) {
   const double low = std::min(value, sample), high = std::max(value, sample);
   if (high > 1.75 * low && high - low > least_jump) {
-    // The jump came in the middle of this round, so the next sample replaces this one too.
+    // The load has changed abruptly during this round, so this sample mixes the old and the new
+    // load. With a count of 0 samples, the next sample replaces it entirely.
     *this = {sample, 0};
     return;
   }
@@ -235,7 +250,8 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
       untracked += load;
     } else if (!handed_over_.contains(segment)) {
       counted[segment] = load;
-      // A new segment has so far been counted in `untracked_load_`, so its average starts from 0.
+      // The earlier load of a newly tracked segment is still in the average `untracked_load_`. Its
+      // own average therefore starts from 0, or that load would be counted twice.
       tracked_.try_emplace(found, segment, tracked_segment{.load = {0, rounds_ - 2}});
     }
   }
@@ -255,7 +271,8 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
     double latest = counted[at->first];
     bool is_kept = is_assigned;
     if (tracked.arrival) {
-      // Until the load has arrived as offered, the offer stands in for our own count.
+      // We have only just accepted this segment. Until its measured load matches the load that the
+      // peer's offer has stated, we use the stated load.
       unsigned& wait = tracked.arrival->claim_wait_rounds;
       is_kept = (is_assigned || wait > 0) && assigned.rank < options_.max_width;
       if (wait > 0) wait = is_assigned ? 0 : wait - 1;
@@ -264,8 +281,9 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
         cold_cache_load_ += latest - tracked.share();
       latest = tracked.share();
     } else if (is_assigned) {
-      // We count only our own share. If the fan-out has changed during the round, that count gives
-      // only a range for the load of the whole segment.
+      // We measure only our own part of a shared segment's load. The whole load is that part times
+      // the number of members that share it. If that number changed during the round, we know only
+      // a range.
       const auto before = static_cast<double>(std::exchange(tracked.fan_out, assigned.fan_out));
       const auto fan_out = static_cast<double>(assigned.fan_out);
       const double whole = std::clamp(tracked.load.value, latest * std::min(before, fan_out),
@@ -295,8 +313,9 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
 void machine::check_arrivals(const ring_table& ring,
                              const std::map<std::uint32_t, double>& counted) {
   if (usual_load_ == 0) return;
-  // A low count can also mean that requests cost more at the source than here. That is the likelier
-  // reason if our other load looks normal, so a lower count is then needed to suspect a fault.
+  // Accepted load counts as missing if we measure less than this fraction of it. If our other load
+  // is low too, we are probably broken. Otherwise requests may just be cheaper here than on the
+  // member that made the offer, so the threshold is lower.
   const double missing_below = proven_relative_load() < 0.5 ? 0.4 : 0.15;
   const auto low_rounds_max = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
   double arrived = 0, arrived_cost = 0, missing = 0;
@@ -304,12 +323,14 @@ void machine::check_arrivals(const ring_table& ring,
   for (auto next = tracked_.begin(); next != tracked_.end();) {
     const auto at = next++;
     tracked_segment& tracked = at->second;
-    // In the round of the move we have served the segment for only a part of the time.
+    // Skip the round in which the segment came to us, since we served it for only a part of that
+    // round.
     if (!tracked.arrival || tracked.arrival->claim_wait_rounds > 0) continue;
     const auto fan_out = static_cast<double>(assignment_of(ring, name_, at->first).fan_out);
     if (fan_out == 0) continue;
     const double load = counted.contains(at->first) ? counted.at(at->first) : 0;
-    // If the fan-out has changed in the round, the expected load lies between two shares.
+    // If the number of members that share the segment has changed during the round, our expected
+    // load lies between our old and our new share.
     const double share = tracked.load.value / fan_out;
     const double share_max = std::max(share, tracked.share());
     const bool has_arrived_before = tracked.arrival->costly_rounds > 0;
@@ -329,7 +350,8 @@ void machine::check_arrivals(const ring_table& ring,
     tracked.arrival.reset();
   }
   if (has_waited_in_vain) {
-    // The tenant has grown, or its cache takes longer to warm than we have waited.
+    // A new segment's load has stayed high for the whole wait. Either its tenant has grown, so we
+    // reset the cost of a move to 1, or its cache warms slowly, so we double the next wait.
     move_cost_ = {move_cost_.generation + 1, 1};
     cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * cache_wait_rounds_min);
   }
@@ -339,8 +361,9 @@ void machine::check_arrivals(const ring_table& ring,
   backoff_.end_round(arrived / fair_load(), missing / fair_load());
 }
 
-/// Updates the estimate of a move's cost. It rises to a higher `factor` at once, but falls only
-/// halfway to a lower one. A factor below 2.5 counts as 1, as it may be chance or a slower target.
+/// Updates our estimate of the factor by which a segment's load rises just after a move. The
+/// estimate rises to a higher `factor` at once, but falls only halfway to a lower one. A result
+/// below 2.5 counts as 1 (no cost), since chance or a slower machine could explain it.
 void machine::note_move_cost(double factor) {
   factor = std::max(factor, (factor + move_cost_.factor) / 2);
   move_cost_ = {move_cost_.generation + 1,
@@ -357,8 +380,8 @@ void machine::decay_stale_move_cost() {
   if (++stale_cost_rounds_ >= rounds_until_cost_is_stale) note_move_cost(1);
 }
 
-/// Halves the waits for a cache and before an evacuation after a long time without either.
-/// Otherwise rare events would double them to their maximum over the months.
+/// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long time without a cold cache
+/// or an evacuation. Otherwise rare events would double them to their maximum over the months.
 void machine::shorten_waits() {
   const bool has_cold_cache = std::ranges::any_of(tracked_, [](const auto& each) {
     return each.second.arrival && each.second.arrival->costly_rounds > 0;
@@ -431,7 +454,8 @@ bool machine::learn_pause_command(const query_result& replies) {
   return has_learned;
 }
 
-/// Takes the replies to a poll. They give us this round's possible targets, and the usual load.
+/// Processes the loads that peers have reported. Lists in `peers_` those that accept offers, and
+/// updates `usual_load_`, our estimate of a typical member's load.
 void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   peers_.clear();
   std::vector<double> normalized_loads;
@@ -449,8 +473,9 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   }
   if (normalized_loads.empty() || !has_measured()) return peers_.clear();
 
-  // The usual load is the mean of this sample, in which no member counts for more than twice the
-  // median, however hot its tenants are. It is at least what our own load alone adds to the mean.
+  // We estimate a typical member's load as the mean of these loads. Each is capped at twice the
+  // median, so that one hot member doesn't distort it. The result is at least our own load divided
+  // by the number of members, since the true mean can't be lower.
   if (backoff_.refusing_rounds() == 0) normalized_loads.push_back(average_load_ / capacity_);
   std::ranges::sort(normalized_loads);
   double sum = 0;
@@ -495,7 +520,8 @@ void machine::plan(const ring_table& ring) {
   const bool has_enough_load = low_load() >= options_.least_load;
   overloaded_rounds_ = has_enough_load && is_overloaded_by(1) ? overloaded_rounds_ + 1 : 0;
   decay_stale_move_cost();
-  update_evacuation(ring);  // This comes first, because it changes which segments we have.
+  // This comes first, because it may give segments away, which then must not be offered.
+  update_evacuation(ring);
   if (!has_enough_load) return;
 
   const std::vector<std::uint32_t> segments = segments_worth_a_claim();
@@ -526,14 +552,16 @@ void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t
     const bool is_changing = assigned.fan_out != tracked.fan_out;
     if (tracked.is_pinned || is_changing || tracked.fan_out >= fan_out_max) continue;
     if (tracked.share() > share_max && tracked.load.samples > 0) {
-      // All assignees compute the same fan-out, and each looks for its part of the missing ones.
+      // Each member that serves the segment computes the same wanted number of members (`fan_out`).
+      // They divide the search for the additional members among themselves by their rank.
       const auto fan_out = static_cast<std::size_t>(
           std::min(tracked.load.value / share_max + 1, static_cast<double>(fan_out_max)));
       const std::size_t targets = (fan_out - 1 - assigned.rank) / tracked.fan_out;
       if (targets > 0) planned_offers_.push_back({offer_kind::share, segment, targets, fan_out});
     } else if (is_stuck() && tracked.share() > 0.6 * share_max && planned_offers_.empty()) {
-      // No peer has had room for our whole share, but one may have room for a part of it. A share
-      // below half of `share_max` would count as cold, and the new assignee would withdraw again.
+      // No peer has had room for our whole share, but one may have room for a part of it. We split
+      // only shares above 0.6 of `share_max`: below half of it, is_cold() would make the new member
+      // withdraw again.
       planned_offers_.push_back({offer_kind::share, segment, 1, tracked.fan_out + 1});
     }
   }
@@ -542,10 +570,12 @@ void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t
 /// If we are overloaded, plans to move our segments to peers. The offers stop by themselves as soon
 /// as our load is low enough; see target_limit().
 void machine::plan_moves(std::span<const std::uint32_t> segments) {
-  // A test of the cost of moves begins a round early, so that its result is known in time.
+  // While the cost of a move is unknown, we begin a round early with trial moves, so that the cost
+  // is known when the regular offers begin.
   if (overloaded_rounds_ < (is_testing_move_cost() ? 1 : rounds_until_offers)) return;
-  // Small segments help little and must move in numbers, so they go only if the overload lasts. If
-  // moves are costly, they never go, because their cold caches would prolong the overload for ever.
+  // Many small segments must move to make a difference, so we offer them only if the overload
+  // lasts. If cold caches make moves costly, we never do, because that extra load would prolong the
+  // overload.
   const bool is_lasting = is_stuck() || overloaded_rounds_ >= rounds_until_small_moves;
   const bool moves_small = is_testing_move_cost() || (is_lasting && move_cost_.factor == 1);
   const double least_share = moves_small ? 0 : 4 * least_claimed_fraction * fair_load();
@@ -567,8 +597,8 @@ void machine::plan_escalation(const ring_table& ring, std::span<const std::uint3
     overloaded_rounds_ = rounds_until_offers;
     return planned_offers_.clear();
   }
-  // Otherwise a peer must give up small segments for a large one of ours. We try the smallest of
-  // those first, because it is the cheapest to move.
+  // Otherwise we ask a peer to take a large segment, and to pass on small ones of its own to make
+  // room. We try our smallest large segment first, because it is the cheapest to move.
   for (auto segment = segments.rbegin(); segment != segments.rend(); ++segment) {
     const tracked_segment& tracked = tracked_.at(*segment);
     if (is_large(tracked) && tracked.fan_out >= options_.max_width)
@@ -592,7 +622,8 @@ bool machine::is_better_on_heavier_assignees(const ring_table& ring, std::uint32
     const auto polled = std::ranges::find(peers_, assignee->name, &peer::name);
     const double before = polled != peers_.end() ? polled->large_load : tracked.share();
     const double after = before + tracked.share() / static_cast<double>(tracked.fan_out - 1);
-    // Only the lightest assignee may leave, and only if no other then becomes as busy as it is now.
+    // We may leave the segment only if none of its other members has less weight than we do, and
+    // none would become as busy as we are now.
     if (capacity_of(*assignee) < capacity_ || after / capacity_of(*assignee) > limit) return false;
     has_heavier = has_heavier || capacity_of(*assignee) > capacity_;
   }
@@ -608,8 +639,9 @@ double machine::busiest_peer_normalized_load(const ring_table& ring) const {
   return busiest;
 }
 
-/// Begins or ends an evacuation. The evacuated load falls on all peers, and could make the next of
-/// them evacuate. So only one member of the cluster evacuates at a time, and only the busiest.
+/// Begins or ends an evacuation, in which we give all our small segments away. Their load falls on
+/// all peers, and could make the next peer evacuate. So only one member of the cluster evacuates at
+/// a time, and only the busiest.
 void machine::update_evacuation(const ring_table& ring) {
   unsigned hot_rounds = 0;
   for (auto& [segment, tracked] : tracked_) {
@@ -647,7 +679,8 @@ void machine::update_evacuation(const ring_table& ring) {
 }
 
 /// Claims our large segments, and lets the ring give all others to our peers. Offers can't do that,
-/// because a hot segment may lie on top of more small ones than our peers can claim.
+/// because each moved segment needs a claim, and we may have more small segments than our peers can
+/// claim.
 void machine::evacuate() {
   std::size_t claimed = claims().segments.size();
   double evacuated = std::exchange(untracked_load_, {}).value;
@@ -676,9 +709,11 @@ std::optional<double> machine::target_limit(offer_kind kind, const tracked_segme
   if (kind == offer_kind::share) {
     if (!tracked.is_claimed && claims().segments.size() >= claimed_segments_max)
       return std::nullopt;
-    // A new assignee may be overloaded for a while, because it can pass its small segments on. That
-    // is worth it if we are overloaded, or if the segment has far too few assignees or has lost
-    // some, as in a rollout. When all loads rise, ours does so before the usual load.
+    // A peer that helps with a hot segment may be overloaded for a while, until it has passed on
+    // small segments. We accept that if we are overloaded ourselves, or if the need is urgent: the
+    // segment has far too few members, or has lost some, as in a rolling restart. `share_max` also
+    // follows our own load, because `usual_load_` lags behind when the load of the whole cluster
+    // rises.
     const double share_max =
         largest_share_fraction * std::max(usual_load_, high_load() / capacity_);
     const bool has_lost_assignees = tracked.fan_out < tracked.greatest_fan_out;
@@ -686,14 +721,16 @@ std::optional<double> machine::target_limit(offer_kind kind, const tracked_segme
     if (overloaded_rounds_ == 0 && !is_urgent) return usual_load_ + 2 * margin();
     return std::max(own, usual_load_) + std::max(relief, is_urgent ? tracked.share() : 0);
   }
-  // If an offer understated the load, its target would mistake the excess for the cost of the move.
+  // Don't offer a segment whose load is unconfirmed or rising. The offer could understate that
+  // load, and the receiver would mistake the excess for the effect of cold caches.
   if (tracked.arrival || tracked.is_load_rising) return std::nullopt;
   if (kind == offer_kind::displace) {
     if (normalized_large_load() < usual_load_ + 3 * margin()) return std::nullopt;
     return normalized_large_load() - margin();
   }
   if (own < usual_load_ + margin()) return std::nullopt;
-  // After a long overload a small gain will do, since the target may pass on smaller segments.
+  // After a long overload, it is enough that the peer ends up slightly less busy than we are now,
+  // since it can then pass on smaller segments.
   if (overloaded_rounds_ > rounds_until_stuck && own > usual_load_ + 3 * margin())
     return own - std::max(margin(), relief / 8);
   // Normally a move must not leave us underloaded, nor overload the target more than us.
@@ -701,9 +738,9 @@ std::optional<double> machine::target_limit(offer_kind kind, const tracked_segme
   return std::max(usual_load_ + margin(), own - relief);
 }
 
-/// The highest normalized load that a target may have while its caches are cold. At first that is
-/// our own, so that no move makes the busiest member busier. A great overload that lasts justifies
-/// a higher peak.
+/// The highest normalized load that a peer may reach while its caches for a new segment are cold.
+/// At first that is our own load, so that no move makes the busiest member busier. The longer we
+/// are heavily overloaded, the higher the peak that we allow.
 double machine::cold_cache_limit() const {
   const double excess = low_load() / capacity_ - usual_load_;
   const double factor = excess > usual_load_ / 2 ? std::min(1 + overloaded_rounds_ / 60.0, 5.0) : 1;
@@ -718,7 +755,8 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
   if (self == nullptr) return nullptr;
   const bool is_move = planned.kind != offer_kind::share;
   const bool displaces = planned.kind == offer_kind::displace;
-  std::map<std::string_view, int> assignees_by_zone;  // Only those that will keep the segment.
+  // For each zone, how many of its members will still serve the segment after this offer.
+  std::map<std::string_view, int> assignees_by_zone;
   if (const claimed_segment* claim = ring.claim_of(planned.segment)) {
     for (const ring_node* assignee : claim->claimants)
       assignees_by_zone[assignee->zone] += assignee != self ? 1 : 0;
@@ -737,9 +775,9 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
     return std::tuple(assignees_by_zone[each.zone], is_move && each.zone != self->zone,
                       load_after(each));
   };
-  // All assignees get equal shares, so a peer of less weight may have no room even without its
-  // small segments. A peer that warms up will have room soon, and in a rollout there may be no
-  // other.
+  // All members that share a segment get equal parts of its load, which may be too much for a peer
+  // with less weight than ours. We skip such a peer, unless its weight is low only because it is
+  // warming up. In a rolling restart, such peers may be the only ones.
   const tracked_segment& tracked = tracked_.at(planned.segment);
   const double next_share = tracked.load.value / static_cast<double>(tracked.fan_out + 1);
   const double large_limit = std::max(usual_load_ + margin(), normalized_large_load() - margin());
@@ -747,8 +785,9 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
     return each.capacity < capacity_ && !each.is_warming_up &&
            (each.large_load + next_share) / each.capacity > large_limit;
   };
-  // The target's load peaks just after the move, while its caches are cold. For a shared segment we
-  // must expect `next_share`, because the target may remain the only new assignee.
+  // A peer's load peaks just after it takes a segment, while its caches are cold. For a shared
+  // segment we compute that peak from `next_share`, the load that the peer gets if no other
+  // accepts.
   const bool is_costly = assumed_move_cost() > 1;
   const double peak_share =
       is_costly ? assumed_move_cost() * (is_move ? share : next_share) : share;
@@ -779,12 +818,15 @@ std::optional<question> machine::make_offer(const ring_table& ring, const planne
   peer* const target = limit ? choose_target(ring, planned, share, *limit) : nullptr;
   if (target == nullptr) return std::nullopt;
 
-  // Our claim must spread before the target's, which alone would take the whole segment.
+  // To share a segment we must claim it too, and first. If the peer's claim were the only one, the
+  // ring would give it the whole segment.
   if (is_sharing) tracked.is_claimed = true;
-  // A target that must make room shall refuse if it has accepted anything else since our poll.
+  // This offer overloads the peer on purpose. The limit is set just above the load that we expect
+  // it to reach, so that it refuses if it has accepted anything else since we polled it.
   if (planned.kind == offer_kind::displace)
     limit = (target->load + share) / target->capacity + margin();
-  // The target may have accepted other segments with cold caches since our poll.
+  // The peer checks the limit against its current load, which may have risen since we polled it. So
+  // we lower the limit to leave room for this segment's cold caches.
   const double cold_extra = (assumed_move_cost() - 1) * share / target->capacity;
   if (assumed_move_cost() > 1) limit = std::min(*limit, cold_cache_limit() - cold_extra);
   target->last_offered_segment = planned.segment;
@@ -833,13 +875,15 @@ void machine::ring_changed(const ring_table& ring) {
 // Accepting offers.
 
 bool machine::accepts_offers() const {
-  // The answer to an offer of our own may add a claim, so there must be room for that one too.
+  // The number of our claims is limited. If an offer of our own is awaiting its reply, we reserve
+  // one claim for it.
   return has_measured() && !is_paused() && backoff_.refusing_rounds() == 0 &&
          claims().segments.size() + (asked_peer_ ? 1U : 0U) < claimed_segments_max;
 }
 
-/// Whether we may wait for this much more load to arrive. If we have next to no load of our own, we
-/// may be broken without knowing it yet, so we begin with little.
+/// Whether we may accept `share` more load while earlier accepted load has yet to arrive. If hardly
+/// any requests reach us, we may be broken without knowing it yet, so we accept only a little at a
+/// time.
 bool machine::may_await(double share) const {
   if (usual_load_ == 0) return false;
   const double before = awaited_load(), awaited = (before + share) / fair_load();
@@ -858,7 +902,8 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
       std::max<std::uint64_t>(source.fan_out, offer->fan_out) <= options_.max_width;
   const bool is_new = assignment_of(ring, name_, offer->segment).fan_out == 0 &&
                       !tracked_.contains(offer->segment) && !handed_over_.contains(offer->segment);
-  // We decide by our own current load, so that many sources can't overload one idle member.
+  // We check the limit against our current load, not the load that the sender has polled. Otherwise
+  // many members could overload one idle member at the same time.
   const double share = offer->load / static_cast<double>(offer->fan_out);
   const bool has_room = high_load() + share <= offer->limit && may_await(share);
   const bool accepts = accepts_offers() && takes_part_in_balancing(ring.find(name_)) && is_valid &&
@@ -870,7 +915,8 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
                                 .arrival = pending_arrival{}};
     add_load(share);
     ++accepted_offers_;
-    // An overload that we have accepted is no spike, so we needn't wait to see whether it lasts.
+    // If accepting has overloaded us heavily, we know that this is no brief spike. So we advance
+    // the count of overloaded rounds, to begin passing segments on sooner.
     if (is_overloaded_by(3))
       overloaded_rounds_ = std::max(overloaded_rounds_, rounds_until_stuck - 2);
   }
@@ -878,7 +924,8 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
 }
 
 std::string machine::make_reply(double load, bool has_accepted) const {
-  // If a broken member's load counted towards the usual load, all others would seem overloaded.
+  // A member that is backing off may be broken and have almost no load. If peers included that in
+  // their estimate of a typical load, all of them would seem overloaded.
   const bool is_representative = has_measured() && backoff_.refusing_rounds() == 0;
   return encode(reply_message{load, is_representative, accepts_offers(), has_accepted, large_load(),
                               pause_, move_cost_, is_warming_up_});

@@ -60,6 +60,7 @@ struct segment_load {
 /// The claims that the balancer wants its member to publish; see ring_claims.
 struct wanted_claims {
   std::vector<std::uint32_t> segments;
+  /// Whether the member serves only its claimed and pinned segments, and leaves the rest to peers.
   bool claims_only = false;
 
   friend bool operator==(const wanted_claims&, const wanted_claims&) = default;
@@ -88,6 +89,7 @@ class machine {
 
   /// Drops our claim on each segment that we have handed over, if this ring shows its new assignee.
   void ring_changed(const ring_table& ring);
+  /// Whether we are waiting for the ring to show that a peer has taken over one of our segments.
   bool awaits_ring() const { return !handed_over_.empty(); }
 
   /// Starts anew on another ring, whose segments hold other keys. A pause stays in effect.
@@ -115,34 +117,43 @@ class machine {
   const std::map<std::string, double>& peer_loads() const { return peer_loads_; }
 
  private:
-  /// A moving average that starts anew when the load jumps.
+  /// A moving average of a load. It forgets the earlier samples when the load changes abruptly.
   struct moving_average {
     double value = 0;
-    unsigned samples = 0;  ///< How many samples `value` averages. It is 0 just after a jump.
+    /// How many samples `value` averages. It is reset to 0 when the load changes abruptly.
+    unsigned samples = 0;
     void add(double sample, double least_jump);
   };
 
-  /// The state of a segment that we have accepted, until we count about the load that was offered.
+  /// The state of a segment that we have accepted from a peer, while we wait for its measured load
+  /// to match the load that the peer's offer has stated.
   struct pending_arrival {
     /// For how many more rounds we wait for our ring to show the new claim; 0 once it has.
     unsigned claim_wait_rounds = 2;
-    unsigned low_rounds = 0;     ///< Whole rounds in which we counted far less than was offered.
-    unsigned costly_rounds = 0;  ///< Whole rounds in which we counted far more than was offered.
+    /// Whole rounds in which the measured load was far below the load stated in the offer.
+    unsigned low_rounds = 0;
+    /// Whole rounds in which the measured load was far above the load stated in the offer.
+    unsigned costly_rounds = 0;
   };
 
   /// A segment that we serve, and that we claim or that has enough load to be measured by itself.
   struct tracked_segment {
-    /// The load of the whole segment, over all of its assignees. While `arrival` is set, this is
-    /// the value from the offer.
+    /// The load of the whole segment, summed over all members that serve it. While `arrival` is
+    /// set, this is not measured, but is the load that the peer's offer has stated.
     moving_average load;
+    /// How many members serve the segment.
     std::size_t fan_out = 1;
-    std::size_t greatest_fan_out = 1;  ///< The highest `fan_out` since we began to track it.
+    /// The highest `fan_out` since we began to track the segment.
+    std::size_t greatest_fan_out = 1;
     bool is_claimed = false;
     bool is_pinned = false;
-    bool is_load_rising = false;  ///< The last round had far more than `load`, or began a jump.
+    /// Whether the last round's load was far above the average, or has made the average start anew.
+    bool is_load_rising = false;
     std::optional<pending_arrival> arrival{};
     unsigned cold_rounds = 0;  ///< Consecutive rounds in which is_cold() was true.
-    unsigned hot_rounds = 0;   ///< Consecutive rounds in which it was a reason to evacuate.
+    /// Consecutive rounds in which our share of it was too heavy, and it could not be spread
+    /// further.
+    unsigned hot_rounds = 0;
     double share() const { return load.value / static_cast<double>(fan_out); }
   };
 
@@ -152,16 +163,17 @@ class machine {
     std::string zone;
     double capacity;  ///< Its weight divided by the mean weight.
     double load;
-    double large_load;  ///< The part of `load` that comes from its large segments.
+    /// The part of `load` from segments that each bring the peer a tenth of its fair load or more.
+    double large_load;
     bool is_warming_up;
     std::optional<std::uint32_t> last_offered_segment{};
     bool has_accepted = false;  ///< Whether it has accepted `last_offered_segment`.
   };
 
   enum class offer_kind : std::uint8_t {
-    share,     ///< The target becomes a further assignee of the segment.
-    move,      ///< The target replaces us as an assignee.
-    displace,  ///< The target replaces us, and must then pass on smaller segments to make room.
+    share,     ///< The peer that accepts serves the segment together with us.
+    move,      ///< The peer that accepts serves the segment instead of us.
+    displace,  ///< Like `move`, but the peer must then pass on smaller segments to make room.
   };
 
   /// A segment that we will offer to peers in this round.
@@ -169,53 +181,75 @@ class machine {
     offer_kind kind;
     std::uint32_t segment;
     std::size_t targets_needed = 1;  ///< How many peers must still accept.
-    std::size_t wanted_fan_out = 0;  ///< Used only by offer_kind::share.
+    /// For offer_kind::share: how many members should serve the segment in the end.
+    std::size_t wanted_fan_out = 0;
   };
 
   // Measuring our own load and that of our peers.
   void measure(const ring_table& ring, std::span<const segment_load> loads);
+  /// Checks whether the segments that we have recently accepted bring the load that was offered.
   void check_arrivals(const ring_table& ring, const std::map<std::uint32_t, double>& counted);
+  /// Records that a segment had `factor` times its normal load just after it moved to us.
   void note_move_cost(double factor);
+  /// Lowers the estimated cost of a move if it is old and we have long been overloaded.
   void decay_stale_move_cost();
+  /// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long quiet time.
   void shorten_waits();
+  /// Whether the segment has too little load to justify a claim, or to be shared by so many
+  /// members.
   bool is_cold(const tracked_segment& tracked) const;
+  /// Whether we should drop our claim on the segment. `rank` is our position among its claimants.
   bool should_withdraw(const tracked_segment& tracked, std::size_t rank) const;
   std::optional<question> poll_peers(const ring_table& ring);
   void learn_loads(const ring_table& ring, const query_result& replies);
 
-  // Planning a round. `segments` is always the result of segments_worth_a_claim().
+  // Planning the offers of a round. Each parameter `segments` is the result of
+  // segments_worth_a_claim().
   void plan(const ring_table& ring);
   std::vector<std::uint32_t> segments_worth_a_claim() const;
+  /// Plans offers that spread each hot segment over more members.
   void plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments);
   void plan_moves(std::span<const std::uint32_t> segments);
+  /// The last resort in an overload: gives up a large segment although no peer has room for it.
   void plan_escalation(const ring_table& ring, std::span<const std::uint32_t> segments);
+  /// Whether we should leave a shared segment to its other members, because they have more weight.
   bool is_better_on_heavier_assignees(const ring_table& ring, std::uint32_t segment) const;
+  /// Decides whether to begin or end an evacuation, in which we serve only our claims and pins.
   void update_evacuation(const ring_table& ring);
+  /// Claims our large segments, and lets the ring give all our other segments to peers.
   void evacuate();
   double busiest_peer_normalized_load(const ring_table& ring) const;
 
   // Making and accepting offers.
+  /// The highest normalized load that a peer may reach by accepting this segment, or nothing if the
+  /// segment should not be offered.
   std::optional<double> target_limit(offer_kind kind, const tracked_segment& tracked) const;
+  /// The highest normalized load that a peer may reach while its caches for a new segment are cold.
   double cold_cache_limit() const;
   peer* choose_target(const ring_table& ring, const planned_offer& planned, double share,
                       double limit);
   std::optional<question> make_offer(const ring_table& ring, const planned_offer& planned);
   void note_offer_reply(const query_result& replies);
   bool accepts_offers() const;
+  /// Whether we may accept this much more load while earlier accepted load has yet to arrive.
   bool may_await(double share) const;
   std::string make_reply(double load, bool has_accepted) const;
 
   /// Whether we have measured a whole round since we began to serve.
   bool has_measured() const { return rounds_ >= 2; }
 
-  /// Two estimates of our load. The average lags behind a change, and the latest round is noisy. So
-  /// we accept load only if the higher one leaves room, and offer load only if the lower one is too
-  /// high.
+  /// The higher of our average load and our latest load, plus an allowance for cold caches. We
+  /// accept segments only if even this leaves room. Both values are needed, because the average
+  /// lags behind a change, and the latest round is noisy.
   double high_load() const;
+  /// The lower of our average load and our latest load. We offer segments only if even this is too
+  /// high.
   double low_load() const { return std::min(average_load_, latest_load_); }
+  /// Adjusts our load estimates at once when we gain or lose a segment.
   void add_load(double change);
 
   double capacity_of(const ring_node& node) const;
+  /// The load that we would have in a perfectly balanced cluster, given our weight.
   double fair_load() const { return usual_load_ * capacity_; }
   /// Whether our load exceeds our fair load by more than this many times the tolerance.
   bool is_overloaded_by(double tolerances) const;
@@ -224,17 +258,21 @@ class machine {
   /// Normalized loads that differ by less than this count as equal.
   double margin() const { return options_.tolerance / 2 * usual_load_; }
 
-  /// The load that we have accepted and not yet counted.
+  /// The load of the segments that we have accepted from peers, but whose requests have yet to
+  /// come.
   double awaited_load() const;
-  /// Our load without the awaited load, as a fraction of our fair load.
+  /// The load that really reaches us (so without awaited_load()), as a fraction of our fair load.
   double proven_relative_load() const { return (low_load() - awaited_load()) / fair_load(); }
 
-  /// Large segments are those that we keep when we evacuate.
+  /// Whether our share of the segment is at least a tenth of our fair load.
   bool is_large(const tracked_segment& tracked) const;
+  /// The sum of our shares of the segments for which is_large() is true.
   double large_load() const;
   double normalized_large_load() const { return large_load() / capacity_; }
 
+  /// Whether the cost of a move is still unknown, so that we move small segments to measure it.
   bool is_testing_move_cost() const;
+  /// How many times its normal load we expect a segment to have just after a move.
   double assumed_move_cost() const;
 
   std::string name_;
@@ -245,10 +283,12 @@ class machine {
   bool is_warming_up_ = false;
 
   // Our own measurements.
-  unsigned rounds_ = 0;  ///< Rounds since we last began to serve, or since traffic returned.
+  /// Rounds since we last began to serve, or since traffic returned after an idle time.
+  unsigned rounds_ = 0;
   std::map<std::uint32_t, tracked_segment> tracked_;
   moving_average untracked_load_;  ///< The load of all segments that are too small for `tracked_`.
-  double counted_load_ = 0;        ///< All load of the last round, even for segments of others.
+  /// The total load of the last round, including requests for segments that are not ours.
+  double counted_load_ = 0;
   double average_load_ = 0;
   double latest_load_ = 0;
   double cold_cache_load_ = 0;  ///< The extra load of new segments while their caches are cold.
@@ -260,12 +300,15 @@ class machine {
   double usual_load_ = 0;  ///< The load of a typical member of mean weight.
   move_cost move_cost_;
   std::vector<std::string> unpolled_peers_;
+  /// The load that each peer has last reported, by the peer's name.
   std::map<std::string, double> peer_loads_;
 
   // The state of the current round.
   std::vector<peer> peers_;
   std::deque<planned_offer> planned_offers_;
-  std::optional<std::size_t> asked_peer_;  ///< The index in `peers_` of our open offer's target.
+  /// While an offer of ours awaits its reply, the index in `peers_` of the peer that it was sent
+  /// to.
+  std::optional<std::size_t> asked_peer_;
   unsigned offers_left_ = 0;
 
   // Decisions and counts that last for several rounds.
@@ -273,15 +316,21 @@ class machine {
   std::map<std::uint32_t, std::string> handed_over_;
   unsigned overloaded_rounds_ = 0;  ///< Consecutive rounds in which we were overloaded.
   unsigned move_cost_test_rounds_ = 0;
-  std::uint64_t seen_cost_generation_ = 0;  ///< `move_cost_.generation` in the last round.
-  unsigned stale_cost_rounds_ = 0;          ///< Overloaded rounds since that generation changed.
+  /// The value of `move_cost_.generation` in the last round, to detect a new measurement.
+  std::uint64_t seen_cost_generation_ = 0;
+  /// Rounds in which we were overloaded since any member last measured the cost of a move.
+  unsigned stale_cost_rounds_ = 0;
   offer_backoff backoff_;
   unsigned cache_wait_rounds_;  ///< For how many rounds we wait for a new segment's cache to warm.
-  /// While we evacuate, the load that we have evacuated, divided by our fair load.
+  /// Set while we serve only our claims and pins (an evacuation). It is the load that we have
+  /// thereby given to our peers, divided by our fair load.
   std::optional<double> evacuated_load_;
-  unsigned evacuation_wait_rounds_;  ///< For how many rounds a hot segment must last beforehand.
-  unsigned rounds_with_room_ = 0;    ///< Consecutive rounds with room for the evacuated load.
-  unsigned uneventful_rounds_ = 0;   ///< Consecutive rounds without evacuation or a cold cache.
+  /// For how many rounds a segment must stay too hot before we give our small segments away.
+  unsigned evacuation_wait_rounds_;
+  /// Consecutive rounds in which we had room to take back the segments that we gave away.
+  unsigned rounds_with_room_ = 0;
+  /// Consecutive rounds without an evacuation or a cold cache. After many, the waits are halved.
+  unsigned uneventful_rounds_ = 0;
   std::uint64_t accepted_offers_ = 0;
 };
 

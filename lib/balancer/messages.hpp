@@ -44,13 +44,16 @@ struct move_cost {
 };
 
 struct reply_message {
+  /// The replying member's load, as a cost per second.
   double load;
-  /// Whether `load` may count towards the usual load. That is false until the member has served a
-  /// whole round, and while it backs off.
+  /// Whether the receiver may use `load` to estimate the load of a typical member. That is false
+  /// until the sender has served a whole round, and while it refuses offers because it may be
+  /// broken.
   bool is_representative;
   bool accepts_offers;
   bool has_accepted = false;  ///< Whether the member has accepted the offer that this answers.
-  double large_load = 0;      ///< The part of `load` that comes from large segments.
+  /// The part of `load` from segments that each bring the member a tenth of its fair load or more.
+  double large_load = 0;
   pause_command pause{};
   move_cost cost{};
   bool is_warming_up = false;

@@ -37,14 +37,16 @@ namespace {
 
 /// The least time between two requests, so that a faulty server can't make the client spin.
 constexpr milliseconds request_interval = 20ms;
-/// The least time between two rounds through all members.
+/// The least time between the starts of two passes through the list of member addresses.
 constexpr milliseconds round_interval = 500ms;
-/// After this many answers from members in a minority, we conclude that no majority can be reached.
+/// After this many answers from members that may be cut off from the cluster's majority, we stop
+/// looking for a member of the majority.
 constexpr std::size_t minority_answers_max = 16;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
-  // A seed may leave its port out, but a control address has no default port.
+  // The address has the syntax of a seed, but must include a port (or name an SRV record), because
+  // the control endpoint has no default port.
   const auto seed = net::seed::parse(address);
   return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
 }
@@ -95,7 +97,9 @@ class follower {
   const base::fork_detector forks{};
   /// When a member last sent or confirmed the published table.
   std::atomic<steady_clock::time_point> confirmed_at{never};
-  base::mutex mutex;  ///< Is also held while `confirmed_at` is changed.
+  /// Also held while `confirmed_at` is changed, so that a thread that waits for it misses no
+  /// wake-up.
+  base::mutex mutex;
   std::condition_variable confirmed;
   result<> last_error LIFERING_GUARDED_BY(mutex);
   /// A client has no log to report to, so an exception from a callback ends the process, as an
@@ -112,8 +116,11 @@ class follower {
 
   /// The state of one round, which is one pass through all addresses of members.
   struct round {
-    bool has_majority_table = false;  ///< Whether any member has sent the table of a majority.
-    poll_result best_minority{};      ///< The largest minority table since the last majority table.
+    /// Whether a member that is in touch with the majority of the cluster has sent its table.
+    bool has_majority_table = false;
+    /// The fallback if no member of the majority answers: of the tables from members that may be
+    /// cut off, the one with the most members.
+    poll_result best_minority{};
   };
 
   void run();
@@ -125,7 +132,7 @@ class follower {
   std::vector<http_server> resolve(const std::string& address);
   poll_result request_table(const http_server& server, milliseconds wait);
   void accept(const poll_result& given);
-  /// Records the error for last_error(), and returns an answer without a table.
+  /// Records the error for last_error(), and returns a poll_result without a table.
   poll_result fail(const std::string& address, const result<>& error) {
     const base::unique_lock lock(mutex);
     last_error = {error.error, "no table from " + address + ": " + error.message};
@@ -143,8 +150,8 @@ class follower {
   /// Becomes readable when the thread must stop.
   const base::descriptor stop_event_{::eventfd(0, EFD_CLOEXEC)};
   steady_clock::time_point last_request_at_ = steady_clock::now() - request_interval;
-  /// The table that we have received last. It is also the published table, unless it came from a
-  /// minority.
+  /// The table that we have received last. It is also the published table, unless its sender may be
+  /// cut off from the majority and we are still looking for a better one.
   std::shared_ptr<const table> last_received_ = published.latest();
   /// The cluster id that we send with each request, percent-encoded. Members of any other cluster
   /// refuse the request.
@@ -217,13 +224,13 @@ void follower::run() {
   } while (sleep_until(next_round));
 }
 
-/// Polls one server for as long as it sends the table of a majority. The address may be a load
-/// balancer in front of many members, so after a minority table the same address is asked again.
-/// All `server_count` servers together get about `minority_answers_max` such attempts.
+/// Polls one server for as long as its answers come from the cluster's majority. If one comes from
+/// a member that may be cut off, we ask again, because the address may be a load balancer in front
+/// of many members. All `server_count` servers together get about `minority_answers_max` such
+/// retries.
 void follower::follow_server(const http_server& server, std::size_t server_count, round& progress) {
-  // A proxy accepts connections even for a dead member. So we allow a server to hold a request open
-  // only after it has answered once. A server that never answers then delays us only by the
-  // timeout.
+  // We long-poll a server only after it has answered once. A proxy accepts connections even for a
+  // dead member, and a long poll would then waste the heartbeat interval on top of the timeout.
   bool has_answered = false;
   for (std::size_t attempts = 0; attempts * server_count < minority_answers_max;) {
     const auto& best = progress.best_minority.sent_table;

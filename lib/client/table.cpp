@@ -9,11 +9,15 @@
 namespace lifering::client_detail {
 namespace {
 
+/// Set in a table's flags if its sender may be cut off from the majority of the cluster.
 constexpr std::uint8_t flag_minority = 1;
+/// Set in a table's flags if it lists only the owners that have changed since the previous table.
 constexpr std::uint8_t flag_changes = 2;
+/// A table has at most 2^22 segments.
 constexpr unsigned bits_max = 22;
-/// The most named services and claimants of shared segments that a table may list. This bounds
-/// memory, since a parsed entry can take 30 times as many bytes as an encoded one.
+/// A limit on the number of list entries in a table: the named services of all members, plus the
+/// members of all shared segments. It bounds memory, since a parsed entry can take 30 times as many
+/// bytes as an encoded one.
 constexpr std::size_t entries_max = 1 << 18;
 
 void require(bool condition, const char* message) {
@@ -64,7 +68,7 @@ void read_members(reader& input, table& parsed) {
   }
 }
 
-void read_shared(reader& input, table& parsed) {
+void read_shared_segments(reader& input, table& parsed) {
   for (auto count = input.number<std::uint32_t>(); count > 0; --count) {
     auto& claimants = parsed.shared[input.segment(parsed)];
     require(claimants.empty(), "it lists a shared segment twice");
@@ -92,7 +96,8 @@ void read_delta(reader& input, const table& previous, table& parsed) {
   require(input.number<std::uint64_t>() == previous.tag && previous.tag != 0 &&
               parsed.bits == previous.bits,
           "it holds the changes to another table than ours");
-  // A segment that is not listed keeps its owner, whose number may have changed.
+  // A segment that the delta doesn't list keeps its owner. But owners are stored as positions in
+  // the member list, which may have changed, so we map each old position to the new one.
   std::vector<member_number> renumbered{0};
   for (const auto& old : previous.members) {
     const auto found = std::ranges::lower_bound(parsed.members, old.name, {}, &table_member::name);
@@ -127,7 +132,7 @@ result<table> parse_table(std::string_view bytes, const table& previous) try {
               parsed.bits <= bits_max,
           "its tag, its flags or its number of segments is out of range");
   read_members(input, parsed);
-  read_shared(input, parsed);
+  read_shared_segments(input, parsed);
   (flags & flag_changes) != 0 ? read_delta(input, previous, parsed) : read_owners(input, parsed);
   require(input.rest.empty(), "it has bytes after its end");
   require(std::ranges::max(parsed.owners) <= parsed.members.size(),

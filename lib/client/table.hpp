@@ -22,10 +22,12 @@ struct table {
   std::vector<table_member> members;
   /// The members of each segment that several members share. No list is empty.
   std::map<std::uint32_t, std::vector<member_number>> shared;
-  std::uint64_t tag = 0;  ///< Identifies the table. A member never sends the tag 0.
+  /// Identifies this version of the table, like an ETag. It is 0 only if the client has no table
+  /// yet.
+  std::uint64_t tag = 0;
   std::uint64_t fingerprint = 0;
   /// Set if the ring is empty, or if the member that sent the table may be cut off from the
-  /// majority.
+  /// majority. The client uses such a table only if no member offers a better one.
   bool minority = false;
   std::string cluster;  ///< The sender's cluster id, percent-encoded.
 };

@@ -23,6 +23,7 @@ request<result<leave_report>> leave_request(engine& impl, milliseconds timeout) 
   return make_request<leave_report>(impl, &engine::leave, clamp_timeout(timeout));
 }
 
+/// The request for cluster::wait_for_end(), which completes when the member has left or stopped.
 request<result<>> end_request(engine& impl) {
   return {impl, [&impl](const auto& done) { impl.await_end(done); }};
 }

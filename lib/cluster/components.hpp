@@ -19,15 +19,17 @@
 
 namespace lifering::cluster_detail {
 
-/// No component is called under a lock. So a component may report while it holds a lock of its own,
-/// and a slow component delays only its caller. Thread-safe, except for the last three functions.
+/// The list of attached components. It never calls a component while it holds its mutex, so a
+/// component may call report() under a lock of its own, and a slow component delays only its
+/// caller. Thread-safe, except for the functions that wait for a hand-over.
 class components {
  public:
-  // The next four functions are documented at their namesakes in `extension`.
+  // The next four functions implement the functions of lifering::extension, which documents them.
 
   void attach(part& added, std::string name);
   void detach(const part& removed);
-  /// Returns whether the report has changed in a way that readiness or a wait depends on.
+  /// Stores the component's status report. Returns whether it has changed in a way that matters to
+  /// the member's readiness or to await_hand_over().
   bool report(const part& component, std::optional<component_report> report);
   std::map<std::string, component_report> reports() const;
 
@@ -44,17 +46,20 @@ class components {
   void await_hand_over(base::time_point deadline, outcome result,
                        std::function<void(outcome)> then);
 
-  /// `is_done` says whether a component with this report has nothing left to hand over.
+  /// Ends the waits of await_hand_over() that are fulfilled or have timed out. `is_done` says
+  /// whether a component with this report has nothing left to hand over.
   void advance(const std::function<bool(const component_report&)>& is_done, base::time_point now);
   base::time_point next_deadline() const noexcept;
 
  private:
   struct entry {
+    /// The component, or null once it is being detached.
     part* attached;
     std::string name;
     std::optional<component_report> report{};
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
   };
+  /// A pending call of await_hand_over().
   struct wait {
     base::time_point deadline;
     outcome result;

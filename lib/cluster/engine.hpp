@@ -44,8 +44,8 @@ inline base::time_point steady_now() {
 
 /// The two threads that a member always has.
 struct member_threads {
-  /// `protocol_mask` is the signal mask of the protocol's thread. It is the application's mask if
-  /// that thread calls a transport of the application.
+  /// `protocol_mask` is the signal mask of the protocol's thread. Pass the application's mask if
+  /// that thread will run application code, as it does with a custom transport.
   member_threads(bool shared, const base::signal_mask& protocol_mask)
       : is_shared(shared),
         protocol("lifering", protocol_mask),
@@ -64,10 +64,12 @@ struct member_threads {
 /// which can be after the cluster object is gone.
 class engine : public std::enable_shared_from_this<engine> {
  public:
+  /// The completion handler of an asynchronous call, such as join() or leave().
   using operation = async_detail::completion<outcome>;
   using task = std::function<void(engine&)>;
   using members_condition = std::function<bool(const record_list&)>;
-  /// Begins an operation on the strand. The operation ends when finish() is called with this id.
+  /// The function that begins an operation on the strand. It gets the operation's id, with which
+  /// finish() must eventually be called.
   using first_step = std::function<void(engine&, swim::command_id)>;
 
   /// Creates an engine, which starts its own threads if `shared` is null. Throws if the options are
@@ -82,12 +84,16 @@ class engine : public std::enable_shared_from_this<engine> {
   const lifering::options& options() const noexcept { return options_; }
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
+  /// The object that decides this member's phase and weight.
   const own_role& role_rules() const noexcept { return role_; }
   cluster_detail::components& components() noexcept { return components_; }
+  /// Copies of the protocol's state that any thread may read.
   const observations& observed() const noexcept { return observed_; }
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
+  /// Implements cluster::start(). `towards` is empty, or a seed's IP address. The member then
+  /// advertises the local address of the route to that seed.
   void start(cluster& owner, std::string_view towards);
   void stop();
 
@@ -96,7 +102,8 @@ class engine : public std::enable_shared_from_this<engine> {
 
   bool is_forked_child() const noexcept { return process_.is_forked_child(); }
 
-  /// Async-signal-safe. A forked child shares the eventfd, and must not make its parent leave.
+  /// Asks the protocol's thread to begin a leave. Async-signal-safe. Does nothing in a forked
+  /// child, which shares the trigger's eventfd and would otherwise make its parent leave.
   void begin_leave(std::chrono::milliseconds timeout) noexcept {
     if (!is_forked_child()) leave_trigger_.request_leave(timeout);
   }
@@ -126,7 +133,8 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The state of the protocol as other threads see it.
   struct published_state {
     swim::record_ptr self;
-    /// Newer than the publisher's list while the publisher is waiting to build a ring.
+    /// The present members. This list can be newer than cluster::members(), which changes only once
+    /// the matching ring has been built.
     present_members::list members;
     endpoint local_address;
     std::size_t direct_payload_max = 0;
@@ -136,6 +144,7 @@ class engine : public std::enable_shared_from_this<engine> {
   published_state state() const;
 
   readiness_inputs current_readiness_inputs() const;
+  /// Collects the current values of all counters and gauges, for the metrics.
   measurements measure() const;
 
   // Functions for tasks on the strand. Those that take an id finish the operation with that id.
@@ -143,10 +152,12 @@ class engine : public std::enable_shared_from_this<engine> {
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
   void serve_when_joined(swim::command_id id);
   void leave(swim::command_id id, base::duration timeout);
+  /// Waits until all peers have confirmed our rings or our own record, as `wanted` says.
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
+  /// Declares that the failed member `name` won't return.
   void forget(swim::command_id id, const std::string& name);
   void set_phase(swim::command_id id, member_phase phase);
-  /// An empty `to` means a broadcast.
+  /// Sends an application's message to the member `to`, or to all members if `to` is empty.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   /// Passes a command to the protocol, without waiting for its result.
   void forward_command(swim::any_input command) { driver_->command(std::move(command)); }
@@ -161,7 +172,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
   void report_health(bool good) { role_.report_health(good, steady_now()); }
 
-  /// Completes an operation as soon as all changes so far are published.
+  /// Completes an operation once all changes so far are published, so that its caller sees their
+  /// effect in ring() and members().
   void finish(swim::command_id id, outcome result = {});
 
   /// Completes an operation now, unless it was canceled.
@@ -169,20 +181,26 @@ class engine : public std::enable_shared_from_this<engine> {
 
  private:
   enum class lifecycle { created, starting, running, stopping, stopped };
+  /// A function that receives the result of a command to the protocol.
   using continuation = std::function<void(const swim::completed&)>;
 
   engine(lifering::options config, std::shared_ptr<member_threads> shared);
 
   // Starting and stopping.
   net::driver_options driver_options(std::string_view towards) const;
+  /// Opens the control endpoint, the state files and the sockets, and then calls run().
   void open(cluster& owner, std::string_view towards);
+  /// Publishes the first ring and member list, and starts the protocol on its strand.
   void run(std::shared_ptr<net::driver> driver) LIFERING_REQUIRES(mutex_);
   void start_protocol();
+  /// Gives the protocol the checksum of the published rings, which it sends to the peers.
   void announce_rings(const ring_table& ring, std::uint64_t services_digest);
+  /// Records that start() has ended, and wakes the threads that wait for that in order to stop.
   void end_start();
   void begin_stop();
   void stop_and_wait();
   void close();
+  /// Sends the end_event, which says that the member has left or stopped, to the application.
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
   void run_task(const task& work);
   void schedule(net::io::timer& timer, base::time_point when, task work);
@@ -191,39 +209,53 @@ class engine : public std::enable_shared_from_this<engine> {
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
   void run_command(Command command, continuation then);
+  /// Runs `work` once all changes so far are visible in ring() and members().
   void post_when_published(task work);
   void join_in_background();
+  /// After a join, completes the calls of serve_when_joined(). The member begins to serve, or
+  /// leaves if the seeds have refused it.
   void serve_unless_refused();
+  /// Completes all waiting calls of serve_when_joined() with this result.
   void finish_serving_calls(const outcome& result);
+  /// Begins a leave if begin_leave() has requested one, and waits for the next such request.
   void watch_leave_trigger();
   void announce_leave(outcome hand_over);
+  /// Reports the end of a leave, from the results of handing over the data and of telling the
+  /// peers.
   void end_leave(const outcome& hand_over, const swim::completed& announcement);
+  /// Tells the protocol to gossip this phase and weight.
   void gossip_role(role value);
 
   // The protocol's effects.
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
   void on_query(const swim::query_received& query);
+  /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
   void tick();
   void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
 
-  // These functions run after each task.
+  // After each task, commit() calls the functions below it to publish what the task has changed.
   void commit();
+  /// Adds an event to `batch_` if this member's connectivity has changed.
   void collect_connectivity();
+  /// Updates this member's own entry in `members_` with its current state, phase and weight.
   void collect_own_record();
+  /// Passes the changes collected in `batch_` to the publisher.
   void submit_batch();
+  /// Completes the calls of await_members() whose condition holds or whose deadline has passed.
   void check_member_waits();
   void report_readiness();
   void wake_at_next_deadline();
 
+  /// Tells whether we are running in a child that was forked after this object was created.
   const base::fork_detector process_;
   const lifering::options options_;
 
   /// Declared first, because the threads outlive everything that refers to their executors.
   std::shared_ptr<member_threads> threads_;
 
-  /// Created before the threads start, because it registers the process for membarrier(2), which is
-  /// quick only while the process has one thread.
+  /// Created before the threads start, because its constructor registers the process for
+  /// membarrier(2). That system call is quick only while the process has one thread.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   std::shared_ptr<base::callback_thread> callbacks_;
@@ -237,7 +269,9 @@ class engine : public std::enable_shared_from_this<engine> {
   std::condition_variable lifecycle_changed_;
   lifecycle lifecycle_ LIFERING_GUARDED_BY(mutex_) = lifecycle::created;
   std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
+  /// Keeps the HTTP control server running. Its type is erased, and it is null if there is none.
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
+  /// The result for wait_for_end(). Set once the member has left or stopped.
   std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
   std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
       LIFERING_GUARDED_BY(mutex_);
@@ -251,19 +285,24 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<net::driver> driver_;
   struct timers {
     explicit timers(const net::driver::strand& strand) : tick(strand), ring(strand), wake(strand) {}
+    /// `tick` calls tick(), `ring` publishes delayed ring changes, and `wake` serves all other
+    /// deadlines.
     net::io::timer tick, ring, wake;
+    /// The time for which the timer `wake` is set.
     base::time_point wake_due = base::never;
   };
   std::optional<timers> timers_;
-  /// Borrows the descriptor of `leave_trigger_` until close().
+  /// Waits for the eventfd of `leave_trigger_` to become readable. It doesn't own that descriptor.
   std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
   own_pins pins_{*this};
   present_members members_;
+  /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   /// The function to call for each pending command of the protocol, when that command ends.
   std::map<swim::command_id, continuation> continuations_;
+  /// A pending call of await_members().
   struct member_wait {
     swim::command_id id;
     members_condition condition;
@@ -276,6 +315,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The id of the join of `options::seeds` that no caller waits for. That join may have ended.
   std::optional<swim::command_id> background_join_;
   int joins_under_way_ = 0;
+  /// The outcome of the latest join that has ended.
   std::optional<outcome> last_join_;
   /// The calls of serve_when_joined() that are waiting for a join to end.
   std::vector<swim::command_id> serving_calls_;
@@ -286,10 +326,13 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point deadline = base::never;  ///< The earliest deadline of these calls.
     base::time_point hand_over_deadline = base::never;  ///< When the wait for components ends.
     bool is_announced = false;
+    /// The event for the application. Set once the leave has ended.
     std::optional<end_event> end;
   };
   std::optional<leave_progress> leaving_;  ///< Never reset, because a leave is final.
+  /// Whether another process has taken this member's name, so that this member must stop.
   bool superseded_ = false;
+  /// True while gossip_role() is updating our record, to suppress a duplicate `updated` event.
   bool announcing_role_ = false;
   /// The connectivity that was last put into a batch, to detect changes.
   lifering::connectivity collected_connectivity_ = connectivity::alone;

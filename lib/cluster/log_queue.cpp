@@ -68,7 +68,9 @@ void log_queue::state::add(line next) {
 }
 
 void log_queue::state::run() {
-  constexpr std::chrono::seconds idle_max{1};  // Saves starting a thread for each line of a burst.
+  // The thread waits this long for more lines before it ends, so that a burst needs only one
+  // thread.
+  constexpr std::chrono::seconds idle_max{1};
   base::unique_lock lock(mutex);
   while (changed.wait_for(lock, idle_max, [this]() LIFERING_REQUIRES(mutex) {
     return closed || !lines.empty();

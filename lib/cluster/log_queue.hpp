@@ -39,8 +39,8 @@ class log_queue {
   /// Waits until the sink has received all lines, but for no longer than `sink_timeout`.
   void flush() const;
 
-  /// Calls flush(), discards the lines that are left, and accepts no more. Then waits for a call of
-  /// the sink that is still running, unless that is blocked.
+  /// Calls flush(), discards the lines that are left, and accepts no more. If the sink is still
+  /// running, waits for it to return, unless that takes longer than `sink_timeout`.
   void close();
 
   /// How many lines were dropped because the queue was full.

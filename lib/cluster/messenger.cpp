@@ -19,6 +19,7 @@ result<> send_detached(engine& impl, std::optional<std::string_view> to, std::st
   return {};
 }
 
+/// The request for messenger::send_reliably().
 request<result<>> reliable_request(engine& impl, std::string_view to, std::string payload) {
   throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::user_payload_max));
   if (auto check = check_peer(impl, to); check.error) return ended_request(impl, std::move(check));

@@ -149,7 +149,8 @@ options options::wan() {
   result.protocol.probe_interval = 3s;
   result.protocol.probe_timeout = 1500ms;  // Allows for round trips of up to a second.
   result.protocol.suspicion_multiplier = 3;
-  // The tolerated outage is one probe interval plus the shortest suspicion timeout.
+  // A member can be silent for this long without being declared failed: one probe interval plus the
+  // shortest suspicion timeout.
   result.protocol.tolerated_outage = 12s;
   result.protocol.gossip_interval = 500ms;
   result.protocol.gossip_peers = 4;
@@ -170,7 +171,8 @@ options options::local() {
   result.protocol.gossip_interval = 50ms;
   result.protocol.push_pull_interval = 10s;
   result.protocol.stream_timeout = 5s;
-  // All members have the same IP address, so the limit for one source must not be lower.
+  // On loopback all members have the same IP address, so that one address must be allowed as many
+  // TCP connections as all addresses together.
   result.limits.streams_per_source = result.limits.streams;
   return result;
 }

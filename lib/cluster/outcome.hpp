@@ -15,10 +15,12 @@ namespace lifering::cluster_detail {
 /// The result of any operation. Each kind of operation uses its own fields.
 struct outcome {
   std::error_code error{};
-  std::string reason{};    ///< The error message. If it is empty, that of the code is used.
-  std::size_t count = 0;   ///< Seeds that answered a join, or peers that acknowledged a leave.
+  std::string reason{};  ///< The error message. If it is empty, that of the code is used.
+  /// After a join, how many seeds answered. After a leave, how many peers acknowledged it.
+  std::size_t count = 0;
   member_names lagging{};  ///< Members that had not confirmed our ring at the deadline.
   query_result replies{};
+  /// What extension::inspect() has found out about the process at an address.
   inspection inspected{};
 
   /// Converts to the public result type. `Value` selects the fields that become the result's value.

@@ -36,7 +36,9 @@ struct request {
     return base::answer_later(impl.callbacks(), done, begin);
   }
 
+  /// The engine that carries out the operation.
   const engine& impl;
+  /// The function that begins the operation, given its completion handler.
   async_detail::request<Result> begin;
 };
 
@@ -86,18 +88,20 @@ request<result<Value>> make_request(engine& impl, auto step, auto... arguments) 
           }};
 }
 
-/// The request for an operation whose outcome is known already.
+/// A request that completes at once with the given outcome, such as an error found beforehand.
 inline request<result<>> ended_request(const engine& impl, outcome ended) {
   return {impl, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
 }
 
-/// The request for cluster::agreed() or extension::confirmed(), depending on `wanted`.
+/// Makes a request that waits until all peers have confirmed our rings (for cluster::agreed()) or
+/// our own record (for extension::confirmed()), as `wanted` says.
 inline auto agreed_request(engine& impl, milliseconds timeout,
                            swim::confirmation wanted = swim::confirmation::same_rings) {
   return make_request<member_names>(impl, &engine::agree, clamp_timeout(timeout), wanted);
 }
 
-/// The request for messenger::query(), which is also a step of other operations.
+/// Makes a request that sends a question to peers and collects their answers. It implements
+/// messenger::query(), and is also used to change pins.
 request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout);
 
 /// Checks that this member is running, and that `peer`, if given, is another present member.

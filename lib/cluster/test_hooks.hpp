@@ -22,7 +22,8 @@ class LIFERING_API shared_threads {
   std::shared_ptr<member_threads> threads_;
 };
 
-/// Override extension::ring_gather() and the size of the event queue. Call these before start().
+/// These override the time for which changes are collected before a ring is built, and the size of
+/// the event queue. Call them before start().
 LIFERING_API void set_ring_gather(const cluster& member, std::chrono::milliseconds time);
 LIFERING_API void set_event_queue_size(const cluster& member, std::size_t events);
 

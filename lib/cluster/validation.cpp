@@ -38,7 +38,8 @@ std::optional<problem> check_own_claims(const options& config, const swim::recor
   for (const auto& [ring, claims] : record.claims) {
     auto found =
         check_size(errc::invalid_claim, "name of the ring", ring.size(), swim::service_max);
-    // The placement of a service ring depends on its members, so we assume the most permissive one.
+    // The number of segments of a service ring depends on its members, so we check against the most
+    // that a ring can have, which is 2^22.
     const auto placement = ring.empty() ? config.placement : placement_options::slots(22);
     if (!found)
       found = ring_detail::check_claims(placement, {.name = config.name, .claims = claims});

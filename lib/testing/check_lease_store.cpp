@@ -102,6 +102,7 @@ void check_reading(const store_client& client) {
          "a client has read a value that another had replaced");
 }
 
+/// Checks that a write or an erase succeeds only if it names the record's current version.
 void check_conditions(const store_client& client) {
   const lease_record first = client.put({"a", "", "first"});
   expect(!client.write({"a", "", "second"}), "a write without a version has replaced a record");
@@ -116,6 +117,7 @@ void check_conditions(const store_client& client) {
          "a write with a version has created an erased record again");
 }
 
+/// Checks that a key never gets the same version twice, even after it was erased.
 void check_versions(const store_client& client) {
   std::set<std::string> versions;
   for (int round = 0; round < 3; ++round) {
@@ -129,6 +131,7 @@ void check_versions(const store_client& client) {
   }
 }
 
+/// Checks that two groups keep their records apart, even if one name begins with the other.
 void check_groups(const store_client& client) {
   const store_client longer = client.in_group("-a");
   const lease_record here = client.put({"a-b", "", "here"});
@@ -139,6 +142,7 @@ void check_groups(const store_client& client) {
   expect(are_apart, "the records of two groups are mixed up");
 }
 
+/// Checks that the store keeps the longest key and value intact, and lists hundreds of records.
 void check_sizes(const store_client& client) {
   std::string value;
   while (value.size() < 65536)
@@ -151,6 +155,7 @@ void check_sizes(const store_client& client) {
   expect(client.list().size() == 301, "list() doesn't return all of 301 records");
 }
 
+/// Checks that only one of several concurrent writes with the same version succeeds.
 void check_races(const store_client& client) {
   constexpr int rounds = 40;
   std::atomic<int> created = 0, increments = 0;
@@ -188,7 +193,8 @@ void check_erasing(const store_client& client) {
   });
 }
 
-// The writer raises a before b and b before c, so at every moment a >= b >= c >= a - 1.
+// Checks that list() returns a consistent snapshot. One writer increments the records a, b and c in
+// that order, so every true snapshot has a >= b >= c >= a - 1.
 void check_snapshots(const store_client& client) {
   record_list records{client.put({"a", "", "0"}), client.put({"b", "", "0"}),
                       client.put({"c", "", "0"})};
@@ -234,7 +240,8 @@ std::string late_calls(const store_client& client, const lease_record& stale,
 }
 
 void check_timeouts(const store_client& client, const freezer& freeze) {
-  // With an old version, a call that takes effect after its timeout changes nothing.
+  // The calls under test use an outdated version, so that they change nothing even if the server
+  // carries them out after their timeout.
   const lease_record stale = client.put({"a", "", "first"});
   client.put({"a", stale.version, "second"});
   std::string late;

@@ -8,7 +8,8 @@
 
 namespace lifering::testing {
 
-/// One client's access to the shared records. A client is down if it or its parent is stopped.
+/// One client's access to the shared records. Its calls fail while it is stopped, or while the
+/// client whose connect() created it is down.
 struct memory_lease_store::connection {
   using group = std::map<std::string, lease_record>;
   struct records {
@@ -17,7 +18,8 @@ struct memory_lease_store::connection {
     std::uint64_t last_version LIFERING_GUARDED_BY(mutex) = 0;
   };
 
-  /// Calls `work` with the records of the group and an unused version, unless the store is down.
+  /// Calls `work` with the records of the group and a new version string for a write. Returns the
+  /// error `unreachable` instead if the store is stopped.
   template <class Value>
   result<Value> with_group(const std::string& name, auto work) {
     for (const connection* each = this; each != nullptr; each = each->parent.get()) {

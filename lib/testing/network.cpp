@@ -28,8 +28,8 @@ class pipe {
     complete_read(lock);
   }
 
-  /// After the buffered bytes, the reader gets this error, or an orderly end if it is empty. Only
-  /// the first call counts.
+  /// Closes the pipe. Once the buffered bytes are read, the reader gets `error`, or a normal end of
+  /// the stream if that is no error. Later calls have no effect.
   void end(std::error_code error) {
     base::unique_lock lock(mutex_);
     if (!ending_) ending_ = error;
@@ -59,7 +59,8 @@ class pipe {
 struct network::state {
   struct host {
     std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
-    std::size_t side = 0;            ///< Hosts reach each other if their numbers are equal.
+    /// The side of a simulated partition. Two hosts reach each other if they are on the same side.
+    std::size_t side = 0;
     std::optional<endpoint> member;  ///< The address of the member that this port belongs to.
   };
 
@@ -253,7 +254,9 @@ void network::partition(const std::vector<std::string>& names) {
   ++state_->last_side;
   for (const auto& name : names)
     state_->hosts[state_->addresses.at(name)].side = state_->last_side;
-  state_->reset_broken(lock);  // The new partition may reconnect hosts that were separated.
+  // The new partition may reconnect hosts that were separated, so connections that have lost
+  // bytes must be reset now.
+  state_->reset_broken(lock);
 }
 
 void network::heal() {

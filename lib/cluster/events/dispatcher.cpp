@@ -153,7 +153,9 @@ void dispatcher::deliver(unique_lock& lock, const Value& value, listener_id afte
     auto listener = next->second;
     lock.unlock();
     try {
-      (*std::exchange(listener, nullptr))(value);  // Also drops our reference without the lock.
+      // The listener may have been removed meanwhile. The exchange drops our reference before we
+      // lock again, so that its destructor never runs under the lock.
+      (*std::exchange(listener, nullptr))(value);
     } catch (...) {
       report_exception(std::current_exception());
     }

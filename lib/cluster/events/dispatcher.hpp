@@ -62,7 +62,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
     return !listeners_for<Value>().empty();
   }
 
-  /// Queues the events of one batch, in the order of the arguments.
+  /// Queues events that are published together: member events, then ring events, then the others.
   void push(std::vector<member_change> members, std::vector<ring_event> rings = {},
             std::span<const connectivity_event> connectivity_events = {});
   void push(own_event change);
@@ -75,7 +75,8 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// many may be unanswered.
   void push(incoming_query query);
 
-  /// Whether push() would accept a payload of that size. Counts a refusal if not.
+  /// Whether push() would accept a message with a payload of that size. If not, this also
+  /// increments `messages_refused`, since the caller then refuses the message.
   bool has_room(std::size_t payload);
 
   /// After this returns, no listener is called any more. If one is running on another thread, waits
@@ -90,13 +91,18 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   void report_exception(std::exception_ptr thrown);
 
   struct counts {
+    /// Events that are waiting for delivery.
     std::size_t queued = 0;
+    /// Events that were given to the listeners.
     std::uint64_t delivered = 0;
+    /// Events that were merged into others because the queue was full.
     std::uint64_t merged = 0;
+    /// Exceptions that listeners and callbacks have thrown.
     std::uint64_t thrown = 0;
     std::size_t message_bytes = 0;  ///< The size of the messages that are in the queue.
     std::uint64_t messages_delivered = 0;
     std::uint64_t messages_dropped = 0;
+    /// Reliable messages that were refused, so that their sender knows.
     std::uint64_t messages_refused = 0;
   };
   counts count() const;
@@ -113,11 +119,15 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
     return std::get<listeners<Value>>(listeners_);
   }
 
+  /// Delivers a limited number of queued events and messages, and posts itself again if more
+  /// remain.
   void deliver_some();
   template <class Value>
   void deliver(unique_lock& lock, const Value& value, listener_id after = {})
       LIFERING_REQUIRES(mutex_);
+  /// Posts deliver_some() if there is something to deliver and it isn't posted yet.
   void schedule() LIFERING_REQUIRES(mutex_);
+  /// Whether a message with a payload of that size has a listener and room in the queue.
   bool fits(std::size_t payload) LIFERING_REQUIRES(mutex_);
   bool is_end_event_undelivered() LIFERING_REQUIRES(mutex_);
   bool is_listener_on_other_thread() const noexcept LIFERING_REQUIRES(mutex_);
@@ -130,17 +140,21 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   std::condition_variable state_changed_;
   std::tuple<listeners<event>, listeners<ring_event>, listeners<message>, listeners<incoming_query>>
       listeners_ LIFERING_GUARDED_BY(mutex_);
+  /// The id of the listener that was added last.
   std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
   event_queue events_ LIFERING_GUARDED_BY(mutex_);
+  /// The end_event once it has been delivered, kept for listeners that are added later.
   std::optional<event> delivered_end_ LIFERING_GUARDED_BY(mutex_);
   /// The last listener that has received the end_event. Those with greater ids have not.
   listener_id last_listener_given_end_ LIFERING_GUARDED_BY(mutex_){};
   std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);
+  /// Alternates, so that events and messages take turns when both are waiting.
   bool message_is_next_ LIFERING_GUARDED_BY(mutex_) = false;
   bool scheduled_ LIFERING_GUARDED_BY(mutex_) = false;  ///< deliver_some() is posted or running.
   bool closed_ LIFERING_GUARDED_BY(mutex_) = false;
   /// The thread that is running a listener, if any.
   std::thread::id calling_thread_ LIFERING_GUARDED_BY(mutex_);
+  /// The listener that `calling_thread_` is running.
   listener_id called_listener_ LIFERING_GUARDED_BY(mutex_){};
   counts counts_ LIFERING_GUARDED_BY(mutex_);
 };

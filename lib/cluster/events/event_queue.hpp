@@ -73,8 +73,8 @@ class event_queue {
   using entry = std::variant<member_change, ring_event, own_event>;
   using position = std::list<entry>::iterator;
 
-  /// Events with equal keys can be merged: {type of entry, kind of notice, name of the member or
-  /// of the ring}.
+  /// Events with equal keys can be merged. A key consists of the event's type, its kind if
+  /// is_notice() is true of that, and the name of the member or ring that the event is about.
   using merge_key = std::tuple<std::size_t, event_kind, std::string_view>;
   static merge_key key_of(const entry& value);
 
@@ -88,7 +88,9 @@ class event_queue {
   std::list<entry> entries_;
   /// The last queued entry for each key. The name in a key is a view into that entry.
   std::map<merge_key, position> last_entry_by_key_;
+  /// The memory that the rings in the queued ring events take.
   std::size_t ring_bytes_ = 0;
+  /// The sequence number of the last event that pop() has numbered.
   std::uint64_t last_number_ = 0;
   std::uint64_t merged_ = 0;
 };

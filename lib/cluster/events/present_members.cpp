@@ -100,8 +100,8 @@ std::vector<ring_node> ring_nodes(const record_list& members, std::string_view s
                      each->epoch, std::move(claims)});
   }
   if (!service.empty() && fewest_bits != 0) placement = placement_options::slots(fewest_bits);
-  // Drops invalid claims: first only the claimed segments, and then everything if that wasn't
-  // enough.
+  // A peer's claims may be invalid for this placement. We then drop its claimed segments, and if
+  // the rest is still invalid, its pins and all other claims too.
   for (ring_node& node : nodes) {
     if (ring_detail::check_claims(placement, node)) node.claims.segments.clear();
     if (ring_detail::check_claims(placement, node)) node.claims = {};

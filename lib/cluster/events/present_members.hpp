@@ -25,7 +25,8 @@ class present_members {
   /// Inserts, replaces or removes a member. Returns its previous record, or null.
   swim::record_ptr apply(swim::record_ptr subject);
 
-  /// The current list; the same pointer as before if nothing was applied since.
+  /// Returns the current list, which is immutable from now on. The pointer is the same as last time
+  /// unless apply() was called since.
   list publish();
 
   /// Returns how many changes since the last call affect the ring, and resets that count. A change

@@ -31,6 +31,7 @@ class published_ring {
   const std::string& service() const noexcept { return service_; }
 
   ring_view view() const noexcept {
+    // A hazard pointer, which keeps the state alive for as long as the view exists.
     const auto pin = published_.acquire();
     return ring_detail::snapshot::as_view(pin.state->ring.get(), pin.hazard);
   }

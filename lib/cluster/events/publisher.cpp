@@ -60,7 +60,7 @@ member_list publisher::members() const {
 std::shared_ptr<const published_ring> publisher::ring_of(std::string_view service) const {
   const published_ring* const kept = service.empty() ? &ring_ : service_rings_.find(service);
   if (kept == nullptr) return service_rings_.build(service, records());
-  // This pointer owns nothing, because a kept ring lives as long as the publisher.
+  // This pointer owns nothing. It needn't, because this ring lives as long as the publisher.
   return {std::shared_ptr<void>(), kept};
 }
 
@@ -77,7 +77,8 @@ void publisher::bind(environment dependencies) {
 }
 
 void publisher::expect_join() {
-  // If a batch is already waiting, it must not be delayed further.
+  // Delay the next publication, unless changes are waiting already: they must not be delayed
+  // further.
   if (!is_build_posted_ && !pending_) start_gathering({});
 }
 
@@ -92,8 +93,8 @@ void publisher::start_gathering(base::duration last_build) {
   latest_due_ = std::max(latest_due_, now + std::clamp(10 * last_build, gather_, 10 * gather_));
 }
 
-/// When to publish the collected changes: after no further change has come for a third of
-/// `ring_gather`, but within the bounds that start_gathering() has set.
+/// When to publish the collected changes: once the ring has had no further change for a third of
+/// `gather_`, but no earlier than `earliest_due_` and no later than `latest_due_`.
 base::time_point publisher::due() const {
   return std::clamp(last_ring_change_ + gather_ / 3, earliest_due_, latest_due_);
 }
@@ -219,8 +220,8 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
     if (auto changed = ring_.rebuild(next.members)) events.push_back(std::move(*changed));
   });
   attempt([&] {
-    // Reading `published_services_digest_` is safe: a batch without ring changes is always
-    // published on the strand.
+    // Only the strand may read `published_services_digest_`. That holds here, because it is read
+    // only if there are no ring changes, and such a batch is always published on the strand.
     if (next.ring_changes > 0 || next.services_digest != published_services_digest_)
       service_rings_.rebuild(next.members, events);
   });

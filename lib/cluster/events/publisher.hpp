@@ -29,14 +29,16 @@ struct batch {
   present_members::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
-  std::size_t ring_changes = 0;       ///< How many changes affect the ring.
+  /// How many changes affect the ring. If none does, no ring is built.
+  std::size_t ring_changes = 0;
   std::uint64_t services_digest = 0;  ///< present_members::services_digest() after the changes.
-  /// Called on the strand once the batch is published. They must not call submit().
+  /// Functions to call on the strand once these changes are published. They must not call submit().
   std::vector<std::function<void()>> when_published;
-  /// The batch concerns this member itself, so it is published without waiting for other changes.
+  /// Set if a change is about this member itself. It is then published without waiting for more.
   bool urgent = false;
   std::error_code error{};  ///< Set by the publisher if the ring could not be built.
 
+  /// Whether publication may be delayed, so that one ring build covers later changes too.
   bool can_wait() const noexcept { return !urgent && when_published.empty(); }
 };
 
@@ -51,7 +53,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   explicit publisher(const options& config)
       : ring_({}, config.placement), service_rings_(config.placement) {}
 
-  // Functions for any thread. Most are documented at their namesakes in lifering::cluster.
+  // Functions for any thread. Most implement the function of the same name in lifering::cluster,
+  // which documents it.
 
   ring_view ring() const noexcept { return ring_.view(); }
   ring_view ring(std::string_view service) const {
@@ -63,20 +66,23 @@ class publisher : public std::enable_shared_from_this<publisher> {
   member_list members() const;
   const published_ring& cluster_ring() const noexcept { return ring_; }
   /// The ring of a service, or the cluster ring for the empty name. Unlike ring(), this doesn't
-  /// make a service ring a kept one, so it may have to build the ring.
+  /// cause the service's ring to be kept up to date from now on, so each call may have to build it.
   std::shared_ptr<const published_ring> ring_of(std::string_view service) const;
 
   struct counts {
     std::uint64_t publications = 0;
     std::uint64_t long_builds = 0;  ///< Builds on the ring builder's thread.
-    std::uint64_t gathered = 0;     ///< Batches that were not published at once.
+    /// Sets of changes whose publication was delayed, to be merged with later ones.
+    std::uint64_t gathered = 0;
   };
   counts count() const;
 
   // Functions for the writer, which runs on the protocol's strand.
 
-  void set_ring_gather(base::duration time) { gather_ = time; }  ///< For tests, before bind().
+  /// For tests: overrides how long changes are collected for one ring build. Call it before bind().
+  void set_ring_gather(base::duration time) { gather_ = time; }
 
+  /// What the publisher needs from the engine: its strand, clock and log, and the callbacks.
   struct environment {
     asio::strand<asio::any_io_executor> strand;
     std::shared_ptr<dispatcher> events;
@@ -85,12 +91,12 @@ class publisher : public std::enable_shared_from_this<publisher> {
     std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
     /// Called on the strand when the cluster ring or the digest of the services has changed.
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
-    /// Called on the strand after the thread of ring_builder has published a batch. All other
-    /// publications happen within a call of this class.
+    /// Called on the strand after the thread of ring_builder has published changes, so that the
+    /// engine notices. All other publications happen synchronously, within a call from the engine.
     std::function<void()> on_built = [] {};
   };
 
-  /// Must be called once, before the first batch.
+  /// Connects the publisher to the engine. Must be called once, before anything is published.
   void bind(environment dependencies);
 
   /// Publishes the batch now, or merges it into the pending batch, which is published later.
@@ -100,29 +106,33 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void publish_now(batch next);
 
   /// The member's record in the published rings, or null; see swim::config::record_in_rings. For a
-  /// member that is not in them yet, returns its record in the next batch that has one.
+  /// member that is not in them yet, returns its record from the changes that await publication.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
   /// Publishes the pending batch if its time has come.
   void advance();
 
-  /// Call this before a join. It starts to gather batches, so that all the members that the join
+  /// Call this before a join. It delays publication briefly, so that all the members that the join
   /// discovers cause only one ring build.
   void expect_join();
 
-  /// Waits for a running build, publishes the batch that is still gathered, and starts no further
-  /// build. Afterwards the strand's context may be destroyed.
+  /// Waits for a running ring build, publishes the changes that are still pending, and starts no
+  /// further build. Afterwards the strand's context may be destroyed.
   void close();
 
  private:
+  /// Starts a period in which ring changes are collected, so that they need only one build.
   void start_gathering(base::duration last_build);
+  /// When the pending changes are to be published.
   base::time_point due() const;
+  /// Asks the thread of ring_builder to publish the pending changes. False if it can't be started.
   bool hand_to_builder();
   static void build_pending(std::shared_ptr<publisher> self);
   void publish(batch& next);
   std::vector<ring_event> publish_rings(batch& next);
   void finish_publication(const batch& done);
 
+  /// For how long after a ring build further changes are collected for the next one.
   base::duration gather_ = extension::ring_gather();
   published_ring ring_;
   mutable service_rings service_rings_;
@@ -138,7 +148,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// The merged batches that wait for publication. The mutex guards this field only while
   /// `is_build_posted_` is set, since the builder's thread doesn't read it at other times.
   std::optional<batch> pending_;
-  /// The members of the batch that the builder's thread is publishing, and otherwise null.
+  /// The member list for which the thread of ring_builder is now building rings, or null.
   present_members::list building_ LIFERING_GUARDED_BY(mutex_);
   std::atomic<bool> is_closed_{false};
   counts counts_ LIFERING_GUARDED_BY(mutex_);
@@ -146,11 +156,14 @@ class publisher : public std::enable_shared_from_this<publisher> {
   // Used on the strand only.
   /// True from hand_to_builder() until finish_publication() is called for that build.
   bool is_build_posted_ = false;
-  std::uint64_t submitted_services_digest_ = 0;  ///< From the last batch that was submitted.
-  std::uint64_t published_services_digest_ = 0;  ///< From the last batch that was published.
+  /// The hash of the members' services (see present_members) in the last call of submit().
+  std::uint64_t submitted_services_digest_ = 0;
+  /// The same hash as it was last published. A difference means that service rings must be rebuilt.
+  std::uint64_t published_services_digest_ = 0;
   base::time_point build_began_{};
   base::time_point last_ring_change_{};
-  base::time_point earliest_due_{};  ///< due() is between `earliest_due_` and `latest_due_`.
+  /// The earliest and the latest time at which the collected changes may be published.
+  base::time_point earliest_due_{};
   base::time_point latest_due_{};
 };
 

@@ -18,6 +18,7 @@ namespace lifering::cluster_detail {
 /// The thread starts with the first build and ends with the context.
 class ring_builder final : public asio::execution_context::service {
  public:
+  /// Asio looks up a service of an execution context by this type and this id.
   using key_type = ring_builder;
   static inline asio::execution_context::id id;
 

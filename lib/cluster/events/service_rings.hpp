@@ -26,19 +26,21 @@ class service_rings {
   /// `placement` is used for every ring whose members don't ask for a number of segments.
   explicit service_rings(placement_options placement) : placement_(std::move(placement)) {}
 
-  /// Returns a view of the service's ring, which is kept from now on. Takes no lock unless the ring
-  /// has to be built. Throws if `rings_max` rings are kept already. Thread-safe.
+  /// Returns a view of the service's ring, and from now on rebuilds that ring with every change.
+  /// Takes no lock unless the ring has to be built. Throws if `rings_max` rings are maintained in
+  /// this way already. Thread-safe.
   ring_view view(std::string_view service);
 
-  /// The kept ring of that service, or null. Thread-safe, and takes no lock.
+  /// The service's ring if view() has been called for it, or else null. Thread-safe, and lock-free.
   const published_ring* find(std::string_view service) const noexcept;
 
-  /// Returns the ring of these members without keeping it. The latest `rings_max` results are
-  /// cached, so that a call is quick unless the members have changed. Thread-safe.
+  /// Builds the service's ring for these members, without keeping it up to date afterwards. The
+  /// latest `rings_max` results are cached, so that a call is quick unless the members have
+  /// changed. Thread-safe.
   std::shared_ptr<const published_ring> build(std::string_view service,
                                               const present_members::list& members);
 
-  /// Whether any ring is kept. Thread-safe.
+  /// Whether view() has been called for any service, so that its ring must be updated. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
   /// Publishes the rings of these members, and appends an event for each ring that has changed.
@@ -61,7 +63,7 @@ class service_rings {
   std::atomic<std::size_t> count_{0};
   std::array<std::unique_ptr<published_ring>, rings_max> rings_;
 
-  base::mutex mutex_;  ///< Also serialises adding and changing the entries of `rings_`.
+  base::mutex mutex_;  ///< Guards `members_`, and all changes of `rings_`.
   present_members::list members_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
 

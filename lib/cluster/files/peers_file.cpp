@@ -12,6 +12,7 @@
 namespace lifering::cluster_detail {
 namespace {
 
+/// The file ends with this line, so that a truncated file can be recognized.
 constexpr std::string_view last_line = "end";
 
 /// At most this many bytes of the file are read. The longest file that we write is shorter.

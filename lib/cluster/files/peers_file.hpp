@@ -27,9 +27,8 @@ class peers_file {
   /// The addresses that an earlier run saved. Logs one line about the state of the file.
   std::vector<endpoint> read() const;
 
-  /// Writes the addresses if they have changed. To spare the disk, the call after one that wrote
-  /// does nothing. An empty list is never written, because the old peers may be back by the next
-  /// restart.
+  /// Writes the addresses if they have changed. To spare the disk, at most every second call
+  /// writes. An empty list is never written, because the old peers may be back by the next restart.
   void save(std::vector<endpoint> peers);
 
   /// Chooses up to `peers_max` addresses to save. It starts with the present members whose names
@@ -40,12 +39,15 @@ class peers_file {
 
  private:
   const std::string path_;
+  /// The file's header line, which names the cluster.
   const std::string first_line_;
   const base::logger log_;
+  /// The addresses that were last written to the file.
   std::vector<endpoint> written_;
   bool wrote_in_last_call_ = false;
   bool has_logged_error_ = false;
   std::atomic<bool> is_writing_{false};
+  /// The errno of a failed write, which the next save() handles, or 0.
   std::atomic<int> error_{0};
   loop_thread writer_{"lifering-peers"};
 };

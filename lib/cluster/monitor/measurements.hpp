@@ -20,13 +20,18 @@ struct measurements {
   dispatcher::counts events;
   publisher::counts publications;
 
+  // The next five fields count members by their state.
   std::uint64_t alive = 0;
   std::uint64_t suspect = 0;
   std::uint64_t failed = 0;
+  /// Failed members that owned keys, and that no new member has replaced.
   std::uint64_t unreplaced = 0;
   std::uint64_t left = 0;
+  /// A hash of the present members. Members that have the same view have equal digests.
   std::uint64_t view_digest = 0;
+  /// Our local health score in the SWIM protocol: 0 is healthy, and higher is worse.
   std::uint64_t local_health = 0;
+  /// How often peers have declared this member failed.
   std::uint64_t times_declared_failed = 0;
   std::uint64_t log_lines_dropped = 0;
   bool unhealthy = false;

@@ -103,7 +103,8 @@ void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
 
 /// Adds the counters of the network layer and of the protocol.
 void add_counters(const measurements& now, metric_table& out) {
-  // The rows of the metric `dropped` come from both layers and must be adjacent, so they come last.
+  // Both layers have counters named `dropped`, with different `reason` labels. Prometheus needs
+  // those to be adjacent, so a second pass adds all counters that have a reason.
   for (const bool with_reason : {false, true}) {
     const auto add = [&](const base::counter& each) {
       if ((*each.reason != '\0') == with_reason)

@@ -39,7 +39,8 @@ std::chrono::milliseconds observations::protocol_lag(base::time_point now) const
 void observations::refresh_measurements(net::driver& driver, bool is_unhealthy) {
   const auto& protocol = driver.protocol();
   base::unique_lock lock(mutex_);
-  // Any change of the members may mean that a new member has replaced a failed one.
+  // If the member list has changed, a new member may have replaced a failed one, so `unreplaced_`
+  // must be refreshed.
   const bool may_be_replaced =
       !unreplaced_.empty() && measurements_.view_digest != protocol.view_digest();
   if (tombstones_.size() != protocol.tombstones() || may_be_replaced) {
@@ -150,8 +151,9 @@ ring_agreement observations::agreement(const ring_table& ring, const record_list
     if (peer == result.peers.end() || peer->name != name) continue;
     if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
     if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    // A peer sends the sum of its ring checksum and its services digest. Subtracting our own digest
-    // gives that checksum, provided that the peer knows the same services.
+    // A peer sends one number: its cluster ring's checksum plus a hash of all members' services.
+    // Subtracting our own such hash gives the checksum, provided that the peer knows the same
+    // services.
     if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
     if (report.agreement == swim::peer_agreement::unknown ||
         peers_compared_with_.version != ring.version())

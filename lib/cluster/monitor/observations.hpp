@@ -1,4 +1,5 @@
-// Copies of the protocol's state for other threads: tombstones, peers, rejections and measurements.
+// Copies of the protocol's state that other threads can read: the members that have failed or left
+// (tombstones), the peers' ring checksums, the rejected senders, and the counters for metrics.
 #pragma once
 
 #include <atomic>
@@ -37,22 +38,30 @@ class observations {
   void refresh_peers(const swim::protocol& protocol, base::time_point now);
   void count_declared_failed() { ++times_declared_failed_; }
 
-  /// Records the rings whose checksum the protocol now sends to peers. It sends the cluster ring's
-  /// checksum plus `services_digest`, so that agreed() covers the service rings too.
+  /// Records which rings the protocol now advertises to peers, so that their replies can be
+  /// interpreted. The advertised value is the cluster ring's checksum plus `services_digest`, so
+  /// that cluster::agreed() covers the service rings too.
   void set_announced_rings(std::uint64_t version, std::uint64_t services_digest) {
     announced_rings_ = {version, services_digest};
   }
 
-  // Functions for any thread. Most are documented at their namesakes in `monitor` and `extension`.
+  // Functions for any thread. Most implement the function of the same name in lifering::monitor or
+  // lifering::extension, which documents it.
 
   std::uint64_t times_declared_failed() const noexcept { return times_declared_failed_; }
+  /// By how much the periodic refresh is overdue. A large value means that the protocol is stuck.
   std::chrono::milliseconds protocol_lag(base::time_point now) const noexcept;
+  /// The protocol's entries for the members that have failed or left.
   std::vector<swim::view_row> tombstone_rows() const;
   std::vector<member> tombstones() const;
+  /// The members that have failed or left, and that no new member has replaced.
   std::vector<member> unreplaced() const;
+  /// Those of unreplaced() that owned keys, and have been gone for less than `missing_time`.
   std::vector<member> missing() const;
   bool has_recently_failed_peers() const;
+  /// The members that are kept out of the ring for failing repeatedly, and for how much longer.
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
+  /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
   ring_agreement agreement(const ring_table& ring, const record_list& members,
                            base::time_point now) const;
@@ -72,8 +81,11 @@ class observations {
   bool is_missing(const swim::view_row& unreplaced) const;
 
   const std::string name_;
+  /// For how long a member that has failed or left counts as missing.
   const base::duration missing_time_;
+  /// The rings whose checksum the protocol now sends to peers.
   ring_state announced_rings_;
+  /// When the next periodic refresh is due.
   std::atomic<base::time_point> due_{base::never};
   std::atomic<std::uint64_t> times_declared_failed_{0};
 
@@ -82,10 +94,14 @@ class observations {
   std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
   /// The failed and left members that no new member has replaced.
   std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
+  /// For each member that is kept out of the ring for failing repeatedly, when that ends.
   std::map<std::string, base::time_point> flap_damping_ends_ LIFERING_GUARDED_BY(mutex_);
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
+  /// The value of `announced_rings_` when `peers_` was copied. Their agreement refers to these
+  /// rings.
   ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);
+  /// Since when all peers have had the same rings as we do, or `never` if they don't.
   base::time_point agreed_since_ LIFERING_GUARDED_BY(mutex_) = base::never;
 };
 

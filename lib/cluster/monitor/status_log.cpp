@@ -13,7 +13,8 @@ std::string name_and_address(std::string_view name, const endpoint& address) {
 }  // namespace
 
 void status_log::member_changed(event_kind kind, const swim::record& subject) const {
-  if (kind == event_kind::isolated) return;  // connectivity() logs it.
+  // Isolation is logged by connectivity(), so it needs no line here.
+  if (kind == event_kind::isolated) return;
   if (kind == event_kind::superseded) {
     return log_(log_level::error, "Another process runs under our name, at " +
                                       subject.address.to_string() +
@@ -23,6 +24,7 @@ void status_log::member_changed(event_kind kind, const swim::record& subject) co
     return log_(log_level::warning,
                 "Peers had declared this member failed and taken over its keys.");
   }
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "NAME at ADDRESS: failed."
   auto level = kind == event_kind::failed ? log_level::warning : log_level::debug;
   if (kind == event_kind::joined || kind == event_kind::left) level = log_level::info;
@@ -56,16 +58,19 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   auto line = result.error == errc::no_seed_answered
                   ? "No seed has answered yet" + (result.reason.empty() ? "" : " (" + why + ')')
                   : "Could not join: " + why;
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Could not join"
   if (result.error == errc::name_in_use) return log_(log_level::error, line + '.');
   line += connectivity_ == connectivity::joined ? ". Retrying."
           : serves_alone                        ? ". Serving alone and retrying."
                                                 : ". Owning no keys and retrying.";
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Could not join", "No seed has answered yet"
   log_(log_level::warning, line);
 }
 
 void status_log::left(const outcome& result) const {
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "Left the cluster, although"
   if (result.error)
     return log_(log_level::warning, "Left the cluster, although " + result.reason + '.');
@@ -101,6 +106,7 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   for (const auto& each : seeds)
     line += "; seed " + each.seed + ": " + each.why;
   const bool may_be_intended = current == connectivity::alone && seeds.empty();
+  // examples/guide/runbook.md tells operators about this log line, and quotes it as follows.
   // Runbook: "This member is still alone", or isolated, or refused
   log_(may_be_intended ? log_level::info : log_level::warning, line + '.');
 }

@@ -28,6 +28,7 @@ class status_log {
   /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
+  /// Logs that this member has left the cluster, and what it failed to hand over.
   void left(const outcome& result) const;
   void join_refused(const swim::join_refused& refusal, base::time_point now);
   void callback_threw(const std::string& what, base::time_point now);
@@ -37,20 +38,25 @@ class status_log {
 
   void connectivity(lifering::connectivity current, const endpoint& self,
                     std::span<const swim::seed_report> seeds, base::time_point now);
+  /// Logs the peers that answer over only one of UDP and TCP, which suggests a firewall.
   void blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
                      base::time_point now);
 
  private:
+  /// The kinds of log line that are rate-limited, each separately.
   enum class limited_line { callback_threw, join_refused, count_ };
 
   const base::logger log_;
+  /// Writes the rate-limited lines.
   base::limited_log<limited_line> limited_;
   /// The argument of the previous call of connectivity().
   lifering::connectivity connectivity_ = connectivity::joined;
+  /// When a lack of connectivity may next be logged.
   base::time_point connectivity_due_{};
   /// Prevents a second "Joined." when the application calls join() after start() has joined.
   bool has_logged_join_ = false;
-  /// When the blocked paths of the last minute were logged, by peer name and protocol.
+  /// When we logged that UDP or TCP to a peer is blocked, by peer name and protocol. An entry
+  /// suppresses repetitions for a minute.
   std::map<std::pair<std::string, swim::transport_protocol>, base::time_point> paths_logged_;
 };
 

@@ -36,7 +36,9 @@ class health_rule {
   }
 
  private:
+  /// For how long the reports must be bad before the member becomes unhealthy.
   base::duration bad_for_;
+  /// For how long the reports must be good before the member is healthy again.
   base::duration good_for_;
   bool reported_good_ = true;
   base::time_point reported_since_{};

@@ -49,8 +49,9 @@ class own_role {
   void begin_join() { awaits_seeds_ = seed_wait_end_.has_value(); }
   /// Call this when a join has ended and the members that it has found are published.
   void end_join();
-  /// Records the error with which a seed has recently refused this member while it is alone, or no
-  /// error. A refusal is ignored unless the refusals have continued since the first join.
+  /// Records the error with which a seed has recently refused this member, or clears it. The error
+  /// makes the member unready. It is recorded only during the first join, or if one is recorded
+  /// already, so that a refused later join can't make a serving member unready.
   void note_refusal(std::error_code error) {
     if (awaits_seeds_ || refusal_ != 0) refusal_ = error.value();
   }
@@ -58,6 +59,7 @@ class own_role {
   void set_joined() { has_joined_ = true; }
   void begin_leave() { is_leaving_ = true; }
 
+  /// What a call of advance() has changed.
   struct changes {
     bool role = false;    ///< current() has changed.
     bool health = false;  ///< is_unhealthy() has changed.
@@ -75,23 +77,28 @@ class own_role {
   /// Returns any other member's record unchanged.
   swim::record_ptr applied_to(swim::record_ptr record) const;
 
-  /// Re-evaluates may_bootstrap(). A change to false applies at once. A change to true has to wait
-  /// until the members that the seeds have named are published, so that a component sees them
-  /// before it bootstraps. In that case this function returns true, and the caller must call
-  /// confirm_bootstrap() after the publication.
+  /// Re-evaluates may_bootstrap(), which tells components whether they may set up a new cluster's
+  /// state. A change to false applies at once. A change to true must wait until the members that
+  /// the seeds have named are published, so that a component sees them first. This function then
+  /// returns true, and the caller must call confirm_bootstrap() after the publication.
   bool evaluate_bootstrap(bool protocol_awaits_seed);
+  /// Applies the result of evaluate_bootstrap(), now that the members are published.
   void confirm_bootstrap() { may_bootstrap_ = may_bootstrap_once_published_; }
+  /// Call this when the member stops. may_bootstrap() is false from then on.
   void stop() { may_bootstrap_ = may_bootstrap_once_published_ = false; }
 
+  /// Whether the join has ended, so that a component that sees no peers may assume a new cluster.
   /// See extension::may_bootstrap().
   bool may_bootstrap() const noexcept { return may_bootstrap_; }
   bool is_leaving() const noexcept { return is_leaving_; }
   bool is_warming_up() const noexcept { return is_warming_up_; }
   /// Whether the first join is still waiting for a seed's answer, which delays readiness.
   bool awaits_seeds() const noexcept { return awaits_seeds_; }
+  /// The error with which the seeds are refusing to let this member join, if they are.
   std::error_code refusal() const noexcept { return {refusal_, error_category()}; }
 
  private:
+  /// The phase and weight that follow from the current inputs. advance() copies them to `current_`.
   role wanted() const;
 
   const std::string name_;
@@ -101,6 +108,7 @@ class own_role {
   role requested_;
   bool has_joined_ = false;
   bool has_asked_seeds_ = false;
+  /// The value that `may_bootstrap_` gets at the next confirm_bootstrap().
   bool may_bootstrap_once_published_ = false;
   /// The time until which the first join may delay readiness. Empty once that wait is over.
   std::optional<base::time_point> seed_wait_end_;
@@ -109,7 +117,8 @@ class own_role {
   std::atomic<bool> may_bootstrap_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};
-  std::atomic<int> refusal_{0};  ///< An `errc`, or 0.
+  /// The `errc` with which the seeds are refusing this member's join, or 0.
+  std::atomic<int> refusal_{0};
 
   role current_ = wanted();  ///< Must be declared last, since wanted() reads the other fields.
 };

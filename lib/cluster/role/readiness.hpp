@@ -16,16 +16,20 @@ inline constexpr std::chrono::seconds protocol_lag_max{3};
 
 /// The published state of a member, from which its readiness is computed.
 struct readiness_inputs {
+  /// Whether the protocol's thread is more than `protocol_lag_max` behind its schedule.
   bool is_stuck = false;
   bool is_running = false;
   std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.
   std::size_t members = 0;
   lifering::connectivity connectivity = connectivity::alone;
+  /// Whether the first join is still waiting for a seed's answer.
   bool awaits_seeds = false;
-  std::error_code refusal{};  ///< See own_role::note_refusal().
+  /// The error with which the seeds are refusing this member's join, if they are.
+  std::error_code refusal{};
   bool has_recently_failed_peers = false;
   member_names unavailable_components{};
-  bool holds_lease = false;  ///< See component_report::holds_lease.
+  /// Whether a component holds keys by a lease, so that the member may serve without peers.
+  bool holds_lease = false;
 };
 
 /// Returns why this member's ring can't be trusted, as words that follow "this member is ...", or

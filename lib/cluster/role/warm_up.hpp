@@ -1,4 +1,4 @@
-// The slow start of `options::warm_up`.
+// The slow start of `options::warm_up`: a new member's weight, and so its load, rises gradually.
 #pragma once
 
 #include <algorithm>

@@ -33,6 +33,7 @@ inline constexpr std::string_view pin_topic = "lifering.pin";
 /// that name, a pin's generation in decimal digits, a space, and the key.
 enum class pin_action : char { pin = 'p', unpin = 'u', dedicate = 'd', undedicate = 'n' };
 
+/// Encodes the payload of a `pin_topic` query.
 std::string pin_request(pin_action action, std::string_view ring, std::string_view key,
                         std::uint64_t generation = 0);
 
@@ -53,6 +54,7 @@ std::uint64_t next_generation(const record_list& members, const std::vector<memb
 /// One member's pin of a key.
 struct member_pin {
   std::string member;
+  /// Orders the pins of one key: the greatest generation wins.
   std::uint64_t generation;
   bool is_in_effect;  ///< True if the member takes keys on this ring.
 };
@@ -61,8 +63,9 @@ struct member_pin {
 std::vector<member_pin> pins_of(const record_list& members, std::string_view ring,
                                 std::string_view key);
 
-/// The members that have to drop their pin of this key, because a later pin of it is in effect.
-/// Pins from the options never replace each other: the member that wins may be about to leave.
+/// The members that have to drop their pin of this key, because a later pin of it is in effect. A
+/// pin from the options (generation 0) makes nobody drop theirs, because the member that has it may
+/// be about to leave.
 std::vector<std::string> members_with_replaced_pin(const record_list& members,
                                                    std::string_view ring, std::string_view key);
 

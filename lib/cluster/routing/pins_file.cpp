@@ -39,7 +39,7 @@ swim::record_ptr pins_file::restore(swim::record_ptr self) {
   if (const auto found = check_record(options_, record, errc::too_many_claims))
     return ignore(found->text);
   self = swim::make_record(record);
-  save(*self, [] {});  // If the file can't be written, the operator learns it now.
+  save(*self, [] {});  // Write the file at once, so that an unwritable path is logged at start-up.
   return self;
 }
 

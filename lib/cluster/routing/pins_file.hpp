@@ -1,4 +1,5 @@
-// Saves the pins that were set at run time, and the dedication, so that they survive a restart.
+// Saves what was set at run time, so that it survives a restart: the keys pinned to this member,
+// and whether the member is dedicated (serves only its pinned keys).
 #pragma once
 
 #include <functional>

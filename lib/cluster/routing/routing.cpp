@@ -12,6 +12,7 @@ namespace cluster_detail {
 
 namespace {
 
+/// Returns an error unless the ring uses the placement `slots`, the only one that supports pins.
 result<> require_slots(const ring_table& ring) {
   if (ring.placement().kind == placement_kind::slots) return {};
   return {errc::invalid_placement, "the placement is " + ring.placement().text() +
@@ -37,7 +38,8 @@ std::vector<pin_status> pins_on(const engine& impl, const std::string& service) 
 /// must not block.
 using step_handler = std::function<void(result<>)>;
 
-/// One change of a key's pin on one ring, or of a dedication. Each step has a copy of this object.
+/// One operation that pins or unpins a key on one ring, or makes a member dedicated to its pinned
+/// keys. It runs as a chain of asynchronous steps, each of which holds a copy of this object.
 class pin_change {
  public:
   pin_change(const cluster& self, std::string ring, std::string_view key, milliseconds timeout)
@@ -128,14 +130,14 @@ class pin_change {
   void await_change(const swim::record_ptr& asked, const std::string& answer,
                     const step_handler& then) const {
     const std::string name = base::quoted(asked->name());
-    // Any answer but a number is an error message. It must be about the size of the member's
-    // record, since check_pin() has ruled out all other errors.
+    // The answer is the member's new incarnation number, or else an error message. The error can
+    // only be that the member's record is full, since check_pin() has ruled out all others.
     std::uint64_t incarnation = 0;
     if (!base::parse_number(answer, incarnation))
       return then({errc::too_many_claims, name + " refuses: " + answer});
-    // We wait for the member's new incarnation, and not for the change itself, which may have been
-    // undone since. The member must also be alive, because a suspicion can carry the new
-    // incarnation without the new record. The refutation then brings that record.
+    // We wait until we have the member's record with that incarnation number. Waiting for the pin
+    // itself could fail, since it may have been undone already. The member must also be alive,
+    // because gossip about a suspicion can carry the new number without the new record.
     const auto shows_change = [asked, incarnation](const record_list& members) {
       const auto found = find_member(members, asked->name());
       if (!found || found->epoch != asked->epoch) return true;  // It has gone or restarted.
@@ -148,9 +150,10 @@ class pin_change {
     engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
-  /// Waits until the members with earlier pins of the key have dropped them, and then calls `then`,
-  /// with an error unless the latest pin is that of `name`. The wait leaves a stable ring for
-  /// agreed(). A timeout is no error, because the key has moved even if an earlier pin remains.
+  /// Waits until the members with earlier pins of the key have dropped them, so that the ring
+  /// doesn't change again during a following agreed(). Then calls `then`, with an error unless the
+  /// latest pin is that of `name`. A timeout is no error, because the key has moved even if an
+  /// earlier pin remains.
   void await_only_pin(const std::string& name, const step_handler& then) const {
     const auto is_stable = [*this](const record_list& present) {
       return members_with_replaced_pin(present, ring_, key_).empty();
@@ -212,7 +215,8 @@ std::vector<member> routing::owners(std::string_view key, std::size_t n) const {
 }
 
 listener routing::on_change(std::function<void(const ring_event&)> function) const {
-  cluster_->ring(service_);  // A service ring has events only once it has been viewed.
+  // The call of ring() makes the member keep this service's ring up to date and send events for it.
+  cluster_->ring(service_);
   auto filtered = [service = service_, function = std::move(function)](const ring_event& change) {
     if (function && change.service == service) function(change);
   };
