@@ -103,8 +103,8 @@ template <class Result>
 struct initiation {
   template <class Handler, class Begin>
   void operator()(Handler handler, Begin begin) const {
-    // The cancellation slot is filled first, because the handler may run on another thread as soon
-    // as the call has begun.
+    // The cancellation slot is filled before the operation starts, because from then on the handler
+    // may run on another thread.
     std::shared_ptr<pending_call> to_cancel;
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
     if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {
@@ -119,7 +119,8 @@ struct initiation {
     if (to_cancel) *to_cancel = std::move(call);
   }
 
-  /// A coroutine is suspended by now, and could not catch an exception from here.
+  /// Starts the operation, and passes an exception to `done` as an error. An awaiting coroutine is
+  /// already suspended, and could not catch it.
   template <class Begin, class Callback>
   static pending_call begin_without_throwing(Begin& begin, Callback& done) {
 #if defined(__cpp_exceptions)

@@ -43,8 +43,8 @@ class cluster;
 /// The options of a balancer. Give all members the same. A *load* is the cost per second that
 /// balancer::count() has counted.
 struct balancer_options {
-  /// The greatest fan-out: how many members may share one tenant, at least 1. Raise it only if any
-  /// of several members can serve a tenant's requests. A tenant is shared only until each part is
+  /// Over how many members one tenant's requests may be spread, at least 1. Raise it only if any of
+  /// several members can serve a tenant's requests. A tenant is shared only until each part is
   /// below a third of a typical member's load.
   std::uint32_t max_width = 1;
 
@@ -52,13 +52,14 @@ struct balancer_options {
   /// 1. Lower values balance better and move more.
   double tolerance = 0.1;
 
-  /// A member with less load gives nothing away. At least 0.001. It should amount to 200 requests
-  /// in a round or more, or noise moves tenants. The default suits a cost of 1 for each request.
+  /// A member whose load is below this gives no tenants away. At least 0.001. It should amount to
+  /// at least 200 requests per `interval`, or random noise moves tenants. The default suits a cost
+  /// of 1 for each request.
   double least_load = 50;
 
-  /// Whether the busiest member may evacuate all its small tenants, after 24 rounds with a hot one
-  /// that can't be moved or shared. That protects them, but moves the member's whole share of the
-  /// keys. One member evacuates at a time.
+  /// Whether the busiest member may move all its small tenants away when it has had, for 24
+  /// intervals, a hot tenant that can't be moved or shared. That protects the small tenants, but
+  /// moves the member's whole share of the keys. Only one member does so at a time.
   bool may_shed = true;
 
   /// The time between rounds, 10 ms to 10 min, and several times as long as gossip takes to spread.
@@ -84,8 +85,8 @@ class LIFERING_API balancer {
   /// invalid_placement unless the cluster's placement is `slots`.
   explicit balancer(cluster& member, balancer_options options = {});
 
-  /// Drops this member's claims. May wait for a peer's answer: 0.5 s, or 3.75 s with
-  /// options::wan().
+  /// Gives back the keys that the balancer has moved to this member. May wait for a peer's answer:
+  /// 0.5 s, or 3.75 s with options::wan().
   ~balancer();
 
   balancer(const balancer&) = delete;
@@ -93,7 +94,7 @@ class LIFERING_API balancer {
 
   /// Counts a request that this member has served, or rejected for lack of capacity. `cost` is in
   /// any unit that all members use, such as requests or microseconds. Takes no lock and allocates
-  /// nothing. Beyond about 10,000 calls in a round, it counts a random sample.
+  /// nothing. Beyond about 10,000 calls per `interval`, it counts a random sample.
   void count(std::string_view key, std::uint32_t cost = 1) noexcept;
 
   /// Between pause() and resume(), this member neither offers nor accepts tenants, but keeps
@@ -102,8 +103,8 @@ class LIFERING_API balancer {
   void resume();
 
  private:
-  class shell;
-  std::unique_ptr<shell> shell_;
+  class shell;                    ///< The implementation.
+  std::unique_ptr<shell> shell_;  ///< The implementation.
 };
 
 }  // namespace lifering

@@ -37,8 +37,8 @@
 namespace lifering {
 
 namespace cache_detail {
-class cache_shell;
-struct cache_host;
+class cache_shell;  ///< The implementation of `cache`.
+struct cache_host;  ///< The implementation of `cache_node`.
 struct load_state;
 }  // namespace cache_detail
 
@@ -54,11 +54,12 @@ class LIFERING_API cache_node {
   /// the member already has a named service of that name.
   explicit cache_node(cluster& members, cache_node_options settings = {});
 
-  /// Destroy the caches first. To hand the entries over, call cluster::leave() before.
+  /// Destroy this node's `cache` objects first. To hand the entries over to other members, call
+  /// cluster::leave() beforehand.
   ~cache_node();
 
-  /// Waits until this member caches and has finished rebalancing, as a rolling restart should.
-  /// Errors: timed_out, stopped.
+  /// Waits until this member's cache is in service and has finished rebalancing. Use it between the
+  /// steps of a rolling restart. Errors: timed_out, stopped.
   result<> wait_balanced(std::chrono::milliseconds timeout);
   pending_call wait_balanced(std::chrono::milliseconds timeout, callback<result<>> done);
 
@@ -81,8 +82,8 @@ struct loaded {
   /// The value, at most 16 MiB less 8 KiB. std::nullopt means "not found": it is cached too, and
   /// makes cache::get() fail with errc::not_found.
   std::optional<std::string> value;
-  /// Replaces `cache_options::expiry` for this key. With 0 or less, only the callers already
-  /// waiting get the value.
+  /// Replaces `cache_options::expiry` for this key. With 0 or less, the value is not cached, and
+  /// only the callers already waiting get it.
   std::optional<std::chrono::milliseconds> expiry;
 };
 
@@ -188,7 +189,7 @@ class LIFERING_API cache {
   result<> clear();
   pending_call clear(callback<result<>> done);
 
-  /// The name of the key's current owner. Nothing if it has none or is invalid.
+  /// The name of the key's current owner. Empty if the key has no owner or is invalid.
   std::optional<std::string> owner(std::string_view key) const;
 
   /// This member's counters since the cache was constructed.
@@ -199,7 +200,7 @@ class LIFERING_API cache {
   cache(cache_node& shared, const std::string& name,
         std::function<void(std::vector<pending_load>)> load, bool batches, cache_options settings);
 
-  std::shared_ptr<cache_detail::cache_shell> shell_;
+  std::shared_ptr<cache_detail::cache_shell> shell_;  ///< The implementation.
 };
 
 }  // namespace lifering

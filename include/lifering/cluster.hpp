@@ -61,7 +61,7 @@
 namespace lifering {
 
 namespace cluster_detail {
-class engine;
+class engine;  ///< The implementation of `cluster`.
 class shared_threads;
 struct member_threads;
 }  // namespace cluster_detail
@@ -293,7 +293,8 @@ class LIFERING_API cluster {
   listener on_any_event(std::function<void(const event&)> function);
 
   std::shared_ptr<cluster_detail::engine> engine_;
-  /// Counts the running calls of begin_leave(). The destructor makes it negative.
+  /// Counts the running calls of begin_leave(), so that the destructor can wait for them. The
+  /// destructor makes it negative, which turns later calls into no-ops.
   std::atomic<int> leave_callers_{0};
 };
 

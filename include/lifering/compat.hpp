@@ -63,7 +63,7 @@ struct LIFERING_API nginx {
   /// `ketama_points`.
   std::uint32_t points = 160;
 
-  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
+  std::uint32_t unit = 1;          ///< Scales ring weights to nginx's whole numbers, 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose `server` line differs from their name.
 
@@ -123,7 +123,8 @@ struct LIFERING_API haproxy {
   numbers number = numbers::position;  ///< How servers are numbered.
   friend constexpr auto names_of(numbers) { return std::array{"position", "name"}; }
 
-  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000. HAProxy allows 0 to 256.
+  /// Scales ring weights to HAProxy's whole numbers (0 to 256). 1 to 1000.
+  std::uint32_t unit = 1;
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
 
@@ -157,6 +158,7 @@ struct LIFERING_API ketama {
   /// modulo the sum of their weights (twemproxy).
   enum class distributions : std::uint8_t { ketama, modula };
   distributions distribution = distributions::ketama;
+  /// The enumerators' names, for parse() and to_string().
   friend constexpr auto names_of(distributions) { return std::array{"ketama", "modula"}; }
 
   /// The available hash functions.
@@ -184,14 +186,15 @@ struct LIFERING_API ketama {
 
   /// The hash function for keys. Bytes from 0x80 up are treated as on x86.
   hashes hash = hashes::automatic;
+  /// The enumerators' names, for parse() and to_string().
   friend constexpr auto names_of(hashes) {
     return std::array{"automatic", "one_at_a_time", "md5",      "crc",     "crc16",
                       "crc32a",    "fnv1_64",       "fnv1a_64", "fnv1_32", "fnv1a_32",
                       "hsieh",     "murmur",        "murmur3",  "jenkins"};
   }
 
-  /// For unweighted libmemcached: the hash function for the servers' points, which is the one
-  /// selected when they were added. `automatic` means `hash`.
+  /// For unweighted libmemcached: the hash function for the servers' points, which is the one that
+  /// the client had selected when it added the servers. `automatic` means `hash`.
   hashes ring_hash = hashes::automatic;
 
   bool allow_crc = false;  ///< Accepts `crc`, to reproduce a client that is set up that way.
@@ -201,7 +204,7 @@ struct LIFERING_API ketama {
   /// between them is hashed.
   std::string hash_tag;
 
-  std::uint32_t unit = 1;  ///< Multiplies the weights, 1 to 1000.
+  std::uint32_t unit = 1;  ///< Scales ring weights to the client's whole numbers, 1 to 1000.
 
   /// For libmemcached only: node names in the order of the configuration.
   std::vector<std::string> order;
@@ -229,7 +232,7 @@ struct LIFERING_API envoy_ring {
   hashes hash = hashes::xxhash64;  ///< The hash function to use.
   friend constexpr auto names_of(hashes) { return std::array{"xxhash64", "murmur2"}; }
 
-  std::uint32_t unit = 1;          ///< Multiplies the weights, 1 to 1000.
+  std::uint32_t unit = 1;          ///< Scales ring weights to Envoy's whole numbers, 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose name is not the string that Envoy hashes.
 
@@ -244,8 +247,8 @@ struct LIFERING_API maglev {
   /// The number of slots: a prime up to 5000011. Allow at least 100 slots for each server.
   std::uint32_t size = 65537;
 
-  std::uint32_t unit = 1;      ///< Multiplies the weights, 1 to 1000.
-  std::vector<server_id> ids;  ///< As for envoy_ring.
+  std::uint32_t unit = 1;      ///< Scales ring weights to Envoy's whole numbers, 1 to 1000.
+  std::vector<server_id> ids;  ///< For nodes whose name is not the string that Envoy hashes.
 
   /// The placement with these settings.
   placement_options placement() const;

@@ -31,7 +31,7 @@ LIFERING_API std::string_view to_html() noexcept;
 
 namespace control {
 
-struct context;
+struct context;  ///< The implementation of `handler`.
 
 /// An HTTP request, as your server has parsed it.
 struct request {

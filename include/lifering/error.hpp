@@ -48,7 +48,7 @@ enum class errc {
   not_started,      ///< `start()` has not been called.
   already_started,  ///< `start()` was called before.
   stopped,          ///< The object was stopped; this operation did nothing.
-  busy,             ///< A queue or limit is full at the moment; try again later.
+  busy,             ///< A queue is full or a limit is reached; try again later.
   would_deadlock,   ///< The call would block the thread that has to do its work.
 
   // The network.
@@ -71,7 +71,7 @@ enum class errc {
   not_listening,  ///< The receiving application has no message listener.
 
   // Pins, claims and service rings.
-  invalid_claim,    ///< A pinned key or a claimed segment is outside its range.
+  invalid_claim,    ///< A pinned key's length or a claimed segment's number is out of range.
   too_many_claims,  ///< The member has no room for more pins or claims; see claim_map.
   pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
   too_many_rings,   ///< The limit of service rings is reached; see cluster::ring().

@@ -54,7 +54,7 @@ struct ring_node {
   /// fingerprint, but diff() reports it.
   std::uint64_t epoch = 0;
 
-  ring_claims claims{};  ///< Its overrides of the placement.
+  ring_claims claims{};  ///< Keys and segments that are explicitly assigned to this node.
 
   friend bool operator==(const ring_node&, const ring_node&) = default;
 };
@@ -241,7 +241,7 @@ class LIFERING_API ring_table {
   /// How many hashes one node owns, or 0 for an unknown name. Costs as much as shares().
   std::uint64_t share(std::string_view name) const;
 
-  // Other states.
+  // Hypothetical and retained copies of this ring.
 
   /// Returns the state as it would be with `node` added or replaced, for example to prefetch that
   /// node's keys. It has the same version(). Costs and validates as hash_ring::add() does.
@@ -292,16 +292,18 @@ class LIFERING_API ring_view : public ring_table {
   ring_view(const ring_detail::snapshot* state, std::atomic<const void*>* hazard) noexcept
       : ring_table(state), hazard_(hazard) {}
 
+  /// Clears the hazard pointer, which allows the ring's state to be freed.
   void release() noexcept {
     if (hazard_ != nullptr) {
-      // (3) This release store pairs with the acquire load (4) in any_points_to(). It ensures
-      // that our reads of the state are complete before a writer frees the state.
+      // Step (3) in lib/ring/publication/publication.hpp. This release store pairs with the
+      // writer's acquire load in any_points_to(). It ensures that our reads of the state are
+      // complete before a writer frees the state.
       hazard_->store(nullptr, std::memory_order_release);
       hazard_ = nullptr;
     }
   }
 
-  std::atomic<const void*>* hazard_;
+  std::atomic<const void*>* hazard_;  ///< The hazard pointer that keeps the state from being freed.
 };
 
 /// A state of a ring with shared ownership, which may outlive its hash_ring. After a move it may
@@ -345,7 +347,8 @@ class LIFERING_API ring_diff {
   std::vector<moved_range> moved_from(std::string_view name) const&;
   std::vector<moved_range> moved_from(std::string_view name) && = delete;
 
-  /// The nodes of the later state whose epoch has changed, sorted by name.
+  /// The nodes that have restarted between the two states (their epoch has changed), sorted by
+  /// name.
   std::span<const ring_node* const> restarted() const& noexcept { return restarted_; }
   std::span<const ring_node* const> restarted() && = delete;
 
@@ -420,8 +423,8 @@ class LIFERING_API hash_ring {
 
   // Reading.
 
-  /// Borrows the current state, without a lock. Only a thread's first view, or one of more than
-  /// eight at once, may allocate, and aborts if that fails.
+  /// Borrows the current state, without a lock. It may allocate only for a thread's first view, or
+  /// if the thread holds more than eight views, and aborts if that fails.
   ring_view view() const noexcept;
 
   /// Returns the current state as a snapshot that you can keep.

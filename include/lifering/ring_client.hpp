@@ -36,7 +36,7 @@ namespace lifering {
 
 namespace client_detail {
 struct table;
-class follower;
+class follower;  ///< The thread that keeps the table up to date.
 }  // namespace client_detail
 
 /// What a client knows about a member of the ring.
@@ -77,7 +77,7 @@ class LIFERING_API table_view {
       : table_(table), hazard_(hazard) {}
 
   const client_detail::table* table_;
-  std::atomic<const void*>* hazard_;
+  std::atomic<const void*>* hazard_;  ///< The hazard pointer that keeps `*table_` from being freed.
 };
 
 /// The settings of a ring_client. Only `members` is required.

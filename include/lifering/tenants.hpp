@@ -46,7 +46,7 @@
 namespace lifering {
 
 namespace tenants_detail {
-class shell;
+class shell;  ///< The implementation of `tenants`.
 }
 
 /// Your state of one tenant. Its functions run one at a time, on any thread, so it needs no mutex.
@@ -93,7 +93,8 @@ struct LIFERING_API tenants_options {
   std::function<void(const std::string& address, std::string message, reply_handler on_reply)>
       send{};
 
-  /// Called on the tenant's holder for each request, on any thread. Call balancer::count() in it.
+  /// Called on the member that holds the tenant for each request, on any thread. Call
+  /// balancer::count() in it.
   std::function<void(const std::string& key)> on_request{};
 
   /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes.
@@ -101,8 +102,8 @@ struct LIFERING_API tenants_options {
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
-  /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
-  /// Nothing else limits their number, and a read of an unknown key makes one too.
+  /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never. Nothing
+  /// else limits the number of tenants in memory, and even a read of an unknown key creates one.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
   /// How long an idempotency key is remembered, at least; 1 s to 30 days. Only the time that the
@@ -110,14 +111,14 @@ struct LIFERING_API tenants_options {
   /// answers fill `answers_max`, wall-clock time counts too.
   std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
 
-  std::size_t request_max = 64 << 10;  ///< Limits a request, and the answer to a change.
+  std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.
   std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
   /// Limits the requests that wait for one tenant, each of which counts 1 KiB more than its size.
   /// Those for all tenants together may have 64 times as much.
   std::size_t queue_max = 4 << 20;
   /// Limits the answers that a tenant stores for idempotency keys, each counted with its key and 32
-  /// extra bytes. The same limit applies to the answers that are stored for lifering's own repeats:
-  /// one for each change that runs at a time, for a minute.
+  /// extra bytes. Separately, it limits the answers that are stored in case lifering itself resends
+  /// a request: one for each concurrent change, kept for a minute.
   std::size_t answers_max = 1 << 20;
 
   /// How many calls of the state store may run at once, each on a thread of its own. 1 to 256.
@@ -135,7 +136,8 @@ struct request_options {
   /// the same tenant and through any member, changes nothing and gets the first answer. That is how
   /// a client retries safely after an error. Reads ignore it.
   std::string idempotency_key{};
-  /// Up to 1 h. The default outlasts the failure of a member.
+  /// The request's time limit, up to 1 h. The default is enough for a failed member's tenants to
+  /// move.
   std::chrono::milliseconds timeout{15000};
 };
 
@@ -184,16 +186,17 @@ class LIFERING_API tenants {
           std::shared_ptr<state_store> states, tenant_factory make, tenants_options options);
 
   /// Ends the open requests with errc::stopped, and waits for their callbacks and for running calls
-  /// of your functions. So declare what those use before this object. No change is lost if the
-  /// process ends without it, but after cluster::leave() no request has to wait for a lease. A
-  /// callback may destroy this object only after the member has ended.
+  /// of your functions. So whatever those use must outlive this object. No change is lost if the
+  /// process just exits, but calling cluster::leave() first spares requests the wait for the lease
+  /// to expire. A callback may destroy this object only after the member has ended.
   ~tenants();
 
   tenants(const tenants&) = delete;
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
-  /// that arrive during a save share the next one. Concurrent changes have no defined order.
+  /// that arrive during a save are stored together by the next save. Concurrent changes have no
+  /// defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,
@@ -201,8 +204,9 @@ class LIFERING_API tenants {
   pending_call change(std::string_view key, std::string_view request,
                       const request_options& options, callback<result<std::string>> done);
 
-  /// Calls tenant::read() at the key's holder. A tenant in memory needs no call of the state
-  /// store, but the read waits for a save that is under way, and for a load after one that failed.
+  /// Calls tenant::read() on the member that holds the key. For a tenant in memory, the state store
+  /// is not called. But the read waits for a save in progress and, if a save has failed, until the
+  /// state has been reloaded.
   result<std::string> read(std::string_view key, std::string_view request,
                            const request_options& options = {});
   pending_call read(std::string_view key, std::string_view request,
@@ -218,8 +222,8 @@ class LIFERING_API tenants {
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);
 
   /// Takes a message that another member has given to `send`, and returns the reply to send back.
-  /// Any bytes are safe. A message has up to 2 KiB more than its request, and a reply than its
-  /// answer. Don't let it wait behind clients' requests, since those may be waiting for it.
+  /// Any bytes are safe. Messages and replies are up to 2 KiB larger than the request or answer
+  /// inside. Don't queue a message behind clients' requests, since those may be waiting for it.
   std::string receive(std::string_view message);
   pending_call receive(std::string_view message, callback<std::string> done);
 
@@ -227,7 +231,7 @@ class LIFERING_API tenants {
   tenants_status status() const;
 
  private:
-  std::shared_ptr<tenants_detail::shell> shell_;
+  std::shared_ptr<tenants_detail::shell> shell_;  ///< The implementation.
 };
 
 }  // namespace lifering

@@ -61,7 +61,7 @@ class LIFERING_API network {
 };
 
 /// A thread-safe lease store in memory. Share one object among the members, or give each its own
-/// connect() for separate outages.
+/// client from connect(), to simulate outages for single members.
 class LIFERING_API memory_lease_store final : public lease_store {
  public:
   /// An empty store.

@@ -19,7 +19,7 @@ namespace lifering::base {
 struct counter {
   const char* name;
   const char* help;
-  const char* reason = "";
+  const char* reason = "";  ///< The value of the metric's label `reason`, or empty for no label.
   std::uint64_t value = 0;
 
   void operator++() noexcept { ++value; }
@@ -27,7 +27,7 @@ struct counter {
   operator std::uint64_t() const noexcept { return value; }
 };
 
-/// A counter of the metric `dropped`, which has one row for each reason.
+/// A counter of the metric `dropped`, with this value of the label `reason`.
 constexpr counter dropped(const char* reason) {
   return {"dropped", "Input that was dropped, by reason.", reason};
 }

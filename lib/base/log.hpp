@@ -29,7 +29,7 @@ class logger {
 
   bool enabled(log_level level) const noexcept { return sink_ && level >= *threshold_; }
 
-  /// May be called from any thread.
+  /// Sets the lowest level that is logged. May be called from any thread.
   void set_threshold(log_level level) const noexcept {
     if (threshold_) *threshold_ = level;
   }

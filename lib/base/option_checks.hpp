@@ -37,6 +37,7 @@ class option_checks {
     if (!is_valid && !first_problem_) first_problem_ = problem{code, make_message()};
   }
 
+  /// Records the error `too_long` if the value has more than `max` bytes.
   void length(std::string_view option, std::string_view value, std::size_t max, errc too_long) {
     require(value.size() <= max, too_long, [&] {
       return "the " + std::string(option) + " " + quoted_start(value) + " has " +
@@ -44,6 +45,7 @@ class option_checks {
     });
   }
 
+  /// Records a problem unless the value is from `min` to `max`.
   void range(std::string_view option, milliseconds value, milliseconds min, milliseconds max) {
     require_range(option, value, min, max);
   }
@@ -54,6 +56,7 @@ class option_checks {
     if (value.count() != 0) require_range(option, value, min, max, "0 (off) or ");
   }
 
+  /// Records a problem unless the value is from `min` to `max`.
   void range(std::string_view option, std::uint64_t value, std::uint64_t min, std::uint64_t max) {
     require_range(option, value, min, max);
   }

@@ -6,7 +6,7 @@
 namespace lifering::base {
 namespace {
 
-constexpr std::size_t shown_max = 64;
+constexpr std::size_t shown_max = 64;  ///< Quoted texts are cut after this many bytes.
 
 /// Writes each byte for which `needs_escape` is true as \xHH.
 std::string escaped_if(std::string_view text, auto needs_escape) {

@@ -15,12 +15,12 @@ struct wide {
 
 /// Computes a * b + plus without a 128-bit type, by multiplying the 32-bit halves.
 constexpr wide multiply_halves(std::uint64_t a, std::uint64_t b, std::uint64_t plus = 0) noexcept {
-  constexpr std::uint64_t half = 0xffff'ffffU;
-  // None of these sums can overflow 64 bits.
-  const std::uint64_t lowest = (a & half) * (b & half) + (plus & half);
-  const std::uint64_t left = (a >> 32) * (b & half) + (lowest >> 32) + (plus >> 32);
-  const std::uint64_t right = (a & half) * (b >> 32) + (left & half);
-  return {(a >> 32) * (b >> 32) + (left >> 32) + (right >> 32), (right << 32) | (lowest & half)};
+  constexpr std::uint64_t mask = 0xffff'ffffU;
+  // The two middle terms multiply a high half by a low half. None of these sums can overflow.
+  const std::uint64_t lowest = (a & mask) * (b & mask) + (plus & mask);
+  const std::uint64_t mid1 = (a >> 32) * (b & mask) + (lowest >> 32) + (plus >> 32);
+  const std::uint64_t mid2 = (a & mask) * (b >> 32) + (mid1 & mask);
+  return {(a >> 32) * (b >> 32) + (mid1 >> 32) + (mid2 >> 32), (mid2 << 32) | (lowest & mask)};
 }
 
 /// Computes a * b + plus. The result always fits into 128 bits.

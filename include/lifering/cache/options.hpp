@@ -20,7 +20,7 @@ struct LIFERING_API cache_node_options {
   std::size_t memory = std::size_t{64} << 20;
 
   /// The name of the cache's entry in member::services, and so of its service ring. 1 to 64 bytes.
-  /// A pin on that ring moves the key's whole shard.
+  /// Pinning a key to a member on that ring moves the key's whole shard there.
   std::string name = "cache";
 
   /// The `IP:PORT` for TCP connections from other cache nodes, to which `options::allow` applies
@@ -39,33 +39,34 @@ struct LIFERING_API cache_node_options {
   unsigned replicas = 1;
 
   /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
-  /// member. A member that differs from the running ones bypasses the cache until they are gone.
+  /// member. A member whose value differs from that of the running members bypasses the cache until
+  /// they are gone.
   unsigned shard_bits = 10;
 
   /// How long set() and remove() wait for their key's replicas. 1 ms to 1 h.
   std::chrono::milliseconds request_timeout{5000};
 
-  /// If a key's owner has not answered a ping for this long, or is twice this time behind with
-  /// requests, get() asks a backup or loads the key locally. 10 ms to 1 h.
+  /// If a key's owner has not answered a ping for this long, or has left requests unanswered for
+  /// twice as long, get() asks a backup or loads the key locally. 10 ms to 1 h.
   std::chrono::milliseconds peer_timeout{500};
 
   /// How long a cache node may serve after a majority last answered its pings. The others wait as
   /// long before they take over its shards. 100 ms to 1 min, and at least four round trips.
   std::chrono::milliseconds lease{1000};
 
-  /// How long cache nodes without a majority bypass the cache and fail set() and remove(). Then
-  /// they start an empty cache of their own. When the partition heals, the losing side invalidates
-  /// the keys that it has changed, except those whose owner is gone. From twice `lease` to ten
-  /// years.
+  /// How long cache nodes that can't reach a majority bypass the cache and fail set() and remove().
+  /// Then they start an empty cache of their own. When the partition heals, the losing side
+  /// invalidates the keys that it has changed, except those whose owner is gone. From twice `lease`
+  /// to ten years.
   std::chrono::milliseconds partition_timeout{30000};
 
   /// The cluster-wide rate limit for copying shards. A shard's old owner serves it until the copy
   /// is complete. 1 to 10^12, or 0 for no limit.
   std::uint64_t move_bytes_per_second = 256 << 20;
 
-  /// How many local gets may wait, and separately how many requests of peers. Further ones fail
-  /// with errc::busy. Once gets of popular keys reach half of this limit, those keys are also
-  /// loaded locally. 1 to 10,000,000.
+  /// How many of this member's get() calls may be waiting. Requests from peers have a separate
+  /// limit of the same size. Further ones fail with errc::busy. Once gets of popular keys reach
+  /// half of this limit, those keys are also loaded locally. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
   /// The first option that is out of range, if any.
@@ -79,7 +80,7 @@ struct LIFERING_API cache_options {
   std::chrono::milliseconds expiry{0};
 
   /// A get() within this time before a value expires reloads it in the background. Choose more than
-  /// a load takes. At most half of a value's lifetime is used. Up to ten years; 0 is off.
+  /// a load takes. It is capped at half of the value's lifetime. Up to ten years; 0 is off.
   std::chrono::milliseconds refresh_ahead{0};
 
   /// How long after its expiry a value is still returned if the loader fails or is too slow, like
@@ -98,8 +99,8 @@ struct LIFERING_API cache_options {
   /// 1 h.
   std::chrono::milliseconds load_timeout{10000};
 
-  /// How many calls of the loader may run at once on this member, 1 to 1024. Up to 1024 abandoned
-  /// loads don't count.
+  /// How many calls of the loader may run at once on this member, 1 to 1024. Up to 1024 loads that
+  /// have exceeded `load_timeout` don't count.
   unsigned loaders = 128;
 
   /// The first option that is out of range, if any.
@@ -108,7 +109,8 @@ struct LIFERING_API cache_options {
 
 /// The state of a cache_node, and its counters since it was constructed.
 struct cache_node_stats {
-  bool serving = false;           ///< The node has a lease, or is idle and expects one on demand.
+  /// The node may answer requests: it has a lease, or is idle and can get one when a request comes.
+  bool serving = false;
   bool balanced = false;          ///< No rebalancing is in progress.
   std::size_t nodes = 0;          ///< Cache nodes, including this one.
   std::size_t shards_owned = 0;   ///< Shards that this node owns.
@@ -119,14 +121,16 @@ struct cache_node_stats {
 
   std::uint64_t evictions = 0;         ///< Entries that were dropped to make room.
   std::uint64_t entries_sent = 0;      ///< Entries sent while copying shards.
-  std::uint64_t entries_received = 0;  ///< Entries received in copies or as a backup.
+  std::uint64_t entries_received = 0;  ///< Entries received with a shard's copy, or as a backup.
   std::uint64_t shards_lost = 0;       ///< Shards started empty because all replicas were gone.
   std::uint64_t forwarded = 0;         ///< Requests sent to another node.
   std::uint64_t redirected = 0;        ///< Requests sent again because their shard had moved.
-  std::uint64_t shared_reads = 0;      ///< In lifering-cache: reads that shared a response.
-  std::uint64_t backup_reads = 0;      ///< Reads answered here because the owner was silent.
-  std::uint64_t failed = 0;            ///< Requests that ended with an error.
-  std::uint64_t resets = 0;            ///< How often the node dropped its entries and rejoined.
+  /// Reads that were answered together with a concurrent read of the same key. Only the program
+  /// lifering-cache does that.
+  std::uint64_t shared_reads = 0;
+  std::uint64_t backup_reads = 0;  ///< Reads answered here because the owner was silent.
+  std::uint64_t failed = 0;        ///< Requests that ended with an error.
+  std::uint64_t resets = 0;        ///< How often the node dropped its entries and rejoined.
 };
 
 /// One member's counters for one cache. The metrics call them `cache_hits` and so on.

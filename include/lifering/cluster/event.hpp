@@ -40,7 +40,7 @@ enum class event_kind : std::uint8_t {
   recovered,   ///< The member has refuted a suspicion.
   failed,      ///< The member was declared failed, and its keys have moved.
   left,        ///< The member has left gracefully, and its keys have moved.
-  superseded,  ///< Another process has this member's name, so this one has stopped.
+  superseded,  ///< Another process has taken this member's name, so this one has stopped.
   isolated,    ///< No peer answers; see `options::take_all_when_isolated`.
 
   /// The peers had declared this member failed and taken its keys. JSON and to_string() call this
@@ -53,11 +53,12 @@ struct member_event {
   event_kind kind{};                           ///< What happened.
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When this process learned of the change.
-  std::uint32_t merged = 0;  ///< How many earlier events about this member were merged into it.
-  member subject;            ///< The member after the change.
+  /// How many earlier events about this member it replaces, because the listeners were slow.
+  std::uint32_t merged = 0;
+  member subject;  ///< The member after the change.
 
-  /// The member has a new epoch without having failed or left, as after a quick restart. Assume
-  /// that it has lost what it held in memory.
+  /// The member has restarted (its epoch has changed) without having been seen to fail or leave.
+  /// Assume that it has lost what it held in memory.
   bool restarted = false;
 };
 
@@ -91,7 +92,7 @@ struct connectivity_event {
 /// Whether a load balancer should send requests to this member; see cluster::readiness().
 struct readiness {
   bool ready = false;    ///< True if it should.
-  std::string reason{};  ///< Otherwise why not, such as "this member is draining".
+  std::string reason{};  ///< If not ready, the reason, such as "this member is draining".
 
   /// The same as `ready`.
   explicit operator bool() const noexcept { return ready; }
@@ -106,7 +107,7 @@ struct readiness_event {
   lifering::readiness readiness{};             ///< The new value.
 };
 
-/// Why a member has ended.
+/// Why this member has left or stopped.
 enum class end_cause : std::uint8_t {
   left,        ///< A leave has finished, begun by your code or by `lifering leave`.
   superseded,  ///< Another process has this member's name.
@@ -120,7 +121,7 @@ struct end_event {
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When the member ended.
   end_cause cause{};                           ///< Why it has ended.
-  /// The result of leave() for the cause `left`, and of join() for `refused`. Otherwise
+  /// The result of leave() if `cause` is `left`, and of join() if it is `refused`. Otherwise
   /// errc::name_in_use or errc::stopped.
   result<> outcome{};
 };

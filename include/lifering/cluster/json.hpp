@@ -47,17 +47,17 @@ void to_json(Json& object, const member& subject) {
 template <class Json>
 void to_json(Json& object, const event& change) {
   using namespace std::chrono;
-  const auto begin = [&object](const auto& each, std::string_view kind) {
+  const auto set_header = [&object](const auto& each, std::string_view kind) {
     object["event"] = kind;
     object["t"] = duration<double>(floor<microseconds>(each.time.time_since_epoch())).count();
   };
   if (const auto* about = std::get_if<member_event>(&change)) {
-    begin(*about, to_string(about->kind));
+    set_header(*about, to_string(about->kind));
     object["member"] = about->subject;
     if (about->restarted) object["restarted"] = true;
     if (about->merged > 0) object["merged"] = about->merged;
   } else if (const auto* ring = std::get_if<ring_event>(&change)) {
-    begin(*ring, "ring");
+    set_header(*ring, "ring");
     object["version"] = ring->version;
     object["fingerprint"] = fingerprint_text(ring->fingerprint);
     object["members"] = ring->members;
@@ -65,14 +65,14 @@ void to_json(Json& object, const event& change) {
     object["before"] = fingerprint_text(ring->before.fingerprint());
     if (ring->merged > 0) object["merged"] = ring->merged;
   } else if (const auto* contact = std::get_if<connectivity_event>(&change)) {
-    begin(*contact, "connectivity");
+    set_header(*contact, "connectivity");
     object["connectivity"] = to_string(contact->connectivity);
   } else if (const auto* state = std::get_if<readiness_event>(&change)) {
-    begin(*state, "readiness");
+    set_header(*state, "readiness");
     object["ready"] = state->readiness.ready;
     if (!state->readiness) object["reason"] = state->readiness.reason;
   } else if (const auto* end = std::get_if<end_event>(&change)) {
-    begin(*end, "end");
+    set_header(*end, "end");
     object["cause"] = to_string(end->cause);
   }
   object["number"] = std::visit([](const auto& each) { return each.number; }, change);

@@ -95,13 +95,15 @@ struct member {
   /// Up to 512 bytes that the application chooses.
   std::string metadata;
 
-  /// The member's pins and claims. The cluster ring's `dedicated` applies to all rings.
+  /// The keys that are assigned to this member by hand (pins) or by the balancer (claims), for each
+  /// ring. The cluster ring's `dedicated` flag applies to all rings.
   claim_map claims{};
 
   /// The member's version of lifering, such as "0.1.0". Only for operators.
   std::string version{};
 
-  /// The member's pins and claims on a service ring, by default on the cluster ring.
+  /// The keys that are explicitly assigned to the member on a service ring, by default on the
+  /// cluster ring.
   LIFERING_API ring_claims claims_on(std::string_view ring = {}) const;
 
   /// Whether the member is alive or suspected.
@@ -130,7 +132,7 @@ class member_view {
   member_view(member_view&& other) noexcept
       : member_(std::exchange(other.member_, nullptr)),
         hazard_(std::exchange(other.hazard_, nullptr)) {}
-  /// Takes over from `other`.
+  /// Takes over the member that `other` refers to.
   member_view& operator=(member_view other) noexcept {
     std::swap(member_, other.member_);
     std::swap(hazard_, other.hazard_);
@@ -151,7 +153,8 @@ class member_view {
 
   /// The member. Throws std::bad_optional_access if there is none.
   const member& value() const LIFERING_LIFETIMEBOUND {
-    // The standard library throws, so that this header compiles with -fno-exceptions too.
+    // Lets the standard library throw the exception, so that this header compiles with
+    // -fno-exceptions too.
     if (member_ == nullptr) static_cast<void>(std::optional<int>().value());
     return *member_;
   }
@@ -166,7 +169,7 @@ class member_view {
   explicit member_view(std::atomic<const void*>* hazard) noexcept : hazard_(hazard) {}
 
   const member* member_ = nullptr;
-  std::atomic<const void*>* hazard_ = nullptr;
+  std::atomic<const void*>* hazard_ = nullptr;  ///< The hazard pointer that keeps `*member_` alive.
 };
 
 /// An immutable list of members, sorted bytewise by name. It is cheap to copy, and any thread may
@@ -199,8 +202,8 @@ class LIFERING_API member_list {
 
 LIFERING_API std::string to_string(const member& subject);
 LIFERING_API std::string to_string(const member_list& members);
-LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< Or "none".
-LIFERING_API std::string to_string(const member_view& subject);            ///< Or "none".
+LIFERING_API std::string to_string(const std::optional<member>& subject);  ///< "none" if empty.
+LIFERING_API std::string to_string(const member_view& subject);            ///< "none" if empty.
 LIFERING_API std::string to_string(const std::vector<member>& members);
 
 }  // namespace lifering

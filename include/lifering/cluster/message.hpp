@@ -30,8 +30,8 @@ struct message {
   std::chrono::system_clock::time_point time;  ///< When the message arrived here.
 };
 
-/// What messenger::query() asks. Topic and payload together may have about `limits.datagram` bytes
-/// less 130, less the length of the sender's name, and less 70 with a keyring.
+/// What messenger::query() asks. Topic and payload together must fit into `limits.datagram` with
+/// about 130 bytes of headers, the sender's name, and 70 more bytes if encrypted.
 struct question {
   /// The topic selects the listeners, which get the payload. Topics that begin with "lifering." are
   /// reserved.
@@ -51,7 +51,8 @@ struct incoming_query {
   std::size_t answer_max = 0;
 
   /// Sends the answer, also later and from any thread. Only the first call counts. Destroying all
-  /// copies without a call declines. While 128 questions are unanswered, no more are delivered.
+  /// copies without a call declines to answer. While 128 questions are unanswered, no more are
+  /// delivered.
   std::function<void(std::string answer)> respond;
 
   endpoint source{};  ///< The sender's address, which can be forged without encryption.
@@ -61,7 +62,7 @@ struct incoming_query {
 struct query_result {
   std::map<std::string, std::string> answers;  ///< The answers, by the name of the member.
   std::vector<std::string> declined;           ///< Members whose listeners gave no answer.
-  /// Members that did not reply in time, or are not present. They may have got the question.
+  /// Members that did not reply in time, or are not live members. They may have got the question.
   std::vector<std::string> silent;
 };
 

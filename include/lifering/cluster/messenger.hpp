@@ -31,14 +31,14 @@ class LIFERING_API messenger {
   /// Registers a function that is called for the queries of one topic.
   listener on_query(std::string topic, std::function<void(const incoming_query&)> function) const;
 
-  /// Sends one datagram without waiting. It may be lost or duplicated. The payload may have about
-  /// `limits.datagram` bytes less 100, less the length of the sender's name, and less 70 with a
-  /// keyring.
+  /// Sends one datagram without waiting. It may be lost or duplicated. The payload must fit into
+  /// `limits.datagram` with about 100 bytes of headers, the sender's name, and 70 more bytes if
+  /// encrypted.
   result<> send(std::string_view to, std::string payload) const;
 
   /// Gossips a message to all peers, without waiting. Outside a partition, each gets it once,
-  /// within about a second. The payload may have about `limits.datagram` bytes less 400, less the
-  /// length of the sender's name, and less 130 with a keyring.
+  /// within about a second. The payload must fit into `limits.datagram` with about 400 bytes of
+  /// overhead, the sender's name, and 130 more bytes if encrypted.
   ///
   /// It suits ten messages a second in the whole cluster. A burst of more than 64 may lose some.
   result<> broadcast(std::string payload) const;

@@ -65,12 +65,12 @@ struct peer_status {
 /// checksum.
 struct ring_agreement {
   std::uint64_t fingerprint = 0;   ///< This member's ring checksum.
-  std::vector<peer_status> peers;  ///< All present peers, sorted by name.
+  std::vector<peer_status> peers;  ///< All alive or suspected peers, sorted by name.
 
-  /// The number of peers whose `agrees` is true, false and empty.
+  /// The numbers of peers whose ring is the same as ours, is different, or is not known yet.
   std::size_t agreeing = 0;
   std::size_t differing = 0;
-  std::size_t unheard = 0;
+  std::size_t unheard = 0;  ///< Peers that haven't reported a ring since ours changed.
 
   /// How long all peers have agreed, to within a second. Empty unless all_agree().
   std::optional<std::chrono::milliseconds> agreed_for;

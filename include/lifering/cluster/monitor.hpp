@@ -41,8 +41,8 @@ class LIFERING_API monitor {
   lifering::connectivity connectivity() const noexcept;
 
   /// How often this member has learned that its peers declared it failed, as after a long pause.
-  /// Data stored under a lower count may be stale. It rises before the event `declared_failed` is
-  /// delivered. Takes no lock.
+  /// Data that you cached before the count rose may be stale, since others owned the keys
+  /// meanwhile. The count rises before the event `declared_failed` is delivered. Takes no lock.
   std::uint64_t times_declared_failed() const noexcept;
 
   /// How far the protocol's thread is behind its schedule, for a liveness check. It is normally 0,

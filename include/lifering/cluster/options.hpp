@@ -42,7 +42,8 @@ struct protocol_options {
   /// 100. Raise it if whole networks stall for seconds.
   unsigned suspicion_multiplier = 2;
 
-  /// An unconfirmed suspicion lasts this many times as long as a confirmed one. 1 to 100.
+  /// A suspicion that no other peer confirms lasts this many times as long as a confirmed one
+  /// before the member is declared failed. 1 to 100.
   unsigned suspicion_stretch = 6;
 
   /// How long a host may be silent, as in a live migration, without being declared failed. It
@@ -88,7 +89,7 @@ struct limit_options {
   std::size_t members = 16384;    ///< Alive or suspected members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
   /// The limit for open TCP connections, 4 to 10,000. Incoming connections may use three quarters
-  /// of it, and those from hosts without a known member five eighths.
+  /// of it, but only five eighths if they come from hosts on which no known member runs.
   std::size_t streams = 192;
   /// The limit for incoming connections from one IPv4 address or IPv6 /64, 1 to 10,000. Members
   /// behind one NAT share it. Keep it well below `streams`.
@@ -220,7 +221,7 @@ struct LIFERING_API options {
   member_phase phase = member_phase::serving;
 
   /// Slow start: whenever the member begins to serve, its weight rises from a tenth to the full
-  /// value over this time. Pins apply at once. 0 (off), or 100 ms to 1 day.
+  /// value over this time. Pinned keys come to it at once. 0 (off), or 100 ms to 1 day.
   std::chrono::milliseconds warm_up{0};
 
   /// Keys to pin to this member at every start, such as `{{"big-tenant"}}`, unless they have since
@@ -244,10 +245,10 @@ struct LIFERING_API options {
   /// second one starts.
   bool serve_alone = true;
 
-  /// How many members bootstrap a new cluster, as in Consul. The member stays `joining` until that
-  /// many with a weight above 0 are present, including itself, or until it joins a serving cluster.
-  /// This replaces the rule of `serve_alone`. A cluster that later shrinks below it keeps serving,
-  /// but `lifering status` calls it unhealthy.
+  /// How many members must gather before a new cluster starts to serve, as in Consul. The member
+  /// stays `joining` until that many with a weight above 0 are present, including itself, or until
+  /// it joins a serving cluster. This replaces the rule of `serve_alone`. A cluster that later
+  /// shrinks below it keeps serving, but `lifering status` calls it unhealthy.
   ///
   /// Give all members the same value. More than half of the planned size prevents two separate
   /// bootstraps. 0 (off) to `limits.members`.

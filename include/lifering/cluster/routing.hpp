@@ -26,12 +26,13 @@ namespace lifering {
 
 /// One pin, as routing::pins() lists it.
 struct pin_status {
-  std::string key;            ///< The pinned key.
-  std::string member;         ///< The member to which it is pinned.
-  std::uint32_t segment = 0;  ///< The key's segment, all of whose keys move with it.
+  std::string key;     ///< The pinned key.
+  std::string member;  ///< The member to which it is pinned.
+  /// The slice of the ring that contains the key. It is pinned as a whole.
+  std::uint32_t segment = 0;
 
-  /// The key's current owner, if any. It differs from `member` while that takes no keys, or another
-  /// pin of the segment wins.
+  /// The key's current owner, if any. It differs from `member` while that member takes no keys, or
+  /// if a conflicting pin in the same segment has priority.
   std::string owner;
 };
 
@@ -73,8 +74,8 @@ class LIFERING_API routing {
 
   // Pins.
 
-  /// Pins a key, and with it the key's segment, to a member. This replaces an earlier pin of the
-  /// key.
+  /// Makes a member the owner of a key, and of the other keys in the same segment of the ring. This
+  /// replaces an earlier pin of the key.
   ///
   /// Errors: pin_conflict if another key of the segment is pinned elsewhere, or a concurrent change
   /// wins; too_many_claims; unknown_member if the member doesn't offer this ring's service;

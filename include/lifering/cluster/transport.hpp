@@ -93,10 +93,12 @@ class LIFERING_API transport {
   /// operation_not_permitted.
   virtual std::error_code send(const endpoint& to, std::span<const std::uint8_t> bytes) = 0;
 
-  /// Called after the last send() of a batch. A transport that collects datagrams sends them now.
+  /// Called after the last of several consecutive calls of send(). A transport that buffers
+  /// datagrams sends them now.
   virtual void flush() {}
 
-  /// Opens a stream to the member at `to`. The library closes a stream that comes too late.
+  /// Opens a stream to the member at `to`. The library closes a stream that opens after its
+  /// deadline.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
   /// Makes a transport for another port of the same member. Each cache_node calls this from its

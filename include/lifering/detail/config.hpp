@@ -29,7 +29,9 @@
 #define LIFERING_LAYOUT built_without_GLIBCXX_DEBUG
 #endif
 namespace lifering::needs_a_lifering {
+/// A symbol whose name encodes the standard library's ABI settings.
 LIFERING_API extern const char LIFERING_LAYOUT;
+/// Makes every translation unit need that symbol, so that a mismatch fails to link.
 [[gnu::used, gnu::retain]] static const char* const reference = &LIFERING_LAYOUT;
 }  // namespace lifering::needs_a_lifering
 

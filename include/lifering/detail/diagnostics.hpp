@@ -28,7 +28,7 @@ struct inspection {
   std::string name{};           ///< Its member's name.
   std::uint64_t epoch = 0;      ///< See member::epoch.
   endpoint advertised{};        ///< The address at which it tells peers to reach it.
-  std::uint64_t members = 0;    ///< Present members in its member list.
+  std::uint64_t members = 0;    ///< How many alive or suspected members it knows.
   bool same_placement = false;  ///< Whether its `options::placement` equals this member's.
   std::string join_problem{};   ///< The last seed that it failed to join, and why. Needs TCP.
 };

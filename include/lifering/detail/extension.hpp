@@ -38,7 +38,8 @@ struct component_report {
   /// A few words for `lifering status`, such as "12 active keys, 3 shards moving".
   std::string summary{};
 
-  /// The error for cluster::leave(), if the component has finished without handing everything over.
+  /// Set to an error if the component has given up handing over some of its data. cluster::leave()
+  /// returns that error.
   result<> handed_over{};
 
   /// The component works in a reduced way, as `summary` explains. That makes the member unhealthy,
@@ -48,7 +49,8 @@ struct component_report {
   /// The component holds keys by a lease, so the member is ready even if it is alone or isolated.
   bool holds_lease = false;
 
-  /// Moving keys would leave them unserved for long, so this member's balancer waits.
+  /// Moving keys now would leave them unserved for a long time, as when the lease store is slow.
+  /// This member's balancer pauses meanwhile.
   bool moves_are_slow = false;
 };
 
@@ -57,7 +59,7 @@ struct held_key {
   std::string key;                  ///< The key.
   std::string stage;                ///< One word, such as "acquiring", "active" or "releasing".
   std::chrono::milliseconds age{};  ///< The time since one of its handlers began or ended.
-  std::size_t guards = 0;           ///< The requests that are working on it.
+  std::size_t guards = 0;           ///< How many requests are working on the key.
   bool is_stuck = false;            ///< One of its handlers is running past its deadline.
 };
 
@@ -80,13 +82,14 @@ class LIFERING_API part {
  public:
   virtual ~part() = default;
 
-  /// Called when the member begins to leave. It waits `timeout` for the hand-over, and a report
-  /// made at that deadline still counts. Called again only if a later leave() shortens the wait.
-  /// Must not block or throw.
+  /// Called when the member begins to leave. The member waits up to `timeout` for the component to
+  /// hand its data over, and a report made at that deadline still counts. Called again only if a
+  /// later leave() shortens the wait. Must not block or throw.
   virtual void on_leave(std::chrono::milliseconds /*timeout*/) {}
 
-  /// Whether this query changes its receiver. Without encryption such a query travels only over
-  /// TCP, because datagrams can be forged. Called on both sides, on the protocol's thread.
+  /// Whether this query changes the state of the member that receives it. Without encryption such a
+  /// query travels only over TCP, because datagrams can be forged. Called on both sides, on the
+  /// protocol's thread.
   virtual bool changes_member(std::string_view /*topic*/, std::string_view /*payload*/) const {
     return false;
   }
@@ -107,9 +110,9 @@ class LIFERING_API extension {
 
   // The state of this member.
 
-  /// Whether a component that finds no peer running it may bootstrap: `options::serve_alone` and
-  /// `options::bootstrap_expect` allow this member to own keys, the join has ended, and each seed
-  /// has answered, refused or timed out.
+  /// Whether a component that finds no peer running it may start a new group alone. That is so when
+  /// `options::serve_alone` and `options::bootstrap_expect` allow this member to own keys, the join
+  /// has ended, and each seed has answered, refused or timed out.
   ///
   /// Call it before you read members(). It is false before start(), after stop() and during a later
   /// join. No event reports a change, so poll it. Takes no lock.
@@ -129,20 +132,21 @@ class LIFERING_API extension {
   /// The thread "lifering-calls", for a component's callback forms; see lib/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
-  /// Changes that follow a new ring within this time are published together, in one ring.
+  /// After a new ring is published, further membership changes are collected for this time, so that
+  /// they cause only one rebuild.
   static constexpr std::chrono::milliseconds ring_gather() noexcept {
     return std::chrono::milliseconds(300);
   }
 
   // Other members.
 
-  /// The failed and left members that no new member has replaced, sorted by name. Only an observer
-  /// replaces an observer, and it replaces nobody else. Members that this one never heard from are
-  /// not listed. At most a second old.
+  /// The failed and left members that no new member has replaced, sorted by name. Members of weight
+  /// 0 (observers) replace only each other. Members that this one never heard from are not listed.
+  /// At most a second old.
   std::vector<member> unreplaced() const;
 
-  /// The members of unreplaced() that had keys, and have been gone for less than
-  /// `protocol.missing_time`.
+  /// The failed and left members that had keys, have not been replaced, and have been gone for less
+  /// than `protocol.missing_time`.
   std::vector<member> missing() const;
 
   /// The members that flap damping keeps out of the ring, and for how much longer; see
@@ -193,8 +197,9 @@ class LIFERING_API extension {
   /// Writes a line to this member's log, if its level is enabled. Never waits for the log's sink.
   void log(log_level level, std::string_view line) const;
 
-  // Claims; see <lifering/ring/claims.hpp>. Both functions return when cluster::update() would.
-  // They fail with too_many_claims, and throw invalid_claim for a value out of range.
+  // Claims, by which this member takes over segments of a ring; see <lifering/ring/claims.hpp>.
+  // Both functions return when cluster::update() would. They fail with too_many_claims, and throw
+  // invalid_claim for a value out of range.
 
   /// Replaces this member's claimed segments, in any order, and ring_claims::claims_only on that
   /// ring. Throws invalid_placement unless its placement is `slots`.

@@ -1,5 +1,5 @@
-// Internal, and not installed. A row of a table of flags, and how its value is read from the
-// environment. The programs share that with options_from_environment().
+// Internal, and not installed. The definition of a command-line flag, and how its value is read
+// from the environment. Both the programs and options_from_environment() use it.
 #pragma once
 
 #include <charconv>
@@ -19,7 +19,8 @@ namespace lifering::detail {
 /// A mistake in the flags. A program prints what() as one line, and exits with `exit_usage`.
 class LIFERING_API usage_error : public std::runtime_error {
  public:
-  /// What looks like a key is left out of the message, since it may have been given by mistake.
+  /// Anything that looks like an encryption key is left out of the message, since the user may have
+  /// passed one by mistake.
   explicit usage_error(const std::string& message) : std::runtime_error(without_keys(message)) {}
 };
 
@@ -48,7 +49,7 @@ struct flag_value {
 /// Checks a value and stores it. Throws usage_error if the value is wrong.
 using flag_action = std::function<void(const flag_value&)>;
 
-/// One row of a table of flags.
+/// The definition of one command-line flag.
 struct flag {
   std::string_view name;        ///< Without the two dashes.
   std::string_view value_name;  ///< Stands for the value in --help. Empty for a switch.
@@ -58,13 +59,13 @@ struct flag {
   /// line, so with an action that assigns, the last value wins.
   flag_action action;
 
-  /// Whether the environment and the file may give a list of values.
+  /// Whether the environment variable and the configuration file may give a list of values.
   bool is_list = false;
 
   bool is_switch() const { return value_name.empty(); }
 
-  /// The values that a variable or a key of the file gives with these texts. A switch that is off
-  /// has none.
+  /// Converts the texts from an environment variable or a configuration file into this flag's
+  /// values. A switch that is off has none.
   std::vector<flag_value> values_from(const std::vector<std::string>& texts,
                                       const std::string& source) const {
     std::vector<flag_value> result;
@@ -89,10 +90,10 @@ struct flag {
     std::string variable = "LIFERING_";
     for (const char c : name)
       variable += c == '-' ? '_' : static_cast<char>(c - 'a' + 'A');
-    const char* set = std::getenv(variable.c_str());
-    if (set == nullptr || *set == '\0') return std::nullopt;
+    const char* content = std::getenv(variable.c_str());
+    if (content == nullptr || *content == '\0') return std::nullopt;
     std::vector<std::string> texts(1);
-    for (const char c : std::string_view(set)) {
+    for (const char c : std::string_view(content)) {
       if (is_list && (c == ',' || c == ' ' || c == '\n')) {
         texts.emplace_back();
       } else {

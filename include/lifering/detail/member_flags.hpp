@@ -22,25 +22,26 @@ struct member_settings {
   /// it, so a program should exit with `exit_try_again` and not with `exit_usage`.
   std::string missing_secret;
 
-  /// Whether the program has to call join(). A peers file or a bootstrap needs that even without
-  /// seeds.
+  /// Whether the program has to call join(). That is needed even without seeds if there is a peers
+  /// file, or the member may not serve alone.
   bool joins() const {
     return !seeds.empty() || !options.peers_file.empty() || !options.serve_alone;
   }
 };
 
-/// Reads the placement of another system, which only a caller that links lifering::compat can do.
-/// Throws usage_error.
+/// Parses the placement of another system, such as nginx. The caller supplies this function,
+/// because it needs lifering::compat. Throws usage_error.
 using foreign_placement_reader = foreign_placement (*)(const flag_value&);
 
-/// The rows for a table of flags. They store into `to`, which must outlive them.
+/// The definitions of the flags that configure a member. They store their values into `to`, which
+/// must outlive them.
 LIFERING_API std::vector<flag> member_flags(member_settings& to, foreign_placement_reader foreign);
 
 /// Derives the settings that depend on several flags, and validates the options. Throws
 /// usage_error.
 LIFERING_API void complete(member_settings& settings);
 
-/// The rows of member_flags() that choose the placement. `lifering ring` has only these.
+/// Those of member_flags() that choose the placement. `lifering ring` has only these.
 LIFERING_API std::vector<flag> placement_flags(placement_options& to,
                                                foreign_placement_reader foreign);
 

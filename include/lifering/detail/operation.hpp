@@ -13,17 +13,18 @@
 
 namespace lifering::async_detail {
 
-/// Receives the result of one operation: a callback, or a thread that waits.
+/// Receives the result of one operation, and passes it to a callback or a waiting thread.
 template <class Result>
 class completion {
  public:
   virtual ~completion() = default;
 
-  /// Called once, from any thread, also from within the request. It only hands the result over and
-  /// never calls the application, so the caller may hold a lock.
+  /// Called once, from any thread, possibly before the function that starts the operation has
+  /// returned. It only hands the result over and never calls the application, so the caller may
+  /// hold a lock.
   virtual void complete(Result ended) = 0;
 
-  /// Offers a function that cancels the operation. Call this from within the request, before
+  /// Offers a function that cancels the operation. Call this while starting the operation, before
   /// another thread can complete it. `cancel` may be called from any thread and at any later time,
   /// and must do nothing once the operation has ended. It frees what the operation holds.
   virtual void on_cancel([[maybe_unused]] std::function<void()> cancel) {}
@@ -64,11 +65,13 @@ void* address_of(Function& function) noexcept {
   }
 }
 
+/// Calls the type-erased `function` where it is, without copying it.
 template <class Function, class Result>
 void call_borrowed(void* function, Result&& answer) {
   (*reinterpret_cast<std::remove_reference_t<Function>*>(function))(std::move(answer));
 }
 
+/// Moves or copies the type-erased `function` to the heap, so that it can be called later.
 template <class Function, class Result>
 std::unique_ptr<kept_function<Result>> keep_borrowed(void* function) {
   struct kept final : kept_function<Result> {

@@ -16,24 +16,24 @@ inline std::string without_keys(std::string text) {
   constexpr std::string_view base64 =
       "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
   constexpr std::string_view replacement = "<secret>";
-  constexpr std::size_t length_min = 24;
+  constexpr std::size_t secret_size_min = 24;
   for (auto from = text.find_first_of(base64); from != text.npos;) {
     const auto end = text.find_first_not_of(base64, from);
     const auto run = std::string_view(text).substr(from, end - from);
     bool is_secret = run.size() == key_text_size - 1 && end != text.npos && text[end] == '=';
     std::size_t capitals = 0;
     std::size_t word_size = 0;
-    bool is_mixed_word = false;
+    bool word_has_non_lowercase = false;
     for (const char each : run) {
       if (each >= 'A' && each <= 'Z') ++capitals;
       word_size = each == '/' ? 0 : word_size + 1;
-      is_mixed_word = each != '/' && (is_mixed_word || each < 'a');
-      is_secret = is_secret || (is_mixed_word && word_size >= length_min);
+      word_has_non_lowercase = each != '/' && (word_has_non_lowercase || each < 'a');
+      is_secret = is_secret || (word_has_non_lowercase && word_size >= secret_size_min);
     }
-    is_secret = is_secret || (run.size() >= length_min && capitals >= 8);
-    const std::size_t kept = is_secret ? replacement.size() : run.size();
+    is_secret = is_secret || (run.size() >= secret_size_min && capitals >= 8);
+    const std::size_t new_run_size = is_secret ? replacement.size() : run.size();
     if (is_secret) text.replace(from, run.size(), replacement);
-    from = text.find_first_of(base64, from + kept);
+    from = text.find_first_of(base64, from + new_run_size);
   }
   return text;
 }

@@ -27,7 +27,8 @@ namespace lifering {
 /// The length of the longest key that can be pinned, in bytes.
 inline constexpr std::size_t pinned_key_max = 255;
 
-/// The highest generation of a pin.
+/// The limit for a pin's generation, the counter by which a later pin of a key beats an earlier
+/// one.
 inline constexpr std::uint64_t pin_generation_max = (std::uint64_t{1} << 48) - 1;
 
 /// How many segments one node can claim on one ring.
@@ -36,7 +37,8 @@ inline constexpr std::size_t claimed_segments_max = 64;
 /// The greatest value of ring_claims::segment_bits.
 inline constexpr unsigned named_ring_bits_max = 18;
 
-/// One node's overrides on one ring. Placements other than `slots` allow none.
+/// The keys and segments that are explicitly assigned to one node on one ring, overriding the
+/// placement. Only the placement `slots` allows that.
 struct ring_claims {
   /// The keys that are pinned to this node, each with its generation, which is higher for a later
   /// pin of the key. Those of `options::pins` have generation 0.
@@ -60,9 +62,9 @@ struct ring_claims {
   friend bool operator==(const ring_claims&, const ring_claims&) = default;
 };
 
-/// A member's overrides by the name of the ring, which is empty for the cluster ring. They may take
-/// 1000 bytes: 4 for each ring plus its name, 3 for each claimed segment, and 7 for each pin plus
-/// its key.
+/// A member's pins and claims by the name of the ring, which is empty for the cluster ring. They
+/// may take 1000 bytes: 4 for each ring plus its name, 3 for each claimed segment, and 7 for each
+/// pin plus its key.
 using claim_map = std::map<std::string, ring_claims, std::less<>>;
 
 /// A key that `options::pins` pins to this member.

@@ -18,7 +18,7 @@ namespace lifering {
 struct ring_node;
 
 namespace ring_detail {
-class foreign_rule;
+class foreign_rule;  ///< The algorithm behind a `foreign_placement`.
 }  // namespace ring_detail
 
 /// The available placements. Choose `slots` unless you must agree with another system. In the first
@@ -63,7 +63,7 @@ using hash_function = std::uint32_t (*)(std::string_view bytes);
 class LIFERING_API foreign_placement {
  public:
   foreign_placement() = default;  ///< No foreign placement.
-  /// Internal.
+  /// Internal: lifering::compat calls this with the other system's algorithm.
   explicit foreign_placement(std::shared_ptr<const ring_detail::foreign_rule> rule) noexcept
       : rule_(std::move(rule)) {}
 
@@ -74,7 +74,7 @@ class LIFERING_API foreign_placement {
   /// none.
   std::string_view text() const noexcept;
 
-  /// Internal.
+  /// Internal: the other system's algorithm, or null.
   const ring_detail::foreign_rule* rule() const noexcept { return rule_.get(); }
 
   friend bool operator==(const foreign_placement& a, const foreign_placement& b) noexcept {

@@ -27,8 +27,9 @@ struct state_record {
 
 /// A conditional write of one record. The views are valid during the call.
 struct state_write {
-  std::string_view key;          ///< 1 to 1024 bytes of any value.
-  std::int64_t old_version = 0;  ///< The condition. 0 means that there must be no record.
+  std::string_view key;  ///< 1 to 1024 bytes of any value.
+  /// The version that the record must have now, or 0 if it must not exist.
+  std::int64_t old_version = 0;
   std::int64_t new_version = 0;  ///< A positive random number.
   std::string_view bytes;        ///< The new content, which is never empty.
 };

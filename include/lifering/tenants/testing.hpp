@@ -13,7 +13,8 @@
 
 namespace lifering::testing {
 
-/// A state store in memory, with outages. Give one object to all members. Thread-safe.
+/// A state store in memory, which can simulate outages. Give one object to all members.
+/// Thread-safe.
 class LIFERING_API memory_state_store final : public state_store {
  public:
   /// The records, by group and key.

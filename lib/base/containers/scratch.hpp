@@ -41,7 +41,7 @@ class scratch {
   T* operator->() const noexcept { return object_.get(); }
 
  private:
-  /// The pool keeps this many objects; further ones are destroyed.
+  /// The pool keeps at most this many unused objects; further ones are destroyed.
   static constexpr std::size_t idle_max = 16;
 
   struct pool {

@@ -21,7 +21,7 @@ class slot_index {
  public:
   static constexpr std::uint32_t none = ~std::uint32_t{0};
 
-  /// Every slot must be less than this.
+  /// Every slot (array position) must be less than this, so that it fits into 24 bits.
   static constexpr std::uint32_t slots_max = (std::uint32_t{1} << 24) - 1;
 
   /// Returns the slot of the element with this hash for which `matches` is true, or `none`. O(1).
@@ -36,7 +36,7 @@ class slot_index {
     return none;
   }
 
-  /// Adds a slot that isn't indexed yet. Its element must be in the array already.
+  /// Adds an array position that isn't indexed yet. Its element must be in the array already.
   template <class HashOf>
   void insert(std::uint32_t slot, HashOf hash_of) {
     LIFERING_CHECK(slot < slots_max);
@@ -54,8 +54,8 @@ class slot_index {
       gap = next_bucket(gap);
     const std::size_t mask = buckets_.size() - 1;
     for (std::size_t at = next_bucket(gap); buckets_[at] != none; at = next_bucket(at)) {
-      const std::size_t ideal = first_bucket(hash_of(buckets_[at] & slot_mask));
-      if (((at - ideal) & mask) < ((at - gap) & mask)) continue;
+      const std::size_t home_bucket = first_bucket(hash_of(buckets_[at] & slot_mask));
+      if (((at - home_bucket) & mask) < ((at - gap) & mask)) continue;
       buckets_[gap] = buckets_[at];
       gap = at;
     }
@@ -64,8 +64,10 @@ class slot_index {
   }
 
  private:
+  /// Extracts the array position from a bucket.
   static constexpr std::uint32_t slot_mask = slots_max;
 
+  /// The bucket at which linear probing for this hash begins.
   std::size_t first_bucket(std::uint64_t hash) const noexcept {
     return hash & (buckets_.size() - 1);
   }
@@ -79,6 +81,7 @@ class slot_index {
     return static_cast<std::uint32_t>(hash >> 32U) & ~slot_mask;
   }
 
+  /// Stores `slot` in the first empty bucket of the hash's probe sequence.
   void place(std::uint64_t hash, std::uint32_t slot) {
     std::size_t at = first_bucket(hash);
     while (buckets_[at] != none)

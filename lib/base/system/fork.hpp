@@ -11,7 +11,8 @@
 
 namespace lifering::base {
 
-/// Remembers the process in which it was constructed.
+/// Remembers the process in which it was constructed, to tell later whether we are in a forked
+/// child.
 class fork_detector {
  public:
   bool is_forked_child() const noexcept { return creator_pid_ != ::getpid(); }

@@ -8,6 +8,7 @@
 
 namespace lifering::base {
 
+/// The address and the kind of socket that open_port() is to open.
 struct port_request {
   /// [::] stands for all addresses of the host: it covers IPv4 whatever the system's default is,
   /// and becomes 0.0.0.0 if the kernel has no IPv6. With port 0 the system chooses one.

@@ -29,6 +29,7 @@ bool is_our_group(gid_t group) {
   return ::getgroups(count, our_groups.data()) >= 0 && std::ranges::count(our_groups, group) > 0;
 }
 
+/// Returns a problem if the file's owner or permissions are unsafe for a secret.
 std::optional<problem> check_access(const std::string& path, const struct stat& status) {
   if (!S_ISREG(status.st_mode)) return file_problem(path, "is not a regular file");
   mode_t forbidden = S_IRWXG | S_IRWXO;

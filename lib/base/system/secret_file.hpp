@@ -29,6 +29,7 @@ class secret_text {
   void shrink(std::size_t size) noexcept;
 
  private:
+  /// A deleter that zeroes the buffer before freeing it.
   struct wiper {
     std::size_t capacity;
     void operator()(char* data) const noexcept;

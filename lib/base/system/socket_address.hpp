@@ -54,14 +54,14 @@ class socket_address {
 
   /// Converts a sockaddr to an endpoint. Returns nothing unless it is an IPv4 or IPv6 address.
   static std::optional<endpoint> to_endpoint(const sockaddr* from) noexcept {
-    const void* const typed = from;
+    const void* const untyped = from;
     auto at = endpoint::v4({}, 0);
     if (from->sa_family == AF_INET) {
-      const auto* v4 = static_cast<const sockaddr_in*>(typed);
+      const auto* v4 = static_cast<const sockaddr_in*>(untyped);
       std::memcpy(&at.bytes[v4_offset], &v4->sin_addr, sizeof v4->sin_addr);
       at.port = ntohs(v4->sin_port);
     } else if (from->sa_family == AF_INET6) {
-      const auto* v6 = static_cast<const sockaddr_in6*>(typed);
+      const auto* v6 = static_cast<const sockaddr_in6*>(untyped);
       std::memcpy(at.bytes.data(), &v6->sin6_addr, sizeof v6->sin6_addr);
       at.port = ntohs(v6->sin6_port);
       // Only link-local addresses keep their scope, so that every address has one representation.

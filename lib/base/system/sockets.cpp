@@ -20,7 +20,8 @@ ino_t inode_of_socket(int descriptor) {
 /// a descriptor still refers to our socket.
 class socket_list {
  public:
-  /// It is never destroyed, because our threads may run while the process exits.
+  /// The process's only list. It is never destroyed, because our threads may run while the process
+  /// exits.
   static socket_list& of_process() {
     static socket_list* const list = new socket_list;
     return *list;

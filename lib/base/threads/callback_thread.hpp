@@ -77,6 +77,7 @@ class callback_thread {
     explicit queue(std::function<void(std::exception_ptr)> on_throw)
         : on_throw_(std::move(on_throw)) {}
 
+    /// Whether a task whose sequence number (ticket) is at most `last` is still queued or running.
     bool has_ticket_up_to(std::uint64_t last) const LIFERING_REQUIRES(mutex_) {
       return (running_ticket_ != 0 && running_ticket_ <= last) ||
              std::ranges::any_of(tasks_, [last](const auto& each) { return each.first <= last; });
@@ -112,8 +113,9 @@ class callback_thread {
     /// Each task has a ticket, a rising number by which flush() knows what to wait for. A task that
     /// is posted by another task inherits that task's ticket.
     std::deque<std::pair<std::uint64_t, std::function<void()>>> tasks_ LIFERING_GUARDED_BY(mutex_);
+    /// The sequence number of the task that was posted last from outside.
     std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
-    /// The ticket of the running task, or 0 if none is running.
+    /// The sequence number (ticket) of the running task, or 0 if none is running.
     std::uint64_t running_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };

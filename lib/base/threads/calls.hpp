@@ -16,10 +16,12 @@ namespace lifering::async_detail {
 
 /// Gives the library access to the private parts of `callback` and `pending_call`.
 struct access {
+  /// Invokes the application's callback in place.
   template <class Result>
   static void call(callback<Result>& done, Result&& answer) {
     done.call_(done.function_, std::move(answer));
   }
+  /// Moves or copies the application's callback to the heap, so that it can be invoked later.
   template <class Result>
   static auto keep(callback<Result>& done) {
     return done.keep_(done.function_);
@@ -43,6 +45,7 @@ using callback_thread_ptr = std::shared_ptr<callback_thread>;
 inline thread_local int nested_callbacks = 0;
 inline constexpr int nested_callbacks_max = 16;
 
+/// Queues a call of the application's callback with this answer on the callback thread.
 template <class Result>
 void post_answer(callback_thread& to, std::shared_ptr<async_detail::kept_function<Result>> function,
                  Result answer) {
@@ -99,7 +102,8 @@ class call_in_progress final : public async_detail::completion<Result>,
   std::optional<Result> take_answer_or_keep(callback<Result>& done) {
     unique_lock lock(mutex_);
     if (has_ended_) return std::move(answer_);
-    lock.unlock();  // Moving the function runs the application's code.
+    // Moving the callback runs the application's code, which must not run under our lock.
+    lock.unlock();
     thread_->start();
     std::shared_ptr<async_detail::kept_function<Result>> kept = async_detail::access::keep(done);
     lock.lock();

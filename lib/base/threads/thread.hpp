@@ -71,8 +71,8 @@ class sigpipe_suppressed {
   }
   ~sigpipe_suppressed() {
     if (sigismember(&before_, SIGPIPE) == 1) return;
-    const timespec at_once{};
-    sigtimedwait(&sigpipe_, nullptr, &at_once);  // Discards a pending SIGPIPE before unblocking.
+    const timespec zero_timeout{};
+    sigtimedwait(&sigpipe_, nullptr, &zero_timeout);  // Discards a pending SIGPIPE.
     pthread_sigmask(SIG_UNBLOCK, &sigpipe_, nullptr);
   }
   sigpipe_suppressed(const sigpipe_suppressed&) = delete;
@@ -88,7 +88,8 @@ class sigpipe_suppressed {
 template <class Work>
 [[nodiscard]] std::jthread start_thread(std::string_view name, const signal_mask& mask, Work work) {
   constexpr std::size_t name_max = 15;
-  // The new thread sets its mask itself, since the calling thread may have to keep signals blocked.
+  // The new thread starts with the library's mask, and then applies `mask` itself. The calling
+  // thread can't pass `mask` on, since that could unblock signals which it must keep blocked.
   const scoped_signal_mask inherited_by_the_thread(signal_mask::of_library());
   return std::jthread(
       [name = std::string(name.substr(0, name_max)), mask, work = std::move(work)]() mutable {

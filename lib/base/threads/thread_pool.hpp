@@ -31,7 +31,7 @@ class thread_pool {
   }
   ~thread_pool() { finish(0, std::chrono::years{10}); }
 
-  /// After finish() has been called, the task is dropped.
+  /// Runs the task on a thread of the pool. After finish() has been called, the task is dropped.
   void post(std::function<void()> task) {
     const unique_lock lock(state_->mutex_);
     if (state_->is_finishing_) return;
@@ -61,6 +61,7 @@ class thread_pool {
   struct state : std::enable_shared_from_this<state> {
     explicit state(std::string name) : name_(std::move(name)) {}
 
+    /// An idle thread ends after this time, unless it is the last one.
     static constexpr std::chrono::seconds idle_time_max{10};
 
     void add_thread() LIFERING_REQUIRES(mutex_) {
@@ -75,7 +76,7 @@ class thread_pool {
       try {
         add_thread();
       } catch (const std::system_error&) {
-        // The system has no more threads. The tasks share those that we have.
+        // The system can't create another thread. The task waits for one of the existing threads.
       }
     }
 
@@ -98,10 +99,10 @@ class thread_pool {
       }
       // A thread can't join itself, so each joins the one that has ended before it.
       --idle_threads_;
-      std::jthread earlier;
+      std::jthread ended_before;
       threads_.remove_if([&](std::jthread& thread) LIFERING_REQUIRES(mutex_) {
         if (thread.get_id() != std::this_thread::get_id()) return false;
-        earlier = std::exchange(last_ended_, std::move(thread));
+        ended_before = std::exchange(last_ended_, std::move(thread));
         return true;
       });
       has_ended_.notify_all();
@@ -115,6 +116,7 @@ class thread_pool {
     std::condition_variable has_ended_;
     std::deque<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
     std::list<std::jthread> threads_ LIFERING_GUARDED_BY(mutex_);
+    /// The thread that has ended last, which still has to be joined.
     std::jthread last_ended_ LIFERING_GUARDED_BY(mutex_);
     std::size_t idle_threads_ LIFERING_GUARDED_BY(mutex_) = 0;  ///< Threads that run no task.
     bool is_finishing_ LIFERING_GUARDED_BY(mutex_) = false;
