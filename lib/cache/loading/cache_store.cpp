@@ -3,9 +3,11 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// The outcome of a load stays at least this long, for the members that are waiting for it.
+/// The owner keeps the outcome of a load for at least this long, even if it has expired, so that
+/// the members that poll for it can still read it.
 constexpr duration linger_time = std::chrono::seconds{2};
-/// While the loader fails and an old answer is served, it is tried this often.
+/// While the loader keeps failing and an expired answer is served instead, the load is retried at
+/// this interval.
 constexpr duration retry_pause = std::chrono::seconds{1};
 
 /// The first byte of a write request.
@@ -18,13 +20,15 @@ std::string write_request(verb kind, load_id known_version, load_id lock_id, con
   return given.encode({}, std::move(header));
 }
 
+/// Encodes a record as a response. A large value is left out if the requester already has it, as
+/// `known_version` shows.
 std::string response_of(record found, load_id known_version, instant now) {
   found.omits_value = found.version == known_version && found.value.size() >= revalidated_size_min;
   if (found.omits_value) found.value = {};
   return found.encode(now);
 }
 
-/// Serves the old answer for longer, as far as `stale_if_error` allows.
+/// Lets an expired answer be served until `time`, but no longer than `stale_if_error` allows.
 void serve_stale_until(record& stale, instant time) {
   stale.served_until = std::max(stale.served_until, std::min(stale.stale_until, time));
 }
@@ -94,9 +98,10 @@ std::string cache_store::write(shard_id shard, std::string_view key, std::string
   return given.failure ? response_of(find_record(shard, key), 0, now) : record{}.encode(now);
 }
 
-// The previous outcome stays, since members that waited for it may not have seen it yet. An expired
-// lock stays for another lock period, because a late value is still good if no other member has
-// taken the lock.
+// Stores the record with a new load lock. The outcome of the previous load stays in it, since
+// members that waited for that outcome may not have read it yet. The record is kept for twice the
+// lock's duration, so that an overdue load can still store its value if no other member has taken
+// the lock.
 void cache_store::store_lock(shard_id shard, std::string_view key, record next,
                              const load_lock& lock, instant now) {
   if (now >= next.stale_until + linger_time) {
@@ -121,8 +126,9 @@ void cache_store::store_outcome(shard_id shard, std::string_view key, record nex
     serve_stale_until(next, now + 2 * retry_pause);
   }
   const instant expires = std::max(next.has_answer() ? next.stale_until : now, now + linger_time);
-  // If the record is too large, a new version without an answer tells the waiting members to load
-  // the key locally.
+  // If the record is too large for the store, we store only its new version number. The members
+  // that poll the record then see that the load has ended without a value, and load the key
+  // themselves.
   if (!put_record(shard, key, next, expires))
     put_record(shard, key, {.version = outcome.version}, now + linger_time);
 }

@@ -15,21 +15,26 @@
 
 namespace lifering::cache_detail {
 
-/// A response is the key's record, whose times count from the moment of the response.
+/// Holds a `record` for each key. read() and write() execute the requests that the static functions
+/// below make, and respond with the key's encoded record. The times in a response are relative to
+/// the moment at which it was made.
 class cache_store final : public memory_store {
  public:
-  // These functions make the bodies of requests. `known_version` is the version whose value the
-  // sender already has, or 0.
+  // These functions encode the bodies of requests to a key's owner. `known_version` is the version
+  // of the value that the sender already has, or 0. The owner need not send that value again.
 
+  /// Makes a request that reads the key's record.
   static std::string lookup(load_id known_version);
-  /// Takes the load lock, unless the record needs no load or has an unexpired lock other than
-  /// `replaced`.
+  /// Makes a request that takes the load lock: the exclusive right to load the key. It isn't
+  /// granted if the key needs no load, or has an unexpired lock whose id isn't `replaced`.
   static std::string acquire(load_id known_version, load_id replaced, const load_lock& lock);
-  /// Releases the load lock, and stores the answer or the failure in `outcome`, if there is one.
-  /// The response is empty if the record no longer has that lock. It has the stored value only
-  /// after a failure.
+  /// Makes a request that releases the load lock `lock_id`, and stores the load's answer or
+  /// failure, if `outcome` has one. The response is empty if the record no longer has that lock.
+  /// After a failure, the response has the key's old value, which may be served instead of the
+  /// error.
   static std::string fill(load_id lock_id, const record& outcome);
-  /// Replaces the record. If `next` can't be served, the key is erased.
+  /// Makes a request that replaces the key's record. If `next` has already expired, the request
+  /// only erases the key.
   static std::string set(const record& next);
 
   cache_store(std::size_t bytes_max, unsigned shard_bits)
@@ -45,8 +50,10 @@ class cache_store final : public memory_store {
   /// Returns false if the record is too large.
   bool put_record(shard_id shard, std::string_view key, const record& next, instant expires);
 
-  /// Looks for a hit without the mutex, on any thread. If it returns false, ask again under the
-  /// mutex. `read_clock` must be the clock by which the gate was opened.
+  /// Looks up a key without the mutex, on any thread. Returns false unless it finds an answer that
+  /// needs no refresh; the caller must then look again under the mutex. `read_clock` checks that
+  /// the permission to read without the mutex (see read_gate.hpp) hasn't expired, so it must be the
+  /// clock on which that permission is based.
   bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
                result<std::string>& outcome);
 
@@ -54,6 +61,7 @@ class cache_store final : public memory_store {
   static instant instant_of(clock::time_point time);
   void store_lock(shard_id shard, std::string_view key, record next, const load_lock& lock,
                   instant now);
+  /// Stores `next` without its load lock, and with the answer or the failure in `outcome`.
   void store_outcome(shard_id shard, std::string_view key, record next, const record& outcome,
                      instant now);
 };

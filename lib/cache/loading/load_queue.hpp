@@ -19,22 +19,29 @@
 
 namespace lifering::cache_detail {
 
+/// One attempt to get a key's value from the application's loader function.
 struct load {
   load_id id = 0;
   std::string key{};
   instant began{};
-  bool has_lock = false;    ///< Without the load lock, only this member gets the value.
-  bool is_refresh = false;  ///< No caller waits for a refresh.
+  /// Whether we hold the key's cluster-wide load lock. Otherwise the value is only for this
+  /// member's callers, and isn't stored at the key's owner.
+  bool has_lock = false;
+  /// The load renews a cached value in the background, so no caller waits for it.
+  bool is_refresh = false;
 };
 
+/// One call of the application's loader function, which may load several keys.
 struct loader_call {
   std::uint64_t id = 0;
   std::vector<load> loads{};
 };
 
+/// Queues the calls of the loader, and limits how many of them run at once.
 class load_queue {
  public:
-  /// Up to this many calls that have exceeded `load_timeout` don't count towards `loaders`.
+  /// A call of the loader that exceeds `load_timeout` counts as hung, and another may begin in its
+  /// place despite the limit `cache_options::loaders`. At most this many are replaced in that way.
   static constexpr std::size_t hung_calls_max = 1024;
 
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
@@ -43,8 +50,8 @@ class load_queue {
   void add(const load& queued);
   /// Queues one call of the loader for these loads.
   void call_for(std::vector<load_id> ids) { waiting_calls_.push_back(std::move(ids)); }
-  /// Returns the next call of the loader that may begin now, if any. Call it even if no call is
-  /// `allowed`, since it also removes ended loads from the queue.
+  /// Dequeues the next call of the loader, if one may begin now. If `allowed` is false, it returns
+  /// nothing, but still removes ended loads from the queue.
   std::optional<loader_call> begin_call(instant now, bool allowed = true);
   void end_call(std::uint64_t id);
 
@@ -60,10 +67,11 @@ class load_queue {
   std::map<load_id, load> loads_;
   std::set<std::pair<instant, load_id>> by_age_;
   std::deque<std::vector<load_id>> waiting_calls_;
-  /// When each running call began. Calls that hang are only counted.
+  /// The start time of each running call of the loader, by its id. A call that exceeds
+  /// `load_timeout` is removed here, and counted in `hung_calls_`.
   std::map<std::uint64_t, instant> running_calls_;
   std::size_t hung_calls_ = 0;
-  std::uint64_t last_call_ = 0;
+  std::uint64_t last_call_ = 0;  ///< The id of the latest call of the loader.
 };
 
 }  // namespace lifering::cache_detail

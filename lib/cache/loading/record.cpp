@@ -6,8 +6,10 @@
 namespace lifering::cache_detail {
 namespace {
 
+/// The bits of an encoded record's first byte. The lowest two hold the record::kind.
 constexpr unsigned kind_mask = 3;
-/// Without this flag, the record's three times equal the base.
+/// `refresh_at`, `served_until` and `stale_until` follow. Without this flag, all three equal the
+/// `base` time that is passed to encode() and decode().
 constexpr unsigned has_times = 4;
 constexpr unsigned has_lock = 8;
 constexpr unsigned has_failure = 16;
@@ -31,6 +33,7 @@ void append_failure(std::string& bytes, const load_failure& failure) {
   bytes += text;
 }
 
+/// Decodes the failure at the front of `bytes`, and removes it from there.
 load_failure take_failure(std::string_view& bytes) {
   const load_id id = take_number(bytes);
   const auto categories = known_categories();

@@ -19,7 +19,8 @@ using load_id = std::uint64_t;
 
 /// A time that never comes, but that can be added to without an overflow.
 inline constexpr instant forever = std::chrono::years{200};
-/// From this size on, a value is not sent to a member that has the same version.
+/// A key's owner leaves a value of at least this size out of its response if the requesting member
+/// already has the same version of it.
 inline constexpr std::size_t revalidated_size_min = 1024;
 /// The largest value that can be cached. It leaves room for the other fields of a record and of a
 /// request.
@@ -38,14 +39,16 @@ struct load_failure {
   std::string_view message{};
 };
 
-/// A key's answer with its lifetime, its load lock and its latest failure. It only refers to the
-/// bytes of the value and of the failure's message, and doesn't own them.
+/// What a key's owner knows about the key: the loader's answer (a value or "not found") with its
+/// expiry times, the load lock, and the latest failed load. The record only refers to the bytes of
+/// the value and of the failure's message, and doesn't own them.
 struct record {
   enum class kind : std::uint8_t { nothing, value, not_found };
 
   /// The size of the header of a record that has only a version and a value; see is_plain_value().
   static constexpr std::size_t plain_header_size = 9;
-  /// Whether the bytes are only a version and a value, which may be served until they expire.
+  /// Whether an encoded record has only a version and a value. That is the common case, in which a
+  /// reader can serve the value without decoding the record.
   static bool is_plain_value(std::string_view bytes) {
     return bytes.size() >= plain_header_size && bytes[0] == static_cast<char>(kind::value);
   }
@@ -71,15 +74,17 @@ struct record {
   }
 
   kind answer = kind::nothing;
-  /// The id of the load that has brought the answer. It stays when the answer is dropped.
+  /// The id of the load or set() that produced the answer. It is kept when an expired answer is
+  /// dropped.
   load_id version = 0;
   std::string_view value{};
-  /// Set in a response to a member that already has this version.
+  /// `value` is left out of this response, because the receiver already has this version of it.
   bool omits_value = false;
 
-  instant refresh_at{};
-  instant served_until{};
-  instant stale_until{};  ///< Until then, the answer is returned if a load fails.
+  instant refresh_at{};    ///< From then on, a read also reloads the key in the background.
+  instant served_until{};  ///< When the answer expires.
+  /// Until then, the expired answer may still be returned if reloading it fails.
+  instant stale_until{};
 
   std::optional<load_lock> lock{};
   /// The failure of the latest load, if that has failed.

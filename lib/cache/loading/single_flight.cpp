@@ -5,31 +5,38 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// The interval at which we poll for another member's load doubles up to this.
+/// While another member loads a key, we poll the key's owner for the outcome. The interval between
+/// the polls doubles up to this limit.
 constexpr duration poll_interval_max = milliseconds{64};
-/// The time that a waiting member needs for the requests by which it takes a load lock.
+/// Added to our back-off after a failed load, so that a waiting member has time for the round trips
+/// by which it takes the load lock.
 constexpr duration backoff_margin = milliseconds{10};
-/// After a failed load, we leave each refresh to the other members for this long. Otherwise the
-/// member with the most requests could keep all on an old value, although only its loader fails.
+/// After one of our loads has failed, we delay our refreshes by this long, so that other members
+/// can do them first. Otherwise a busy member with a broken loader would win each load lock, and
+/// all members would keep serving the old value.
 constexpr duration refresh_delay = milliseconds{250};
-/// A load that fails only after this time has held up the members that were waiting for it.
+/// A load that runs at least this long and then fails counts as a slow failure, because it has held
+/// up the members that were waiting for it.
 constexpr duration slow_failure_min = milliseconds{500};
-/// After this many slow failures without a success, we take no more load locks.
+/// After this many slow failures of our loader without a success, we load keys without taking their
+/// load locks, so that other members no longer wait for us.
 constexpr unsigned slow_failures_max = 3;
-/// Checking a fetch's deadlines visits all its callers, so deadlines that are this close share one
-/// check.
+/// The deadlines of the callers that wait for one key are checked at most this often, because each
+/// check visits all of those callers.
 constexpr duration deadline_resolution = milliseconds{5};
 /// The pause before a failed release of a load lock is repeated.
 constexpr duration release_retry_pause = milliseconds{100};
-/// A value is copied several times on its way to the owner, so only this many bytes of fills are in
-/// progress at once.
-constexpr std::size_t fill_window = std::size_t{4} << 20;
-/// Smaller values bypass `fill_window`, which one slow owner may have filled.
-constexpr std::size_t windowed_size_min = 16 << 10;
-/// While this many bytes wait for `fill_window`, the loader is called only if a caller has reached
-/// its fallback time.
+/// The limit for the bytes of loaded values that are being sent to their owners at once. It bounds
+/// our memory, since a value is copied several times on the way.
+constexpr std::size_t in_flight_max = std::size_t{4} << 20;
+/// Values below this size are sent to their owners at once, regardless of `in_flight_max`.
+/// Otherwise one slow owner could use up that limit and delay them all.
+constexpr std::size_t queued_value_size_min = 16 << 10;
+/// While this many bytes of loaded values are queued for sending to their owners, we pause the
+/// loader, unless a caller has already waited for half of its timeout.
 constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
 
+/// Makes a request that takes or releases a key's load lock. Both have the kind operation::fill.
 shard_request as_fill(const std::string& key, std::string body) {
   return {.kind = operation::fill, .key = key, .body = std::move(body)};
 }
@@ -55,9 +62,9 @@ void single_flight::get(const std::string& key, instant began, instant deadline,
   if (caller != 0) {
     const instant fallback_at = began + (deadline - began) / 2;
     fetch.callers.push_back({began, deadline, fallback_at, caller});
-    fetch.next_caller_at = std::min(fetch.next_caller_at, fallback_at);
+    fetch.check_callers_at = std::min(fetch.check_callers_at, fallback_at);
     set_alarm(fetch);
-    check_stale(fetch);
+    revalidate_stale_answer(fetch);
   }
   if (!is_new) return;
   fetch.batch = batch;
@@ -71,9 +78,10 @@ void single_flight::cancel(const std::string& key, caller_id caller) {
     output_.answer(caller, error_of(errc::canceled, "the call was canceled"), false);
 }
 
-// A fetch that is loading doesn't poll the record. But a caller that joins the fetch may get the
-// stale answer only if that has not been removed meanwhile, so this asks the owner again.
-void single_flight::check_stale(key_fetch& fetch) {
+// Asks the key's owner whether it still has the expired answer that we keep in case the load fails.
+// A caller that has joined the fetch since our last lookup must not get that answer if a set() or
+// remove() has replaced it meanwhile.
+void single_flight::revalidate_stale_answer(key_fetch& fetch) {
   if (!fetch.stale || fetch.callers.empty() ||
       is_recent_for(fetch.stale->current_at, fetch.callers.back()) ||
       std::exchange(fetch.stale->is_being_checked, true)) {
@@ -86,13 +94,14 @@ void single_flight::check_stale(key_fetch& fetch) {
       return waiting->stale.reset();
     waiting->stale->current_at = std::max(waiting->stale->current_at, asked_at);
     waiting->stale->is_being_checked = false;
-    check_stale(*waiting);
+    revalidate_stale_answer(*waiting);
   };
   output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, then);
 }
 
-// Whether a caller may get an answer that was current at that time. A caller that began much later
-// may have seen a set() or remove() complete in between.
+// Whether a caller may get an answer that was known to be up to date at `current_at`. A caller that
+// began more than `near_time` later may not, since a set() or remove() may have completed in
+// between.
 bool single_flight::is_recent_for(instant current_at, const waiting_caller& waiting) const {
   return waiting.began <= current_at + settings_.near_time;
 }
@@ -114,9 +123,9 @@ void single_flight::release_batch(batch_id id) {
   if (id != 0 && --batches_.at(id).pending_requests == 0) due_batches_.push_back(id);
 }
 
-// Calls the loader for the batches that are due. A batch is due when all its keys know whether they
-// must be loaded, or when a caller can't wait any longer.
-void single_flight::call_for_batches() {
+// Queues one call of the loader for each batch (the keys of one get_many()) that is due. A batch is
+// due when the owners have responded for all its keys, or when a caller can't wait any longer.
+void single_flight::call_loader_for_due_batches() {
   for (const batch_id id : std::exchange(due_batches_, {})) {
     load_batch& due = batches_[id];
     if (!due.loads.empty()) loads_.call_for(std::exchange(due.loads, {}));
@@ -130,8 +139,8 @@ void single_flight::begin_attempt(key_fetch& fetch) {
   unsent_lookups_.push_back(*fetch.key);
 }
 
-// The responses to one call of submit_many() arrive together. So each owner gets a call of its own,
-// and a slow owner delays no other.
+// Sends the queued lookups, with one submit_many() for each owner. A single submit_many() would
+// complete only when all owners have responded, so a slow owner would delay all keys.
 void single_flight::send_lookups() {
   const auto request_for = [this](const std::string& key) {
     return cache_store::lookup(fetches_.at(key).known_version);
@@ -179,7 +188,9 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
   const bool has_new_failure = missed && seen.failure && seen.failure->id != fetch.seen_failure;
   if (seen.is_servable(asked_at) || (has_new_version && seen.has_answer())) {
     std::optional<result<std::string>> outcome = answer_from(seen, fetch);
-    if (!outcome) {  // Our near cache entry has been evicted meanwhile.
+    // The owner left the value out because our near cache had it, but it has been evicted since. So
+    // we ask again.
+    if (!outcome) {
       fetch.known_version = 0;
       if (!fetch.has_waited) hold_batch(fetch.batch);
       return unsent_lookups_.push_back(key);
@@ -190,8 +201,11 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     if (seen.wants_refresh(asked_at)) refresh(key, fetch.batch);
     return end_attempt(key, asked_at, *std::move(outcome), !missed && fetch.fallback_load == 0);
   }
-  if (has_new_version) return fall_back(fetch);  // The value is too large to be stored.
-  // If the database is down for all, the members must not wait for each other's failures in turn.
+  // A new version without an answer means that the loaded value was too large for the owner's
+  // store, so we load it ourselves.
+  if (has_new_version) return fall_back(fetch);
+  // After two failed loads of other members, we load the key ourselves. Otherwise, if the database
+  // is down, each member would wait for all the others to fail one after another.
   if (has_new_failure && ++fetch.seen_failures == 2) return fall_back(fetch);
 
   std::optional<result<std::string>> stale;
@@ -206,18 +220,21 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
   if (stopped_ || (fetch.callers.empty() && (waits || !fetch.is_prefetch)))
     return end_attempt(key, now_, {});
   if (waits) {
-    // The callers of popular keys must not use up `requests_max` while another member's load hangs.
+    // If many callers are waiting, we also load the key ourselves. Otherwise one hung load on
+    // another member could pile up callers until `requests_max` is reached and new calls are
+    // refused.
     const bool has_many_callers = output_.waiting_callers() > fetches_.size() + fetches_max_ / 2;
     if (has_many_callers && fetch.fallback_load == 0) begin_fallback_load(fetch);
-    // All keys with the same interval are polled at the same moments, so that they share their
-    // requests.
+    // The time of the next poll is rounded up to a multiple of the interval, so that the polls of
+    // many keys coincide and can be sent in one request.
     fetch.has_waited = true;
     fetch.next_poll_at = (now_ / fetch.poll_interval + 1) * fetch.poll_interval;
     fetch.poll_interval = std::min(2 * fetch.poll_interval, poll_interval_max);
     return set_alarm(fetch);
   }
-  // While our loader hangs or times out, holding the lock would only make other members wait. The
-  // exception is a stale answer, which is served only after the owner has learned of a failure.
+  // While our loader hangs or times out, we load without the lock, since holding it would only make
+  // other members wait. But if the key has an expired answer, we do take the lock: the owner serves
+  // that answer again only after the lock's holder has reported a failure.
   if (slow_failures_ >= slow_failures_max && !fetch.stale) return fall_back(fetch);
   acquire(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
 }
@@ -226,22 +243,23 @@ bool single_flight::must_wait(const key_fetch& fetch, const record& seen, instan
   if (seen.is_loading(asked_at) && !output_.was_removed(seen.lock->holder)) return true;
   const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.seen_failure);
   if (backoff != backoff_until_.end() && now_ < backoff->second) return true;
-  // If a fallback load already serves all callers, taking the lock would load a second time for
-  // them.
+  // If we are already loading the key without the lock for all its callers, we keep polling, since
+  // taking the lock would load it a second time.
   return fetch.has_waited && std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
            return has_fallback_load(fetch, each);
          });
 }
 
-// Leaves the key's next load to the members that waited for ours. The back-off outlasts their poll
-// interval, which is at most as long as our load took.
+// After our load has failed, keeps us from taking the key's lock again for a while, so that a
+// member that waited for us can try. That member's poll interval is at most as long as our load
+// took, so it polls again within this time.
 void single_flight::back_off_after(const load& failed) {
   backoff_until_[failed.id] =
       now_ + 2 * std::min(now_ - failed.began, poll_interval_max) + backoff_margin;
 }
 
-// Returns the record's answer. Returns nothing if the owner has left out a value that we no longer
-// have.
+// Returns the record's value or errc::not_found. If the owner has left the value out because we had
+// that version, this returns our own copy, or nothing if the copy has been evicted since.
 std::optional<result<std::string>> single_flight::answer_from(const record& seen,
                                                               key_fetch& fetch) {
   if (!seen.omits_value) return seen.to_result();
@@ -279,18 +297,20 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
     if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
     return begin_load(next, batch);
   }
-  // Our request for the lock may yet arrive, even after a remove() of the key. So we release the
-  // lock unused, and load the value only for our own callers.
+  // A lock request that has timed out may still be granted later, even after a remove() of the key.
+  // A value that we load now must not be stored under that lock, so we send a release for it.
   if (response.error == errc::timed_out) retry_fill(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
-  // Fall back if the request failed, or if the owner's store had no room for the lock.
+  // Load the key without the lock if the request failed, or if the owner's store had no room for
+  // the lock.
   if (!response || !(seen.is_servable(asked_at) || seen.is_loading(asked_at)))
     return fall_back(fetch);
   on_record(fetch, seen, asked_at);
 }
 
-// Ends the attempt's requests to the owner, and leaves the callers to a fallback load.
+// Stops asking the key's owner, and answers the callers from a fallback load: a local load without
+// the lock.
 void single_flight::fall_back(key_fetch& fetch) {
   if (!fetch.is_wanted()) return end_attempt(*fetch.key, now_, {});
   fetch.awaited = step::fallback_load;
@@ -320,7 +340,7 @@ bool single_flight::drop_if_unwanted(const load& queued) {
     retry_fill(queued);
     end_attempt(queued.key, now_, {});
   } else {
-    // The fetch may have ended with another answer.
+    // The key's callers may have been answered from another source meanwhile, and its fetch erased.
     const key_fetch* fetch = find_or_null(fetches_, queued.key);
     if (fetch != nullptr && fetch->is_wanted()) return false;
     on_fallback_loaded(queued, now_, {});
@@ -333,7 +353,8 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
                               std::optional<milliseconds> expiry) {
   const bool failed = is_failure(outcome);
   if (!loads_.take(ended.id)) {
-    // The load was abandoned. Its value is still good if no other member has taken the lock since.
+    // We had given this load up as overdue. The owner still accepts its value if no other member
+    // has taken the lock since.
     if (!failed && ended.has_lock) fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
@@ -344,7 +365,8 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
   if (failed) output_.count_failed_load();
   if (ended.has_lock) return fill({std::move(ended), std::move(outcome), expiry});
   if (!failed) {
-    // Without the owner, only the near cache limits the rate of loads.
+    // A value that was loaded without the lock isn't stored at the owner. So we keep it in the near
+    // cache, or each get() would call the loader again.
     const duration lifetime = record::of(outcome, ended.id, expiry, settings_).served_until;
     store_near_entry(ended.key, outcome, ended.id,
                      ended.began + std::min<duration>(lifetime, settings_.near_time));
@@ -352,8 +374,8 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
   on_fallback_loaded(ended, ended.began, std::move(outcome));
 }
 
-// Handles the end of a fallback load. Its fetch may have ended with another answer, and a new fetch
-// of the key may have begun since.
+// Passes the outcome of a load without the lock to the callers that wait for its key. There may be
+// none, or newer ones, because the original callers may have been answered from another source.
 void single_flight::on_fallback_loaded(const load& ended, instant current_at,
                                        result<std::string> outcome) {
   key_fetch* fetch = find_or_null(fetches_, ended.key);
@@ -380,21 +402,22 @@ void single_flight::fill(finished_load finished) {
     key_fetch& fetch = fetches_.at(ended.key);
     fetch.awaited = step::fill;
     fetch.filled = next;
-    // Callers whose fallback time has passed during the load get its outcome now, if it is recent
-    // enough for them. The others of them wait for the fill for half of their remaining time.
+    // Callers normally wait until the owner has stored the outcome. Those that have already used
+    // half of their timeout get the outcome now, unless they began too long after the load did. In
+    // that case they wait for the owner for half of their remaining time.
     for (waiting_caller& each : fetch.callers) {
       if (each.fallback_at != forever) continue;
       each.fallback_at =
           is_recent_for(ended.began, each) ? now_ : now_ + (each.deadline - now_) / 2;
-      fetch.next_caller_at = std::min(fetch.next_caller_at, each.fallback_at);
+      fetch.check_callers_at = std::min(fetch.check_callers_at, each.fallback_at);
     }
     set_alarm(fetch);
   }
   const std::size_t size = next->outcome.value.size();
-  if (size < windowed_size_min) return send_fill(next);
+  if (size < queued_value_size_min) return send_fill(next);
   if (unsent_bytes_ >= unsent_bytes_max && now_ < urgent_until_) {
-    // Urgent callers have made us load although the queue of fills is full, so this value is not
-    // stored.
+    // The queue of values for the owners is full, and we loaded this one only because a caller
+    // couldn't wait. So we release the lock without storing the value.
     retry_fill(ended);
     return on_filled(*next, now_, {});
   }
@@ -412,13 +435,14 @@ void single_flight::send_fill(const finished_ptr& finished) {
                  });
 }
 
-// Callers that began during the load get its value only if the owner still had our lock when the
-// fill arrived.
+// Handles the owner's response to the request that stores a load's outcome. If the owner no longer
+// had our lock, the key may have been changed during the load, so callers that began well after
+// the start of the load don't get its value.
 void single_flight::on_filled(finished_load& finished, instant asked_at,
                               const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  if (!response) retry_fill(ended, retrying_bytes_ < fill_window ? fill_request(finished) : "");
+  if (!response) retry_fill(ended, retrying_bytes_ < in_flight_max ? fill_request(finished) : "");
   if (is_failure(finished.outcome)) back_off_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
@@ -429,9 +453,9 @@ void single_flight::on_filled(finished_load& finished, instant asked_at,
               stale.is_servable(asked_at) ? stale.to_result() : std::move(finished.outcome));
 }
 
-// Sends a fill that waits even for a silent owner, since other members would otherwise wait until
-// the lock expires. With an empty body it only releases the lock. If it fails, that release is
-// repeated.
+// Releases a load lock at the key's owner, and also stores the load's outcome if `body` is a
+// request that has it. It waits even for an unresponsive owner, and repeats the release after an
+// error, because other members would otherwise have to wait until the lock expires.
 void single_flight::retry_fill(const load& locked, std::string body) {
   const instant overdue_at = locked.began + settings_.load_timeout;
   if (now_ >= overdue_at) return;
@@ -448,9 +472,10 @@ void single_flight::retry_fill(const load& locked, std::string body) {
   });
 }
 
-// Abandons a load, and begins the fetch again for the callers that still wait. Unless we are
-// stopping, the lock has expired, and it stays in the record so that a late value can be stored.
-// The exception is a stale answer, which is served only after the owner has learned of a failure.
+// Gives up a load that is overdue, or because we are stopping. Callers that still wait get a new
+// attempt. An overdue load's expired lock normally stays at the owner, so that a late value can
+// still be stored. But if the key has an old answer, we report the load as failed, because only
+// then does the owner serve that answer beyond its expiry.
 void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
@@ -465,8 +490,8 @@ void single_flight::abandon(load overdue) {
   end_attempt(overdue.key, -forever, {});
 }
 
-// Ends an attempt with an outcome that was current at `current_at`. The fetch begins again for the
-// callers that may not use that outcome.
+// Answers the key's callers with an outcome that was up to date at `current_at`. Callers that began
+// too late for that outcome get a new attempt. If there are none, the fetch is erased.
 void single_flight::end_attempt(const std::string& key, instant current_at,
                                 result<std::string> outcome, bool is_hit) {
   const auto found = fetches_.find(key);
@@ -478,7 +503,8 @@ void single_flight::end_attempt(const std::string& key, instant current_at,
   fetches_.erase(found);
 }
 
-// Answers the callers that may use an outcome which was current at `current_at`.
+// Answers and removes the callers for which the outcome is recent enough, given that it was up to
+// date at `current_at`.
 void single_flight::answer_callers(key_fetch& fetch, instant current_at,
                                    result<std::string> outcome, bool is_hit) {
   const bool failed = is_failure(outcome);
@@ -505,13 +531,13 @@ void single_flight::store_near_entry(const std::string& key, const result<std::s
 }
 
 void single_flight::set_alarm(key_fetch& fetch) {
-  const instant at = std::min(fetch.next_caller_at, fetch.next_poll_at);
+  const instant at = std::min(fetch.check_callers_at, fetch.next_poll_at);
   if (fetch.alarm && (*fetch.alarm)->first == at) return;
   if (const auto earlier = std::exchange(fetch.alarm, std::nullopt)) alarms_.erase(*earlier);
   if (at != forever) fetch.alarm = alarms_.emplace_hint(alarms_.end(), at, &fetch);
 }
 
-void single_flight::check_callers(key_fetch& fetch) {
+void single_flight::on_caller_deadlines(key_fetch& fetch) {
   const auto is_fallback_due = [&](const waiting_caller& each) { return now_ >= each.fallback_at; };
   if (fetch.awaited == step::fill && std::ranges::any_of(fetch.callers, is_fallback_due))
     answer_callers(fetch, fetch.filled->ended.began, fetch.filled->outcome);
@@ -528,19 +554,18 @@ void single_flight::check_callers(key_fetch& fetch) {
       each.fallback_at = forever;
       urgent_until_ = std::max(urgent_until_, each.deadline);
       if (fetch.batch != 0) due_batches_.push_back(fetch.batch);
-      // A fallback load would be no quicker than the load that we are already running with the
-      // lock.
+      // If we are already loading the key with the lock, a second load would be no quicker.
       if (fetch.awaited != step::locked_load && !has_fallback_load(fetch, each) &&
           loads_.size() < fetches_max_)
         begin_fallback_load(fetch);
     }
     next = std::min({next, each.fallback_at, each.deadline});
   }
-  fetch.next_caller_at = std::max(next, now_ + deadline_resolution);
+  fetch.check_callers_at = std::max(next, now_ + deadline_resolution);
 }
 
 void single_flight::wake(key_fetch& fetch) {
-  if (now_ >= fetch.next_caller_at) check_callers(fetch);
+  if (now_ >= fetch.check_callers_at) on_caller_deadlines(fetch);
   if (now_ >= fetch.next_poll_at) {
     fetch.next_poll_at = forever;
     unsent_lookups_.push_back(*fetch.key);
@@ -571,8 +596,8 @@ void single_flight::advance() {
   while (!delayed_.empty() && delayed_.begin()->first <= now_)
     delayed_.extract(delayed_.begin()).mapped()();
   send_lookups();
-  call_for_batches();
-  for (; !unsent_fills_.empty() && filling_bytes_ < fill_window; unsent_fills_.pop_front()) {
+  call_loader_for_due_batches();
+  for (; !unsent_fills_.empty() && filling_bytes_ < in_flight_max; unsent_fills_.pop_front()) {
     unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
     send_fill(unsent_fills_.front());
   }

@@ -36,6 +36,7 @@
 
 namespace lifering::cache_detail {
 
+/// Loads the missing keys of one cache, so that concurrent callers on all members share one load.
 class single_flight {
  public:
   /// Identifies a waiting caller, and is chosen by the caller of get(). 0 means that nobody waits.
@@ -47,8 +48,8 @@ class single_flight {
   /// machine.
   class effects {
    public:
-    /// Sends the request to its key's owner, and later calls `then` like any other input. A
-    /// `timeout_ms` of 0 stands for `request_timeout`.
+    /// Sends the request to its key's owner. `then` must be called later with the response, between
+    /// set_time() and advance(). A `timeout_ms` of 0 stands for `request_timeout`.
     virtual void submit(shard_request request, reply then) = 0;
     /// Like submit(), for many reads. Their responses arrive together, in the order of the reads.
     virtual void submit_many(read_list reads, multi_reply then) = 0;
@@ -56,7 +57,8 @@ class single_flight {
     virtual void answer(caller_id to, result<std::string> outcome, bool is_hit) = 0;
     virtual void count_failed_load() = 0;
 
-    /// The version of the key's near cache entry, even if that entry has expired, or 0.
+    /// The version of the key's entry in the near cache, which holds this member's short-lived
+    /// copies of other members' values. The entry may have expired. Returns 0 if there is none.
     virtual load_id near_version(const std::string& key) = 0;
     /// The value of the key's near cache entry, if the entry still has this version.
     virtual std::optional<result<std::string>> near_value(const std::string& key,
@@ -65,9 +67,10 @@ class single_flight {
 
     /// The number of waiting callers in all caches of this member, which share one limit.
     virtual std::size_t waiting_callers() = 0;
-    /// This cache node's id, or 0 once it has left. It can then neither use submit_many() nor get a
-    /// load lock.
+    /// This cache node's id, or 0 once the node has left its group. A node that has left can
+    /// neither use submit_many() nor get a load lock.
     virtual node_id own_id() = 0;
+    /// Whether that cache node has been removed from the group, so that its load locks are void.
     virtual bool was_removed(node_id id) = 0;
     virtual node_id owner_of(const std::string& key) = 0;
 
@@ -75,12 +78,15 @@ class single_flight {
     ~effects() = default;
   };
 
-  /// `first_id` must be random, and below 2^63.
+  /// At most `fetches_max` keys are fetched at once. The ids of loads count up from `first_id`,
+  /// which must be random so that members use different ids, and below 2^63 so that they don't
+  /// wrap.
   single_flight(const cache_options& settings, std::size_t fetches_max, load_id first_id,
                 effects& output)
       : settings_(settings), fetches_max_(fetches_max), last_id_(first_id), output_(output) {}
 
-  // Set the time, feed any number of inputs, and call advance(). Also call it at next_deadline().
+  // The driver calls set_time(), then any of the input functions below, and then advance(). It must
+  // also call set_time() and advance() at next_deadline().
 
   void set_time(instant now) { now_ = now; }
   /// Gets a key for a caller. If `caller` is 0, the key is loaded although nobody waits for it.
@@ -88,18 +94,21 @@ class single_flight {
            batch_id batch = 0);
   /// Answers the caller with errc::canceled, if it still waits. A load that has begun goes on.
   void cancel(const std::string& key, caller_id caller);
-  /// Reloads a key whose record wants_refresh(), unless another member is already doing that.
+  /// Reloads a key that is about to expire, unless another member is already doing that.
   void refresh(const std::string& key, batch_id batch = 0);
-  /// Returns a batch id for the calls of get() and refresh() up to the next advance().
+  /// Returns a new batch id. The keys that are passed with it to get() and refresh() before the
+  /// next advance() are loaded by one call of the loader.
   batch_id new_batch() { return ++last_id_; }
   /// Must be called once for each load that was passed to the loader, however late it ends.
   void on_loaded(load ended, result<std::string> outcome, std::optional<milliseconds> expiry);
+  /// Must be called when the call of the loader with this loader_call::id has returned.
   void on_call_returned(std::uint64_t id) { loads_.end_call(id); }
   /// Fails all callers, now and later, and calls the loader no more.
   void stop();
   /// Releases the locks of the loads that have not ended. Call it after stop().
   void abandon_loads();
 
+  /// Handles the deadlines that have passed, sends the queued requests, and calls the loader.
   void advance();
   instant next_deadline() const;
 
@@ -107,7 +116,8 @@ class single_flight {
   struct waiting_caller {
     instant began;
     instant deadline;
-    /// When the caller stops waiting for other members. It is `forever` once that time has passed.
+    /// When this member stops waiting for other members and loads the key itself for this caller:
+    /// after half of the timeout. It is set to `forever` once that time has passed.
     instant fallback_at;
     caller_id id;
   };
@@ -115,38 +125,40 @@ class single_flight {
   /// An expired answer, which is returned instead of an error; see `stale_if_error`.
   struct stale_answer {
     result<std::string> outcome;
-    instant current_at;
-    instant until;
-    bool is_being_checked = false;
+    instant current_at;  ///< The latest time at which the key's owner was known to have it.
+    instant until;       ///< It may be returned until then.
+    bool is_being_checked = false;  ///< We are asking the owner whether it still has this answer.
   };
 
   struct finished_load {
     load ended;
     result<std::string> outcome;
     std::optional<milliseconds> expiry;
-    bool is_late = false;  ///< The load had been abandoned, so nobody waits for it.
+    bool is_late = false;  ///< The load ended after we had given it up, so nobody waits for it.
   };
   using finished_ptr = std::shared_ptr<finished_load>;
 
   /// What a fetch is waiting for.
   enum class step : std::uint8_t {
     owner,         ///< The owner's response, or the time of the next poll.
-    locked_load,   ///< Our load that has the load lock.
-    fill,          ///< The response to that load's fill.
-    fallback_load  ///< Our latest load without a lock.
+    locked_load,   ///< The end of our own load, for which we hold the load lock.
+    fill,          ///< The owner's confirmation that it has stored the outcome of that load.
+    fallback_load  ///< The end of our latest load without the lock.
   };
 
-  /// The state of a fetch that is reset when the fetch begins again.
+  /// The state of one attempt to get a key. It is reset when a fetch has to start over, because the
+  /// outcome was too old for some of its callers.
   struct attempt {
     step awaited = step::owner;
     /// A lookup has found no value that may be served.
     bool missed = false;
     bool has_waited = false;  ///< The fetch has waited for another member's load.
-    /// The number of other members' loads that failed while it waited.
+    /// How many loads of this key have failed on other members while we waited.
     unsigned seen_failures = 0;
-    load_id known_version = 0;  ///< The version whose value the owner need not send.
-    /// The version and the failure that the record had at our last lookup. Any other outcome is
-    /// newer, so our callers may use it.
+    /// The version of the value that we already have, so that the owner need not send it again.
+    load_id known_version = 0;
+    /// The ids of the successful load and of the failed load that the owner's record showed at our
+    /// last lookup. A different id in a later lookup means that another load has ended since.
     load_id seen_version = 0;
     load_id seen_failure = 0;
     std::optional<stale_answer> stale{};
@@ -156,101 +168,126 @@ class single_flight {
   };
 
   struct key_fetch;
-  /// The fetches that have a deadline, ordered by that deadline.
+  /// The fetches that have a timer, ordered by the time at which it is due.
   using alarm_list = std::multimap<instant, key_fetch*>;
 
+  /// The work of getting one missing key, which all local callers of that key share.
   struct key_fetch : attempt {
     bool is_wanted() const { return !callers.empty() || is_prefetch; }
 
     const std::string* key = nullptr;  ///< Points to the key in `fetches_`.
     std::vector<waiting_caller> callers{};
     batch_id batch = 0;
-    /// A get() without a timeout wants the key loaded, although no caller waits.
+    /// A get() with a timeout of 0 has asked for the key, so it is loaded even if no caller waits.
     bool is_prefetch = false;
-    load_id fallback_load = 0;  ///< The latest fallback load while it runs, or 0.
+    /// The id of our latest load without the lock while that load runs, or 0.
+    load_id fallback_load = 0;
     instant fallback_began{};
     instant next_poll_at = forever;
-    /// The earliest deadline or fallback time of any caller.
-    instant next_caller_at = forever;
-    std::optional<alarm_list::iterator> alarm{};
+    /// When on_caller_deadlines() is next due: the earliest `deadline` or `fallback_at` in
+    /// `callers`.
+    instant check_callers_at = forever;
+    std::optional<alarm_list::iterator> alarm{};  ///< This fetch's entry in `alarms_`.
   };
 
+  /// Collects the loads of one get_many(), so that they share one call of the loader.
   struct load_batch {
-    /// The number of pending requests whose responses may add a load.
+    /// The requests to owners that are still unanswered. The call of the loader waits for them,
+    /// since each response may add a load.
     std::size_t pending_requests = 0;
     std::vector<load_id> loads{};
   };
 
-  // The steps of a fetch.
+  // The steps of getting a missing key. `asked_at` is when the request to its owner was sent.
   void begin_attempt(key_fetch& fetch);
   void send_lookups();
   void on_looked_up(const std::string& key, const result<std::string>& response, instant asked_at);
+  /// Takes the fetch's next step, given the record that the key's owner has returned.
   void on_record(key_fetch& fetch, const record& seen, instant asked_at);
+  /// The record's value or errc::not_found. Nothing if the value is omitted and we have no copy.
   std::optional<result<std::string>> answer_from(const record& seen, key_fetch& fetch);
+  /// Whether we must keep polling the owner instead of taking the key's load lock.
   bool must_wait(const key_fetch& fetch, const record& seen, instant asked_at) const;
+  /// Asks the key's owner for the load lock, which may replace the lock with the id `replaced`.
   void acquire(const std::string& key, load_id known_version, load_id replaced, bool is_refresh,
                batch_id batch);
   void on_acquired(load next, batch_id batch, const result<std::string>& response,
                    instant asked_at);
+  /// Stops asking the key's owner, and loads the key locally without the lock.
   void fall_back(key_fetch& fetch);
   void begin_fallback_load(key_fetch& fetch);
   void begin_load(const load& next, batch_id batch);
   bool drop_if_unwanted(const load& queued);
   void on_fallback_loaded(const load& ended, instant current_at, result<std::string> outcome);
+  /// Sends a load's outcome to the key's owner for storing, or queues it if it is large.
   void fill(finished_load finished);
   void send_fill(const finished_ptr& finished);
+  /// Handles the owner's response to send_fill(), and answers the key's callers.
   void on_filled(finished_load& finished, instant asked_at, const result<std::string>& response);
   void abandon(load overdue);
   void end_attempt(const std::string& key, instant current_at, result<std::string> outcome,
                    bool is_hit = false);
 
   // Answering the callers of a fetch.
+  /// Whether an answer that was up to date at `current_at` is recent enough for this caller.
   bool is_recent_for(instant current_at, const waiting_caller& waiting) const;
+  /// Whether a load without the lock is running whose outcome this caller may get.
   bool has_fallback_load(const key_fetch& fetch, const waiting_caller& waiting) const;
+  /// Whether this caller may get the expired answer instead of an error.
   bool may_get_stale(const key_fetch& fetch, const waiting_caller& waiting) const;
-  void check_stale(key_fetch& fetch);
+  void revalidate_stale_answer(key_fetch& fetch);
   void answer_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
                       bool is_hit = false);
-  void check_callers(key_fetch& fetch);
+  /// Fails the callers that have timed out, and loads the key locally for those that have waited
+  /// for half of their timeout.
+  void on_caller_deadlines(key_fetch& fetch);
 
+  /// Encodes the request that stores a load's outcome at the key's owner.
   std::string fill_request(const finished_load& finished) const;
+  /// Keeps trying to release the load's lock until it expires. A `body` also stores the outcome.
   void retry_fill(const load& locked, std::string body = {});
   void store_near_entry(const std::string& key, const result<std::string>& outcome, load_id version,
                         instant until);
   void back_off_after(const load& failed);
-  /// Delays the batch's call of the loader until the matching release_batch().
+  /// Delays the call of the loader for the keys of one get_many() until the matching
+  /// release_batch(), so that a key whose owner has yet to respond can still join that call.
   void hold_batch(batch_id id);
   void release_batch(batch_id id);
-  void call_for_batches();
+  void call_loader_for_due_batches();
+  /// Handles the fetch's timer: checks its callers' deadlines, and polls the owner if that is due.
   void wake(key_fetch& fetch);
   void set_alarm(key_fetch& fetch);
 
   const cache_options settings_;
   const std::size_t fetches_max_;
-  load_id last_id_;
+  load_id last_id_;  ///< The latest id that we have given to a load or a batch.
   effects& output_;
   instant now_{};
   bool stopped_ = false;
 
   std::unordered_map<std::string, key_fetch, key_hash> fetches_;
   alarm_list alarms_;
-  std::set<std::string> refreshes_;
+  std::set<std::string> refreshes_;  ///< The keys that are being reloaded in the background.
   std::vector<std::string> unsent_lookups_;
   std::map<batch_id, load_batch> batches_;
-  std::vector<batch_id> due_batches_;
+  std::vector<batch_id> due_batches_;  ///< The batches for which advance() will call the loader.
   load_queue loads_{settings_};
-  /// Our failed loads, each with the time until which we leave the key's next load to the waiting
-  /// members.
+  /// For each of our failed loads, the time until which we don't take its key's lock again, so that
+  /// a waiting member can try instead.
   std::map<load_id, instant> backoff_until_;
-  /// The slow or abandoned loads since the last successful one.
+  /// How many loads have failed slowly or timed out since the last successful one.
   unsigned slow_failures_ = 0;
   bool latest_load_failed_ = false;
-  /// The latest deadline of any caller whose fallback time has passed.
+  /// Until then, a caller that has used half of its timeout may be waiting, so we call the loader
+  /// even if `unsent_fills_` is full.
   instant urgent_until_{};
+  /// Large loaded values that are queued for sending to their owners, and their total size.
   std::deque<finished_ptr> unsent_fills_;
   std::size_t unsent_bytes_ = 0;
-  std::size_t filling_bytes_ = 0;   ///< The size of the fills that are on their way.
-  std::size_t retrying_bytes_ = 0;  ///< The size of the fills that are being repeated.
+  /// The size of the values that send_fill() has sent, and whose owners have yet to respond.
+  std::size_t filling_bytes_ = 0;
+  /// The size of the requests that retry_fill() has sent, and that have no response yet.
+  std::size_t retrying_bytes_ = 0;
   /// Postponed refreshes and repeated releases of load locks, by the time at which they are due.
   std::multimap<instant, std::function<void()>> delayed_;
 };

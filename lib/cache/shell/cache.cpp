@@ -20,7 +20,7 @@ result<std::string> outcome_of(std::optional<std::string> value) {
   return {{std::make_error_code(std::errc::value_too_large), explanation}, {}};
 }
 
-/// Passes the only result of a get_many() on to a get().
+/// Lets get() run as a get_many() of one key, by passing the only result on to get()'s completion.
 struct single_result final : async_detail::completion<cache::results> {
   explicit single_result(cache_shell::completion_ptr<result<std::string>> given)
       : next(std::move(given)) {}
@@ -30,7 +30,8 @@ struct single_result final : async_detail::completion<cache::results> {
   const cache_shell::completion_ptr<result<std::string>> next;
 };
 
-// The next two requests refer to `keys`, so they must be begun within the caller's statement.
+// The next two functions return a function that starts the fetch. It holds a reference to `keys`,
+// so it must be called while `keys` still exists.
 
 async_detail::request<result<std::string>> get_request(cache_shell& shell, local_lookup& keys,
                                                        std::optional<milliseconds> timeout) {
@@ -57,10 +58,12 @@ local_lookup look_up_all(cache_shell& shell, const std::vector<std::string>& key
   return found;
 }
 
+/// Makes an asynchronous request that fails at once with `reason`.
 async_detail::request<result<>> refusal(result<> reason) {
   return [reason = std::move(reason)](const auto& done) { done->complete(reason); };
 }
 
+/// Makes an asynchronous request that writes or erases entries at their owners.
 async_detail::request<result<>> change_request(cache_shell& shell, shard_request request) {
   return [&shell, request = std::move(request)](auto done) mutable {
     shell.submit_change(std::move(request), std::move(done));
@@ -83,6 +86,7 @@ async_detail::request<result<>> remove_request(cache_shell& shell, std::string_v
   return change_request(shell, {.kind = operation::clear, .key = shell.stored_key(key)});
 }
 
+/// Implements the overloads of cache::get() that take a callback.
 pending_call get_and_call(cache_shell& shell, std::string_view key,
                           std::optional<milliseconds> timeout,
                           callback<result<std::string>>& done) {
@@ -96,6 +100,7 @@ pending_call get_and_call(cache_shell& shell, std::string_view key,
   return base::answer_later(thread, done, get_request(shell, keys, timeout));
 }
 
+/// Implements the overloads of cache::get_many() that take a callback.
 pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string>& keys,
                                std::optional<milliseconds> timeout,
                                callback<cache::results>& done) {
@@ -135,7 +140,7 @@ cache_node::~cache_node() {
     base::leak_on_purpose(std::move(host_));
     return;
   }
-  // The last callbacks may still use this object.
+  // Stop the node and wait for its pending callbacks first, since they may still use this object.
   host_->shell.stop();
   host_->shell.callbacks()->flush();
 }

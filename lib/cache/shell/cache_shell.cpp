@@ -12,8 +12,8 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// How long a large near cache entry is kept after its expiry, so that the owner need not send an
-/// unchanged value again.
+/// How long a large entry stays in the near cache after its expiry. If the value is still the same
+/// at the next lookup, the key's owner then need not send it again.
 constexpr duration revalidation_time = std::chrono::minutes{10};
 
 /// malloc_trim() is called when values of at least this size have added up to `trim_after_bytes`,
@@ -125,7 +125,9 @@ result<> cache_shell::check_key(std::string_view key) const {
                                        " bytes; give at most " + std::to_string(size_max)};
 }
 
-// This also opens the key's shard for try_hit().
+// Looks for the key among the entries that this member owns, or else in the near cache. It also
+// enables lock-free reading of the key's shard where that is safe, so that try_hit() works next
+// time.
 std::optional<result<std::string>> cache_shell::find_under_lock(const std::string& key,
                                                                 local_lookup& into) {
   if (const auto response = node().try_read(key, cache_store::lookup(0))) {
@@ -183,7 +185,7 @@ void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> t
   const instant began = host_.entries.time();
   const milliseconds allowed =
       std::clamp<milliseconds>(timeout.value_or(settings_.load_timeout), {}, std::chrono::hours{1});
-  if (post([this, call, began, allowed] { begin(call, began, began + allowed); })) return;
+  if (post([this, call, began, allowed] { begin_fetches(call, began, began + allowed); })) return;
   // The cache is being destroyed, and one of its last callbacks has made this call.
   host_.callers -= call->counted_keys.exchange(0);
   for (const auto& each : call->keys.missing)
@@ -191,8 +193,8 @@ void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> t
   if (done) done->complete(std::move(call->keys.values));
 }
 
-void cache_shell::begin(const std::shared_ptr<waiting_call>& call, instant began,
-                        instant deadline) {
+void cache_shell::begin_fetches(const std::shared_ptr<waiting_call>& call, instant began,
+                                instant deadline) {
   if (call->done) {
     call->first_caller = std::exchange(next_caller_, next_caller_ + call->unanswered);
     waiting_.emplace(call->first_caller, call);
@@ -207,8 +209,8 @@ void cache_shell::begin(const std::shared_ptr<waiting_call>& call, instant began
     single_flight_.refresh(key, batch);
 }
 
-// The call stops counting towards `requests_max` at once, so that the caller's next call is not
-// refused.
+// Cancels a waiting get() or get_many(). Its keys stop counting towards the limit `requests_max` at
+// once, so that the caller's next call is not refused as one too many.
 void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
   {
     const base::unique_lock lock(mutex_);
@@ -221,8 +223,9 @@ void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
   });
 }
 
-// The near caches need no invalidation, because this call completes only after their entries have
-// expired.
+// Members may have a copy of the old value in their near caches. Those copies expire within
+// `near_time`, so instead of invalidating them we wait a little longer than that before we complete
+// `done`.
 void cache_shell::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
@@ -256,7 +259,8 @@ template <class Response>
 std::function<void(Response)> cache_shell::as_input(std::function<void(Response)> then) {
   return [self = shared_from_this(), then = std::move(then)](Response response) {
     if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-    // The node has refused the request at once, and the state machine must not be re-entered.
+    // The node has refused the request at once, so we are still inside a call of single_flight.
+    // That must not be re-entered, so the response is posted.
     asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
   };
 }

@@ -33,14 +33,17 @@ namespace lifering::cache_detail {
 struct cache_host {
   cache_host(cluster& members, const cache_node_options& given);
 
+  /// Detects a forked child, in which our threads don't exist and so can't be stopped.
   const base::fork_detector process{};
   cache_store entries;
+  /// The number of keys that callers are waiting for, in all caches. `requests_max` limits it.
   std::atomic<std::size_t> callers = 0;
 
   base::mutex mutex;
   /// The near cache, with copies of other members' values. Hold `mutex` for all of its functions
   /// but try_hit().
   cache_store near_cache;
+  /// The key prefix of each existing cache, by which a duplicate name is detected.
   std::set<std::string> prefixes LIFERING_GUARDED_BY(mutex);
 
   /// Declared last so that it stops first, since its last responses use the fields above.
@@ -53,7 +56,7 @@ struct load_state {
   void end(result<std::string> outcome, std::optional<milliseconds> expiry = {});
 
   const std::shared_ptr<cache_shell> cache;
-  const load queued;
+  const load queued;      ///< The load as single_flight has queued it.
   const std::string key;  ///< The user's key, without the cache's name.
   std::atomic<bool> ended = false;
 };
@@ -63,7 +66,7 @@ struct load_state {
 struct local_lookup {
   struct missing_key {
     std::size_t position;  ///< The key's index in `values`.
-    std::string stored;
+    std::string stored;    ///< The key with the cache's prefix.
   };
 
   cache::results values{};
@@ -71,8 +74,8 @@ struct local_lookup {
   std::vector<std::string> to_refresh{};
 };
 
-/// Requests and loads keep this object alive. After stop(), loads no longer use the cache_host,
-/// since they may outlive it.
+/// The implementation of one `cache`. Pending requests and loads keep this object alive, so it may
+/// outlive the cache_host. After stop(), loads therefore no longer use the cache_host.
 class cache_shell final : single_flight::effects,
                           part,
                           public std::enable_shared_from_this<cache_shell> {
@@ -99,9 +102,9 @@ class cache_shell final : single_flight::effects,
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
-    // The cheaper clock_bound() suffices for our own entries, since other nodes take them over only
-    // long after our lease has ended. The near cache needs the exact clock, because set() relies on
-    // its entries expiring on time.
+    // For the entries that we own, the cheaper but coarse clock_bound() suffices, since other nodes
+    // take them over only long after our lease has ended. The near cache needs the exact clock,
+    // because set() assumes that all copies of the old value have expired when it returns.
     if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
         !host_.near_cache.try_hit(shard, stored, clock_now, outcome)) {
       return false;
@@ -112,8 +115,9 @@ class cache_shell final : single_flight::effects,
   /// Looks up a key for which try_hit() has returned false, and adds the result to `into`. This
   /// takes locks.
   void look_up_key(std::string_view key, local_lookup& into);
-  /// Returns true if the call need not wait, because no key is missing or the timeout is 0. The
-  /// loads and refreshes of its keys have then been begun.
+  /// Returns true if a get() or get_many() need not wait, because no key is missing or the timeout
+  /// is 0. In that case it also starts the loads and refreshes that the keys need, in the
+  /// background.
   bool completes_at_once(local_lookup& keys, std::optional<milliseconds> timeout);
   /// Fetches the missing values, and completes `done` with all values. Without `done`, they are
   /// only loaded.
@@ -145,18 +149,20 @@ class cache_shell final : single_flight::effects,
   bool was_removed(node_id id) override { return node().was_removed(id); }
   node_id owner_of(const std::string& key) override { return node().owner_of(key); }
 
-  /// Passes the input to feed() on the node's thread. Returns false once we have stopped.
+  /// Runs `input`, a function that calls into `single_flight_`, through feed() on the node's
+  /// thread. Returns false once we have stopped.
   bool post(std::function<void()> input);
   void post_and_wait(const std::function<void()>& input);
-  /// Gives the state machine the time and the input, advances it, and sets the timer for its next
-  /// deadline.
+  /// Sets the time of `single_flight_`, runs `input`, which calls into it, and advances it. Then it
+  /// sets the timer for the next deadline.
   void feed(const std::function<void()>& input);
-  /// Wraps `then` in a callback for the cache node, which passes the response to the state machine
-  /// through feed().
+  /// Wraps a response handler of `single_flight_` in a callback for the cache node, so that the
+  /// handler runs inside feed().
   template <class Response>
   std::function<void(Response)> as_input(std::function<void(Response)> then);
-  void begin(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
+  void begin_fetches(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
   void cancel(const std::shared_ptr<waiting_call>& call);
+  /// Completes a set(), remove() or clear(), unless stop() has already done so.
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
   std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
   shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
@@ -165,11 +171,12 @@ class cache_shell final : single_flight::effects,
   void add_metrics(std::vector<metric>& all) override;
 
   cache_host& host_;
+  /// Precedes each stored key: the length of the cache's name in one byte, and that name.
   const std::string prefix_;
   const std::uint32_t prefix_crc_ = crc32(prefix_);
   const unsigned shard_bits_ = node().settings().shard_bits;
   const cache_options settings_;
-  const bool batches_;
+  const bool batches_;  ///< Whether the loader accepts several keys in one call.
   per_processor<std::atomic<std::uint64_t>> hits_;
   load_function loader_;
 
@@ -177,7 +184,7 @@ class cache_shell final : single_flight::effects,
   std::atomic<std::uint64_t> loads_ = 0;
   std::atomic<std::uint64_t> load_failures_ = 0;
   base::mutex mutex_;
-  bool takes_input_ LIFERING_GUARDED_BY(mutex_) = true;
+  bool takes_input_ LIFERING_GUARDED_BY(mutex_) = true;  ///< False once stop() has finished.
   /// The writes and erasures in progress.
   std::set<completion_ptr<result<>>> changes_ LIFERING_GUARDED_BY(mutex_);
 
@@ -190,11 +197,13 @@ class cache_shell final : single_flight::effects,
   /// Wakes the state machine at `timer_at_`. It is empty after stop().
   std::optional<asio::steady_timer> timer_{std::in_place, node().io()};
   instant timer_at_ = forever;
-  bool is_feeding_ = false;
-  /// While this is false, near_version() need not search the near cache.
+  bool is_feeding_ = false;  ///< True while feed() runs, which must not be re-entered.
+  /// Whether we have ever put a large value into the near cache. near_version() reports only large
+  /// values, so until then it can skip the lookup.
   bool has_large_near_entry_ = false;
   /// Starts malloc_trim() after a burst of large values. It is empty after stop().
   std::optional<asio::steady_timer> trim_timer_{std::in_place, node().io()};
+  /// The total size of the large values returned since the last malloc_trim().
   std::size_t untrimmed_bytes_ = 0;
 
   base::thread_pool pool_{"lifering-loader"};

@@ -13,18 +13,21 @@ namespace {
 constexpr duration connect_timeout = std::chrono::seconds{2};
 /// How long an accepted connection may stay unauthenticated.
 constexpr duration authentication_timeout = std::chrono::seconds{20};
+/// The limit for accepted connections that aren't authenticated yet. A further one evicts the
+/// oldest.
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
 /// A node has two connections to every other, and most of them carry little. So a connection's read
 /// buffer grows only while it is busy and authenticated.
 constexpr std::size_t read_size_min = 256;
 constexpr std::size_t read_size_max = 64 << 10;
+/// A buffer that has grown beyond this size is freed as soon as it is empty.
 constexpr std::size_t idle_buffer_max = 2 << 20;
 /// A connection frees its buffers only when it has sent no large message for this long, since
 /// growing large buffers again and again would fragment the heap.
 constexpr duration shrink_interval = std::chrono::seconds{5};
 
-/// A message that tests a connection. It changes nothing at its receiver, but asks for a receipt.
+/// A message that tests a connection. It has no effect, except that the receiver confirms it.
 message keepalive_message() {
   return {0, ack{}};
 }
@@ -106,17 +109,18 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   const std::string address;
   const bool dialed;  ///< True if we have dialed, and false if we have accepted.
   framing frames{owner.identity_, dialed};
-  liveness answers;
+  liveness answers;  ///< Tracks whether the peer still confirms our messages.
   const instant began = clock_now();
   /// The connection is closed unless it is authenticated by then.
   instant deadline = began + (dialed ? connect_timeout : authentication_timeout);
-  bool owes_receipt = false;
+  bool owes_receipt = false;  ///< We have read a message that we have yet to confirm to the peer.
   std::vector<char> input;
-  std::size_t filled = 0;
+  std::size_t filled = 0;  ///< The number of bytes in `input` that are yet to be decoded.
   std::size_t read_size = read_size_min;
-  bool should_shrink = false;   ///< `input` is replaced by a small buffer when it is next empty.
-  std::string in_flight;        ///< The bytes of the asynchronous write in progress.
-  bool has_sent_large = false;  ///< A large write has occurred in this `shrink_interval`.
+  bool should_shrink = false;  ///< `input` is replaced by a small buffer when it is next empty.
+  std::string in_flight;       ///< The bytes of the asynchronous write in progress.
+  /// We have sent a large message in the current `shrink_interval`, so we keep our buffers.
+  bool has_sent_large = false;
   bool closed = false;
 };
 
@@ -155,16 +159,17 @@ void network::maintain(std::set<std::string> addresses,
                        std::map<node_id, std::uint64_t> commitments) {
   wanted_ = std::move(addresses);
   commitments_ = std::move(commitments);
-  authenticate_waiting();
+  authenticate_waiting_links();
   const instant previous_check = std::exchange(maintained_at_, clock_now());
   for (const link_ptr& each : all_links())
     check_link(each, previous_check);
-  dial_missing();
+  dial_missing_peers();
   flush();
 }
 
-// If our own thread is late, an answer may be waiting unread. So deadlines are compared with
-// `previous_check`, after which we have read the streams again.
+// Closes the connection if it is unwanted or silent, and otherwise does its periodic work. The
+// handshake's deadline is compared with the time of the previous check instead of the current time:
+// if our own thread was delayed, the peer's answer may have arrived and still be unread.
 void network::check_link(const link_ptr& each, instant previous_check) {
   const auto has_begun = [&](duration interval) {
     return previous_check / interval != maintained_at_ / interval;
@@ -188,13 +193,13 @@ void network::check_link(const link_ptr& each, instant previous_check) {
   }
 }
 
-void network::dial_missing() {
+void network::dial_missing_peers() {
   std::set<std::string> missing = wanted_;
   for (const link_ptr& each : links_) {
     if (each->dialed) missing.erase(each->address);
   }
   for (const std::string& address : missing) {
-    // An error, such as a lack of descriptors, is retried by the next call.
+    // After an error, such as a lack of descriptors, the next call dials this address again.
     std::error_code ignored;
     const auto target = endpoint::parse(address);
     auto stream = target ? port_->make_connection(*target, ignored) : nullptr;
@@ -215,18 +220,20 @@ void network::on_read(const link_ptr& from, std::size_t size) {
   const node_id peer = from->frames.peer();
   const bool has_shaken_hands = in_handshake && peer != 0;
   if (has_shaken_hands && !from->dialed) {
-    dial_missing();  // A node that has just started needs our answers.
+    // The peer may have just started, and we can answer it only on a connection that we have
+    // dialed.
+    dial_missing_peers();
     return authenticate(from);
   }
   if (has_shaken_hands) {
-    // The same node has answered at two addresses.
+    // If we have already reached this node at another address, we drop the second connection.
     if (!outgoing_.emplace(peer, from).second) return close(from);
     events_.on_connected(peer);
   }
   if (peer != 0) exchange_receipts(*from);
   if (!received_.empty()) events_.on_messages(peer, received_);
   from->read();
-  if (has_shaken_hands) authenticate_waiting();
+  if (has_shaken_hands) authenticate_waiting_links();
 }
 
 // Decodes the connection's input into `received_`. Closes the connection after an error.
@@ -247,36 +254,41 @@ void network::decode_input(const link_ptr& from) {
 }
 
 void network::exchange_receipts(link& from) {
-  // On an accepted connection, a receipt may be waiting behind entries. So any byte counts there.
+  // A receipt, the peer's confirmation of our messages, shows that the connection works. On a
+  // connection that the peer has dialed, a receipt may be stuck behind bulk data, so there any
+  // received byte counts as such proof.
   const bool any_byte_counts = !from.dialed || !from.frames.peer_sends_receipts();
   if (from.frames.take_receipt() || any_byte_counts) from.answers.on_answer();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
-  // Most receipts wait for maintain(), which is no longer called after a leave. A ping's receipt is
-  // sent at once, so that it shares a packet with TCP's acknowledgement.
+  // We normally confirm messages periodically in maintain(). After a leave that is no longer
+  // called, so we confirm them at once. We do the same for a heartbeat, because the confirmation
+  // can then share a packet with TCP's acknowledgement.
   const bool has_heartbeat = std::ranges::any_of(received_, &message::is_heartbeat);
   if (has_heartbeat || has_left_) from.send_receipt();
   if (has_left_) from.write();
-  // A peer sends heartbeats on the connection that it has dialed only if it lacks ours. It may have
-  // closed ours without our noticing, so test that connection.
+  // Heartbeats normally arrive on the connection that we have dialed. If one arrives on the other
+  // connection, the peer may have closed ours without our noticing, so we test it with a message.
   if (has_heartbeat && !from.dialed) send(from.frames.peer(), keepalive_message());
 }
 
-// Resumes reading an accepted connection after its handshake, if a known commitment authenticates
-// its peer.
+// Authenticates the peer of an accepted connection, and then resumes reading from it. That needs
+// the hash of the peer's secret (its commitment), which we know from our own connection to the peer
+// or from the group's member list. Until we know it, the connection stays paused.
 void network::authenticate(const link_ptr& waiting) {
   const node_id peer = waiting->frames.peer();
   if (const link_ptr* dialed = find_or_null(outgoing_, peer))
     waiting->frames.authenticate((*dialed)->frames.commitment());
   if (const auto* known = find_or_null(commitments_, peer)) waiting->frames.authenticate(*known);
   if (!waiting->frames.is_authenticated()) return;
-  // The peer has probably abandoned its earlier connection, which we notice only by sending on it.
+  // If this peer had dialed us before, that connection is probably dead. A test message makes it
+  // fail, so that we close it.
   if (const link_ptr earlier = std::exchange(incoming_[peer], waiting))
     earlier->send(keepalive_message());
   on_read(waiting, 0);
 }
 
-void network::authenticate_waiting() {
+void network::authenticate_waiting_links() {
   for (const link_ptr& each : all_links()) {
     if (!each->closed && each->frames.peer() != 0 && !each->frames.is_authenticated())
       authenticate(each);
@@ -309,7 +321,7 @@ void network::close(link_ptr ending) {
 
 void network::close_connections() {
   for (const auto& [id, each] : std::exchange(outgoing_, {})) {
-    // A half-close lets our last message arrive.
+    // Shut down the sending direction first, so that our last message still arrives.
     if (each->in_flight.empty()) each->stream->end_sending();
   }
   while (!links_.empty())
@@ -325,8 +337,9 @@ void network::keep_only_dialed() {
   });
 }
 
-// A transport reports the end of a write only in a later loop iteration, even if it took the bytes
-// at once. So wait a few iterations for the last writes.
+// Closes all connections and the listening port. A transport reports the end of a write only in a
+// later iteration of the event loop, so this reposts itself up to `iterations_left` times while our
+// last writes are pending.
 void network::stop(int iterations_left) {
   pending_.post([this, iterations_left] {
     const auto is_writing = [](const link_ptr& each) { return !each->in_flight.empty(); };

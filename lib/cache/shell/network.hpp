@@ -27,6 +27,7 @@
 
 namespace lifering::cache_detail {
 
+/// Keeps the connections to the other cache nodes, and sends and receives their messages.
 class network {
  public:
   /// Receives the network's events. No function is called from within send().
@@ -35,10 +36,11 @@ class network {
     virtual void on_connected(node_id to) = 0;
     virtual void on_disconnected(node_id to) = 0;
     virtual void on_refused(const std::string& address, instant dialed) = 0;
-    /// A connection that we dialed was accepted, but ended before its handshake did. A proxy passes
-    /// on a refusal in this way, but any other failure too.
+    /// A connection that we dialed was accepted, but closed before the handshake was complete. That
+    /// is how a proxy reports that the peer has refused the connection, but also any other failure.
     virtual void on_unanswered(const std::string& address, instant dialed) = 0;
-    /// We have dialed a node with which we can't form a group, as the text explains.
+    /// We have dialed a node that is incompatible with us, as `difference` explains. `is_certain`
+    /// means that this node is known to belong to a group already.
     virtual void on_incompatible_group(const std::string& difference, bool is_certain) = 0;
     virtual void on_messages(node_id from, std::vector<message>& messages) = 0;
     /// We have closed a connection whose source is outside of `options::allow`.
@@ -49,7 +51,7 @@ class network {
     ~listener() = default;
   };
 
-  /// Throws std::system_error if it can't listen there.
+  /// Listens at `bind`, and throws std::system_error if that fails.
   network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
           const credentials& identity, listener& events);
 
@@ -57,24 +59,28 @@ class network {
   /// Begins to accept. From then on, the io_context must run until stop() has had its effect.
   void start() { port_->start(); }
 
-  /// Keeps connections to exactly these addresses, and closes those that are silent or whose key
-  /// is out of use. To be called regularly.
+  /// Keeps connections to exactly these addresses. It also closes connections that are silent, or
+  /// whose encryption key is no longer in use. To be called regularly.
   ///
-  /// `commitments` come from the view. They authenticate the members that we fail to dial.
+  /// `commitments` has the hash of each group member's secret. With it we can authenticate a member
+  /// that dials us, even if we can't dial that member.
   void maintain(std::set<std::string> addresses, std::map<node_id, std::uint64_t> commitments);
   void send(node_id to, const message& outgoing);
   /// Sends on the connection that the peer has dialed.
   void send_back(node_id to, const message& outgoing);
   bool has_dialed(node_id to) const { return outgoing_.contains(to); }
+  /// Writes the messages that send() and send_back() have buffered.
   void flush();
   void close_connections();
 
-  // The next two functions act in a later handler, so that the next flush() still sends our last
-  // messages.
+  // The next two functions only post their work to the io_context, so that the caller can still
+  // flush() our last messages before the connections close.
 
-  /// Closes all connections but those that we have dialed, which the `forwarder` uses for as long
-  /// as they last.
+  /// For a node that has left its group: closes all connections except the established ones that we
+  /// have dialed. The `forwarder` sends this member's remaining requests over those.
   void keep_only_dialed();
+  /// Closes all connections and the port, after waiting up to this many iterations of the event
+  /// loop for pending writes.
   void stop(int iterations_left = 3);
 
  private:
@@ -83,12 +89,13 @@ class network {
 
   void on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from);
   void check_link(const link_ptr& each, instant previous_check);
-  void dial_missing();
+  void dial_missing_peers();
   void on_read(const link_ptr& from, std::size_t size);
   void decode_input(const link_ptr& from);
+  /// After a read, notes whether the peer has confirmed our messages, and confirms the peer's.
   void exchange_receipts(link& from);
   void authenticate(const link_ptr& waiting);
-  void authenticate_waiting();
+  void authenticate_waiting_links();
   void close(link_ptr ending);
   std::vector<link_ptr> all_links() const { return {links_.begin(), links_.end()}; }
 
@@ -99,9 +106,10 @@ class network {
   const duration silence_max_;
   const net::io::executor strand_;
   net::pending_operations pending_{strand_};
-  net::counters unused_counters_;
-  std::unique_ptr<net::carrier> port_;
-  std::set<std::string> wanted_;
+  net::counters unused_counters_;       ///< net::carrier requires these, but nobody reads them.
+  std::unique_ptr<net::carrier> port_;  ///< Listens on our port, and makes outgoing connections.
+  std::set<std::string> wanted_;        ///< The addresses to which we keep a connection.
+  /// The hash of each group member's secret, by which we authenticate that member.
   std::map<node_id, std::uint64_t> commitments_;
   instant maintained_at_{};
   bool has_left_ = false;

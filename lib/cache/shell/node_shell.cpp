@@ -14,18 +14,21 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// The work of maintenance grows with the number of nodes, so a large group does it less often.
+/// maintain() checks every connection, so a large group runs it less often. The interval is the
+/// larger of the first value, and the second times the number of nodes.
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration error_log_interval = 10s;
-/// The pause before a member that was found alive is checked again.
+/// If a member's gossip port wasn't found closed, we wait this long before we test it again.
 constexpr duration port_check_pause = 5s;
+/// By default, the cache node listens at the gossip port plus this number.
 constexpr int default_port_offset = 1000;
 
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
-  // update() throws errc::not_started before the start. It accepts a member that has stopped, which
-  // a peer can cause at any moment, for example because the name is in use.
+  // The empty update() throws errc::not_started if the cluster was never started. A member that has
+  // stopped again passes this check on purpose: a peer can cause that at any moment, for example
+  // because our name is in use.
   if (!monitor(members).running()) members.update({});
   if (members.self().services.contains(settings.name)) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
@@ -68,14 +71,16 @@ result<std::string> stopped_error() {
   return {{errc::stopped, "the node has stopped"}, {}};
 }
 
+/// Calls each callback in the list with its result, and empties the list.
 void deliver(auto& completions) {
   for (auto& [done, ended] : completions)
     done(std::move(ended));
   completions.clear();
 }
 
-/// Clears the shards in turn, a few at a time so that `requests_max` isn't used up. The last chain
-/// of requests to end destroys the object, which reports the result.
+/// Erases a key prefix from all shards, with one request for each shard. Only a few requests run at
+/// once, so that the limit `requests_max` isn't used up. Each holds a shared_ptr to this object,
+/// whose destructor reports the result.
 class clear_job {
  public:
   static constexpr std::size_t chains_max = 32;
@@ -124,7 +129,8 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
   const auto mask = monitor(members).settings().transport ? base::signal_mask::of_this_thread()
                                                           : base::signal_mask::of_library();
   {
-    // The first iteration must wait until we are attached, or its report would be ignored.
+    // The lock keeps the new thread from running until attach() below has registered us with the
+    // cluster, which would otherwise ignore our first status report.
     const base::unique_lock lock(mutex_);
     start_machine({});
     thread_ = base::start_thread("lifering-shards", mask, [this] { io_.run(); });
@@ -139,13 +145,14 @@ node_shell::node_shell(cluster& members, memory_store& entries, cache_node_optio
   });
 }
 
-// The node leaves its group too. If it only gave its shards away, the group would take its end for
-// a failure.
+// When the member leaves the cluster, its cache node also leaves the group of cache nodes. If it
+// only gave its shards away, the group would treat the end of the process as a crash.
 void node_shell::on_leave(std::chrono::milliseconds /*timeout*/) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;
-  // Reset the report at once, so that cluster::leave() doesn't rely on an earlier one.
+  // Reset our status report at once. Otherwise cluster::leave() could conclude from the earlier
+  // report that we have nothing to hand over.
   extension(cluster_).report(*this, component_report{});
   schedule_iteration();
 }
@@ -183,8 +190,8 @@ void node_shell::stop() {
   });
 }
 
-/// Publishes our address in the member's record, and doesn't throw. An address that doesn't fit is
-/// only logged.
+/// Announces the cache node's address by gossip, as a named service of this member. If that fails,
+/// for example for lack of room, it only logs a warning.
 void node_shell::publish_address(const std::string& address) const try {
   cluster_.update({.services = {{settings().name, address}}});
 } catch (const std::system_error& error) {
@@ -200,9 +207,9 @@ std::string node_shell::own_address() const {
 }
 
 void node_shell::start_machine(rejoin_state carried_over) {
-  // Nodes of protocol version 5 take the smallest id for the oldest node, and their own ids lack
-  // the highest bit. With that bit set, both versions agree on the lease delegate and on who breaks
-  // a tie.
+  // The highest bit of the id is set for compatibility with nodes of protocol version 5. Those
+  // treat the smallest id as the oldest node, and their own ids lack that bit. So both versions
+  // rank a new node after them, and agree on which node has the roles that go to the oldest.
   identity_.id = random_number() | node_id{1} << 63;
   identity_.secret = random_number();
   identity_.has_group = false;
@@ -219,7 +226,8 @@ void node_shell::start_machine(rejoin_state carried_over) {
 }
 
 void node_shell::note_use() {
-  // Read the cluster again, so that a bootstrap doesn't overlook a join that has just returned.
+  // The first use allows the node to bootstrap a new group. Read the cluster's members again before
+  // that, in case a join() has just found members that already have a group.
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
@@ -257,10 +265,10 @@ void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
     clear_job::proceed(job, {});
 }
 
-/// The error for a new request, if we can't take one.
+/// Returns the error with which a new request must be refused, or nothing if we can accept it.
 std::optional<result<std::string>> node_shell::refusal(operation kind) const {
-  // After a leave we take no load lock, because other members would wait for our load, and we may
-  // exit at any moment.
+  // After a leave we still forward requests, but not those for a load lock (operation::fill). Other
+  // members would wait for our load, and we may exit at any moment.
   const bool forwards = forwarder_ && kind != operation::fill;
   if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
   if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
@@ -277,16 +285,17 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
   if (store_.gate().covers(shard) && machine_->replicated(shard)) {
-    // The gate opens only for a fraction of the lease. So readers return here regularly, and the
-    // group sees that the lease is in use.
+    // Allow lock-free reads of this shard for only an eighth of the lease's duration. Readers then
+    // have to come through this function regularly, which tells the group that the lease is in use.
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
     store_.gate().open(shard, std::min(until, machine_->readable_until()));
   }
   return std::move(answer->body);
 }
 
-// A change of the view can shorten the lease.
-void node_shell::limit_readers() {
+// Called after each input to the state machine, since a change of the group's members can shorten
+// our lease.
+void node_shell::limit_reads_to_lease() {
   store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
 }
 
@@ -316,7 +325,8 @@ void node_shell::call_when_reached(goal wanted, std::chrono::milliseconds timeou
       {wanted, clock_now() + std::clamp(timeout, 0ms, forever), std::move(done), counters_.resets});
   note_use();
   asked_to_leave_ = asked_to_leave_ || wanted == goal::left;
-  cluster_changed_ = true;  // The caller may have changed our weight just now.
+  // Read the cluster's state again, since the caller may have just changed this member's weight.
+  cluster_changed_ = true;
   schedule_iteration();
 }
 
@@ -365,12 +375,14 @@ void node_shell::feed(auto input) {
   if (!machine_) return;
   machine_->set_time(clock_now());
   input(*machine_);
-  limit_readers();
+  limit_reads_to_lease();
   schedule_iteration();
 }
 
 void node_shell::on_connected(node_id to) {
-  port_checks_.clear();  // If this node crashes, no earlier result may delay its check.
+  // Forget earlier tests of gossip ports, so that the peer's port is tested at once if the peer
+  // crashes later.
+  port_checks_.clear();
   feed([&](machine& node) { node.group().connected(to); });
 }
 
@@ -387,9 +399,10 @@ void node_shell::on_refused(const std::string& address, instant dialed) {
   feed([&](machine& node) { node.group().refused(address, dialed); });
 }
 
-// Behind a proxy, a dead process and an unreachable one look alike. But datagrams bypass a proxy,
-// so if the member's host says that its gossip port is closed too, we treat the connection as
-// refused. The address is dialed repeatedly, and each attempt uses the latest result of that check.
+// A proxy accepts and then drops our connection whether the peer is dead or only unreachable. To
+// tell which, we test the peer's UDP gossip port, since datagrams bypass the proxy. If that port is
+// closed, we treat the connection as refused. The test is asynchronous, so its result is used when
+// the next dial of this address fails.
 void node_shell::on_unanswered(const std::string& address, instant dialed) {
   if (const port_check* last = find_or_null(port_checks_, address)) {
     if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
@@ -414,11 +427,11 @@ void node_shell::on_unanswered(const std::string& address, instant dialed) {
 
 void node_shell::on_turned_away(const endpoint& source) {
   const std::string address = source.to_string();
-  turned_away_ = "connections from " + address.substr(0, address.rfind(':')) +
-                 " are turned away by the allow list (--allow); if that is a sidecar, take the " +
-                 "members' ports out of the mesh";
-  turned_away_until_ = clock_now() + error_log_interval;
-  on_error(turned_away_);
+  allow_warning_ = "connections from " + address.substr(0, address.rfind(':')) +
+                   " are turned away by the allow list (--allow); if that is a sidecar, take the " +
+                   "members' ports out of the mesh";
+  allow_warning_until_ = clock_now() + error_log_interval;
+  on_error(allow_warning_);
 }
 
 void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
@@ -438,7 +451,7 @@ void node_shell::on_messages(node_id from, std::vector<message>& messages) {
       machine_->receive(from, std::move(each));
     }
   }
-  limit_readers();
+  limit_reads_to_lease();
   schedule_iteration();
 }
 
@@ -462,8 +475,9 @@ void node_shell::schedule_iteration() {
   const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
   const bool polls_first = has_requests && io_.get_executor().running_in_this_thread();
   if (!polls_first) return asio::post(io_, [this] { run_iteration(); });
-  // The application serves clients on our thread. Posting twice lets the context poll their sockets
-  // once more, which about doubles the requests in a packet, and delays none if no client is ready.
+  // Requests are coming from client sockets that are served on our own thread. Posting twice lets
+  // the io_context poll those sockets once more before the iteration. That about doubles the
+  // requests that share a packet, and adds no delay if no client is ready.
   asio::post(io_, [this] { asio::post(io_, [this] { run_iteration(); }); });
 }
 
@@ -488,13 +502,14 @@ bool node_shell::must_observe(instant now) {
 instant node_shell::advance() {
   const base::unique_lock lock(mutex_);
   is_scheduled_ = false;
-  // A bootstrap must not be based on outdated gossip.
+  // If the cluster has changed since we read it, start over. With an outdated member list, the
+  // state machine might bootstrap a new group although one exists.
   if (machine_ && cluster_changed_) {
     schedule_iteration();
     return instant::max();
   }
   const instant now = clock_now();
-  machine_ ? advance_machine(now) : advance_requests(now);
+  machine_ ? advance_machine(now) : submit_queued_requests(now);
   if (!machine_ && forwarder_ && asked_to_stop_) {
     forwarder_->abort();
     forwarder_.reset();
@@ -518,7 +533,8 @@ void node_shell::maintain() {
     addresses = machine_->group().addresses();
     for (const node_record& each : current.members)
       commitments.emplace(each.id, each.commitment);
-    // After a change, such as a leave, the report would be outdated.
+    // Skip the status report if the state machine hasn't seen the cluster's latest change, such as
+    // a leave, since the report would be out of date.
     if (!cluster_changed_) report_to_cluster();
   }
   next_maintenance_ = clock_now() + std::max(maintenance_interval,
@@ -528,8 +544,8 @@ void node_shell::maintain() {
 }
 
 void node_shell::observe_cluster() {
-  // Ask whether we may bootstrap before reading members(). Once a seed's answer is no longer
-  // awaited, members() shows the members that it brought.
+  // The order matters: call may_bootstrap() before members(). If it finds that a join has ended,
+  // members() is then sure to include the members that the join has discovered.
   gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
                      .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
                      .own_address = own_address()};
@@ -538,9 +554,11 @@ void node_shell::observe_cluster() {
   phase_ = self.phase;
   gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
   gossip.claims = {self.claims_on(settings().name)};
-  // This field is not sent, because all nodes have the same `shard_bits`.
+  // Cache nodes don't send `segment_bits` to each other, since they all have the same `shard_bits`.
+  // So our own copy has 0 there too.
   gossip.claims.segment_bits = 0;
-  // The service ring also ignores claims beyond its segments.
+  // Drop our claims (the segments that the balancer gave us) if one names a shard that doesn't
+  // exist. The cluster's ring for this service ignores such claims too.
   auto& segments = gossip.claims.segments;
   if (!segments.empty() && segments.back() >> settings().shard_bits != 0) segments.clear();
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
@@ -560,7 +578,7 @@ void node_shell::observe_cluster() {
   const base::unique_lock lock(mutex_);
   machine_->set_time(clock_now());
   machine_->observe(gossip_);
-  limit_readers();
+  limit_reads_to_lease();
   stopping_ = stopping_ || !running;
 }
 
@@ -572,7 +590,7 @@ void node_shell::report_to_cluster() {
     const std::string names = base::name_list(condition->unresponsive);
     warn("our requests get no answer from " + names + ", so we load those keys ourselves");
   }
-  if (clock_now() < turned_away_until_) condition->summary += ", " + turned_away_;
+  if (clock_now() < allow_warning_until_) condition->summary += ", " + allow_warning_;
   extension(cluster_).report(
       *this,
       component_report{.available = condition->available,
@@ -595,10 +613,10 @@ void node_shell::advance_machine(instant now) {
   machine_->set_time(now);
   if (used_) machine_->note_use();
   if (asked_to_leave_) machine_->leave();
-  advance_requests(now);
+  submit_queued_requests(now);
   for (auto& [reads, done] : multi_inbox_) {
-    multi_replies_.emplace(++last_call_, std::move(done));
-    machine_->submit_many(last_call_, std::move(reads));
+    multi_replies_.emplace(++last_call_id_, std::move(done));
+    machine_->submit_many(last_call_id_, std::move(reads));
   }
   multi_inbox_.clear();
   machine_->advance();
@@ -606,10 +624,11 @@ void node_shell::advance_machine(instant now) {
   if (std::exchange(maintained_round_, round) != round) next_maintenance_ = {};
   stopping_ = stopping_ || machine_->has_left();
   check_waiters(now);
-  // The process still finishes its requests after a leave that has timed out.
+  // The application may still make requests after a leave, even one that has timed out. The
+  // forwarder passes them to the remaining nodes.
   if (machine_->is_closed() || (stopping_ && asked_to_leave_)) start_forwarder();
   if (stopping_) end_machine();
-  limit_readers();
+  limit_reads_to_lease();
 }
 
 void node_shell::start_forwarder() {
@@ -623,11 +642,11 @@ void node_shell::start_forwarder() {
   forwarder_.emplace(settings(), static_cast<effects&>(*this), std::move(members));
 }
 
-// Submits the inbox's requests. Once there is a forwarder, they all go to the forwarder.
-void node_shell::advance_requests(instant now) {
+// Passes the queued requests to the state machine, or to the forwarder if we have left the group.
+void node_shell::submit_queued_requests(instant now) {
   if (forwarder_) forwarder_->set_time(now);
   for (auto& [request, done] : inbox_) {
-    request.id = ++last_call_;
+    request.id = ++last_call_id_;
     replies_.emplace(request.id, std::move(done));
     forwarder_ ? forwarder_->submit(std::move(request)) : machine_->submit(std::move(request));
   }

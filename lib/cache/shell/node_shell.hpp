@@ -1,6 +1,6 @@
-// The I/O driver of a cache node. It runs the state machine on a thread, between the cluster, the
-// network and the application's threads, and decides nothing. The embedded cache and lifering-cache
-// each run one such node.
+// The I/O driver of a cache node. It runs the node's state machine on a thread, and connects it to
+// the cluster, the network and the application's threads. All decisions are the state machine's.
+// The embedded cache and the program lifering-cache each run one such node.
 #pragma once
 
 #include <asio/executor_work_guard.hpp>
@@ -30,6 +30,8 @@
 
 namespace lifering::cache_detail {
 
+/// Runs one cache node, and accepts requests for it from any thread.
+///
 /// The error of a request tells whether it was executed:
 ///   - Not executed: errc::unreachable, errc::busy and errc::stopped.
 ///   - Perhaps executed, possibly even later: errc::timed_out.
@@ -41,21 +43,22 @@ class node_shell final : effects, part, network::listener {
              entry_source source = entry_source::clients);
   ~node_shell();
 
-  // These functions may be called from any thread. A reply is called without the lock, either on
-  // our thread or within the call.
+  // These functions may be called from any thread. Their callbacks run without `mutex_` held,
+  // either on the node's thread or before the function returns.
 
-  /// Fills in the request's id and, if it has a key, its shard. A `timeout_ms` of 0 stands for
+  /// Executes the request at the owner of its key or shard, and calls `done` with the response. The
+  /// request's id and its key's shard are filled in here. A `timeout_ms` of 0 stands for
   /// `request_timeout`. The key and the body must not exceed `key_size_max` and `value_size_max`.
   void submit(shard_request request, reply done);
   void submit_many(read_list reads, multi_reply done);
   /// Erases the entries whose keys begin with `prefix`, on all nodes. After an error, some shards
   /// may still have theirs.
   void clear(std::string prefix, std::function<void(result<>)> done);
-  /// Calls `done` when we serve and hold exactly our shards, or with errc::timed_out or stopped.
+  /// Calls `done` once this node serves requests and no shard has to move to it or from it.
+  /// Otherwise `done` gets errc::timed_out or errc::stopped.
   void when_balanced(std::chrono::milliseconds timeout, reply done);
-  /// Executes a read on the calling thread, if we own the key and may serve it right now.
-  /// Also opens the shard at the store's gate, if it may be read without the lock. The gate is
-  /// closed before that right ends.
+  /// Executes a read on the calling thread, if we own the key and may serve it right now. If that
+  /// is safe, it also enables lock-free reads of the key's shard for a while; see read_gate.hpp.
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   /// The id of the node that owns the key, or 0.
   node_id owner_of(std::string_view key);
@@ -63,6 +66,7 @@ class node_shell final : effects, part, network::listener {
   std::optional<std::string> owner(std::string_view key);
   /// This node's id, or 0 once it has handed its shards over for a leave or has stopped.
   node_id own_id();
+  /// Whether that node has been removed from the group of cache nodes.
   bool was_removed(node_id id);
   cache_node_stats stats();
 
@@ -78,6 +82,7 @@ class node_shell final : effects, part, network::listener {
   /// Handlers on this context delay the node's own work, so they must be short and must not throw.
   asio::io_context& io() { return io_; }
   const cluster& member() const { return cluster_; }
+  /// The cluster's thread for the application's callbacks.
   const auto& callbacks() const { return extension(cluster_).callbacks(); }
   const cache_node_options& settings() const { return identity_.settings; }
 
@@ -88,12 +93,14 @@ class node_shell final : effects, part, network::listener {
     goal wanted;
     instant deadline;
     reply done;
-    std::uint64_t resets;  ///< The value of cache_node_stats::resets when the wait began.
+    /// cache_node_stats::resets when the wait began. If it has grown, the node was removed from its
+    /// group meanwhile, so a leave has failed.
+    std::uint64_t resets;
   };
 
   /// A test whether a member's gossip port is closed, which would show that its process is gone.
   struct port_check {
-    instant dialed;
+    instant dialed;  ///< When we dialed the connection whose failure prompted the test.
     std::shared_future<bool> is_closed;
   };
 
@@ -104,25 +111,33 @@ class node_shell final : effects, part, network::listener {
   void complete(call_id id, outcome ended, std::string body) override LIFERING_REQUIRES(mutex_);
   void complete_many(call_id id, std::vector<response> responses) override
       LIFERING_REQUIRES(mutex_);
+  /// Stops lock-free reads of a shard whose owner or replicas are about to change.
   void reassigned(shard_id shard) override { store_.gate().close(shard); }
   void on_connected(node_id to) override;
   void on_disconnected(node_id to) override;
   void on_refused(const std::string& address, instant dialed) override;
+  /// The connection that we dialed at that time was closed before its handshake was complete.
   void on_unanswered(const std::string& address, instant dialed) override;
   void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(node_id from, std::vector<message>& messages) override;
+  /// The allow list has refused a connection from `source`.
   void on_turned_away(const endpoint& source) override;
   void on_error(const std::string& explanation) override;
 
   void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void on_leave(std::chrono::milliseconds timeout) override;
-  /// Calls `input` with the state machine under the lock, and schedules an iteration.
+  /// Calls `input(*machine_)` under the lock, and schedules run_iteration() to send what results.
   void feed(auto input);
+  /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
   void run_iteration();
+  /// Whether it is time for observe_cluster(). It also clears `cluster_changed_`.
   bool must_observe(instant now);
+  /// Reads the cluster's members and this member's weight, and passes them to the state machine.
   void observe_cluster();
+  /// Runs the state machine and the forwarder, and returns their next deadline.
   instant advance();
+  /// The periodic work: updates the set of connections, and reports our status to the cluster.
   void maintain();
   void set_timer(instant at);
   void publish_address(const std::string& address) const;
@@ -131,15 +146,21 @@ class node_shell final : effects, part, network::listener {
   void add_metrics(std::vector<metric>& all) override;
 
   void schedule_iteration() LIFERING_REQUIRES(mutex_);
+  /// The error with which a new request must be refused, or nothing if we can accept it.
   std::optional<result<std::string>> refusal(operation kind) const LIFERING_REQUIRES(mutex_);
+  /// Notes that the application has begun to use the node, which may then bootstrap a group.
   void note_use() LIFERING_REQUIRES(mutex_);
-  /// Ends lock-free reading no later than the lease ends.
-  void limit_readers() LIFERING_REQUIRES(mutex_);
+  /// Makes sure that lock-free reads of the store stop when our lease, the permission to serve,
+  /// ends.
+  void limit_reads_to_lease() LIFERING_REQUIRES(mutex_);
   void start_machine(rejoin_state carried_over) LIFERING_REQUIRES(mutex_);
+  /// Replaces the state machine by one with a new node id, after the group has gone on without us.
   void rejoin() LIFERING_REQUIRES(mutex_);
   void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
+  /// After a leave, begins to pass this member's requests to the remaining nodes.
   void start_forwarder() LIFERING_REQUIRES(mutex_);
-  void advance_requests(instant now) LIFERING_REQUIRES(mutex_);
+  void submit_queued_requests(instant now) LIFERING_REQUIRES(mutex_);
+  /// Completes the waits for balance or for a leave that have succeeded or timed out.
   void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
   void report_to_cluster() LIFERING_REQUIRES(mutex_);
   void end_machine() LIFERING_REQUIRES(mutex_);
@@ -148,48 +169,58 @@ class node_shell final : effects, part, network::listener {
   memory_store& store_;  ///< Used only under the lock.
   const entry_source source_;
   credentials identity_;
-  lifering::listener listener_;
+  lifering::listener listener_;  ///< Our subscription to the cluster's events.
 
   // Used on our thread only.
   asio::io_context io_{1};
-  /// Keeps other handlers running until stop(), even if the node has stopped with its cluster.
+  /// Keeps `io_` running until stop(), since others post handlers to it even after the state
+  /// machine has ended together with the cluster.
   asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
   instant timer_at_ = instant::max();
-  gossip_view gossip_;
+  gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
   member_phase phase_ = member_phase::joining;
   instant next_maintenance_{};
+  /// The last seen version of the group's member list. A new version makes maintain() due at once.
   std::uint32_t maintained_round_ = 0;
   instant next_error_log_{};
+  /// The earliest time for the next warning about unresponsive nodes.
   instant next_unresponsive_log_{};
-  /// The warning about connections that the allow list has refused. The member's report shows it
-  /// until the following time.
-  std::string turned_away_;
-  instant turned_away_until_{};
+  /// The latest warning about connections that the allow list has refused. Our status report
+  /// includes it until `allow_warning_until_`.
+  std::string allow_warning_;
+  instant allow_warning_until_{};
   std::map<std::string, port_check> port_checks_;  ///< By the node's address.
+  /// The callbacks of the submit() and submit_many() calls that are in progress.
   std::unordered_map<call_id, reply> replies_;
   std::unordered_map<call_id, multi_reply> multi_replies_;
-  call_id last_call_ = 0;
+  call_id last_call_id_ = 0;
+  /// The callbacks of ended requests with their results, to be called once `mutex_` is released.
   std::vector<std::pair<reply, result<std::string>>> completions_;
   std::vector<std::pair<multi_reply, read_results>> multi_completions_;
 
   base::mutex mutex_;
   cache_node_stats counters_ LIFERING_GUARDED_BY(mutex_);
-  /// Empty once the node has stopped. Only the node's thread calls its functions that cause
-  /// effects.
+  /// The node's state machine, which is empty once the node has stopped. Any thread may query it,
+  /// but only the node's thread calls the functions that send messages or complete requests.
   std::optional<machine> machine_ LIFERING_GUARDED_BY(mutex_);
-  /// Takes the embedded cache's requests once a leave has closed or ended the state machine.
+  /// Once this node has handed its shards over for a leave, this passes the embedded cache's
+  /// further requests to the remaining nodes.
   std::optional<forwarder> forwarder_ LIFERING_GUARDED_BY(mutex_);
+  /// The requests from submit() and submit_many() that the node's thread has yet to pick up.
   std::vector<std::pair<shard_request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<read_list, multi_reply>> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
+  /// A call of run_iteration() has been posted.
   bool is_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
+  /// The application has made a request, or has waited for the node.
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
   bool asked_to_leave_ LIFERING_GUARDED_BY(mutex_) = false;
-  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;       ///< The state machine must end.
-  bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;  ///< The forwarder must end too.
+  bool stopping_ LIFERING_GUARDED_BY(mutex_) = false;  ///< The state machine must end.
+  /// stop() has been called, so the forwarder must end as well as the state machine.
+  bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;
 
   std::once_flag stopped_;
   std::jthread thread_;

@@ -81,8 +81,9 @@ void fill_in_defaults(arguments& given) {
     options.service = given.clients.to_string();
   }
   options.control_ring = given.node.name;
-  // The log and the metrics describe the cluster ring. With as many segments as the cache has
-  // shards, that ring differs from the cache's service ring only by pins.
+  // The log and the metrics describe the cluster ring, but the cache uses its own service ring.
+  // Giving the cluster ring one segment for each shard makes the two equal, except for keys that
+  // were pinned to a member by hand.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;
   }

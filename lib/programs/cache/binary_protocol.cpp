@@ -39,6 +39,7 @@ const opcode_entry* find_opcode(std::uint8_t code) {
   return found == opcodes.end() ? nullptr : &*found;
 }
 
+/// Parses a request's "extras": the fields of fixed size between the header and the key.
 void parse_extras(std::string_view extras, command& parsed) {
   if (parsed.stores()) parsed.flags = take_big_endian<std::uint32_t>(extras);
   if (parsed.is_arithmetic()) {

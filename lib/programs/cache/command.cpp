@@ -44,7 +44,8 @@ std::string encode(const command& request) {
     append_expiry(body, meta->created_expiry);
     append_expiry(body, meta->recache_expiry);
   }
-  // A get, the most frequent command, ends here so that its string needs no allocation.
+  // A get, the most frequent command, needs no further fields. That keeps `body` short enough for
+  // the small-string optimization.
   if (request.name == verb::get) return body;
   append_big_endian(body, request.flags);
   append_expiry(body, request.expiry);

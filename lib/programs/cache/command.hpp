@@ -60,32 +60,38 @@ enum class outcome : std::uint8_t {
 /// The options that only memcached's meta commands (mg, ms, md and ma) have.
 struct meta_options {
   bool sets_expiry = false;  ///< Flag T: `command::expiry` also applies to an existing entry.
-  /// Flag I: a delete marks the entry as stale instead of erasing it. A store whose CAS id is too
-  /// old stores a stale entry instead of being refused.
+  /// Flag I: a delete marks the entry as stale instead of erasing it. A set whose CAS id is too old
+  /// isn't refused, but stores its value marked as stale.
   bool invalidates = false;
   /// Flag C of a delete: the entry's CAS id must be `command::cas_id`, even if that is 0.
   bool checks_cas_id = false;
-  /// Flag t came before flag T, so the reply shows the time to live from before the change.
+  /// The flag t (show the time to live) came before the flag T (change it), so the reply shows the
+  /// time to live from before the change.
   bool shows_old_expiry = false;
   bool drops_value = false;  ///< Flag x: a delete keeps the entry, with an empty value.
   /// Flag u: the retrieval doesn't count as a use of the entry.
   bool keeps_lru_position = false;
   bool wants_value = false;         ///< Flag v: the answer has the value, and not only its size.
   std::int64_t created_expiry = 0;  ///< Flag N: the expiry of an entry that the command creates.
-  /// Flag R: if the entry expires sooner than this, the client is told to recache it. 0 is never.
+  /// Flag R: if the entry expires sooner than this, the client is told to reload the value from its
+  /// database. 0 means that the flag wasn't given.
   std::int64_t recache_expiry = 0;
 
   // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
   bool has_encoded_key = false;  ///< The client has sent the key in base64.
-  std::string reply_flags{};     ///< The flags that the reply fills in, separated by spaces.
+  /// The client's flags that ask for something in the reply, separated by spaces.
+  std::string reply_flags{};
 };
 
 struct command {
   verb name = verb::noop;
   std::string key{};  ///< For `stats`, the group of statistics that the client asks for.
   std::uint32_t flags = 0;
-  std::int64_t expiry = 0;  ///< Seconds from now up to 30 days, a Unix time beyond; 0 is never.
-  /// The CAS id that the entry must have. Except with `cas`, 0 means any.
+  /// In memcached's format: 0 means never, a number up to 30 days means seconds from now, and a
+  /// larger one is a Unix time.
+  std::int64_t expiry = 0;
+  /// The compare-and-swap (CAS) id that the entry must have for the command to succeed. 0 disables
+  /// this check, except for the command `cas`.
   std::uint64_t cas_id = 0;
   std::uint64_t delta = 0;  ///< The amount by which incr and decr change the value.
   /// Whether incr, decr or a meta get creates an entry that is missing.
@@ -96,10 +102,12 @@ struct command {
   std::optional<meta_options> meta{};  ///< Only for a meta command.
 
   // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
-  std::uint64_t data_size = 0;  ///< Bytes that follow the command on the connection.
+  /// The size of the value that follows the command on the connection, with its terminator.
+  std::uint64_t data_size = 0;
   /// If this isn't `done`, the command is refused with that error.
   outcome refusal = outcome::done;
-  bool quiet = false;         ///< The client wants no reply in the usual case, as with "noreply".
+  /// The client wants no reply for the expected outcome, as with memcached's "noreply".
+  bool quiet = false;
   bool shows_cas_id = false;  ///< Text protocol: the command is gets or gats.
   std::uint8_t opcode = 0;    ///< Binary protocol: repeated in the reply.
   std::uint32_t opaque = 0;   ///< Binary protocol: repeated in the reply.
@@ -110,7 +118,8 @@ struct command {
   bool has_key() const { return name <= verb::erase; }
 };
 
-/// The marks by which the meta commands let only one client reload an entry from its database.
+/// Flags on an entry by which memcached's meta commands make sure that only one client reloads a
+/// stale value from the database.
 struct recache_marks {
   bool is_stale = false;           ///< The entry has been invalidated.
   bool is_being_recached = false;  ///< A client has been told to reload the value.
@@ -121,7 +130,7 @@ struct entry_details {
   std::int64_t seconds_left = -1;  ///< The time to live, or -1 if the entry doesn't expire.
   std::uint32_t seconds_idle = 0;
   std::uint32_t size = 0;
-  bool was_read = false;
+  bool was_read = false;  ///< A client has retrieved the entry since it was stored.
   /// Flag W: this client is the one that has to reload the value. For incr and decr: this command
   /// has created the counter.
   bool must_recache = false;

@@ -9,17 +9,19 @@
 namespace memcache {
 namespace {
 
+/// The limit for the pipelined commands that one connection has in progress.
 constexpr std::size_t operations_max = 128;
 /// A connection that holds this many bytes borrows no more for pipelined commands.
 constexpr std::size_t pipelining_memory_max = 512 << 10;
 /// How long a command may wait for memory. It needs a limit, because any number of slow clients may
 /// be ahead of it.
 constexpr std::chrono::seconds borrowing_time_max{10};
-/// After this much work, a connection yields its thread to other connections and to the cache node.
-/// A command counts as the size of its reply plus `operation_overhead`, and `stats` as the whole
-/// amount.
+/// After this much work, counted in bytes, a connection yields its thread to other connections and
+/// to the cache node. A command counts as the size of its reply plus `operation_overhead`. The
+/// expensive command `stats` always uses up the whole amount.
 constexpr std::size_t work_before_yield = 128 << 10;
 
+/// Each command reserves room for a value of this size. A larger value needs a further reservation.
 constexpr std::uint32_t small_value_size = 2048;
 /// The memory for an operation's key, its copies and the reply's header.
 constexpr std::size_t operation_overhead = 1024;
@@ -28,11 +30,12 @@ constexpr std::size_t small_operation_size = small_value_size + operation_overhe
 /// A client that transfers fewer bytes per second counts as stalling. At this rate the largest
 /// value takes 8 s.
 constexpr std::uint64_t transfer_rate_min = 128 << 10;
-/// The kernel buffers at least this many bytes of a value for us while we don't read the socket.
+/// While we don't read a socket, the kernel still accepts at least this many bytes. So if fewer
+/// bytes of an announced value have arrived, the client isn't sending.
 constexpr std::uint64_t unread_data_min = 32 << 10;
 
-/// Credits a client for transferring `bytes`: moves the start of its stall forward by the time that
-/// they take at `transfer_rate_min`.
+/// Credits a client for transferring `bytes`. `since` is the time from which the client counts as
+/// stalled, and moves forward by the time that those bytes would take at `transfer_rate_min`.
 void count_progress(connection::time_point& since, std::size_t bytes) {
   if (since == connection::time_point::max()) return;
   const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / transfer_rate_min);
@@ -78,15 +81,16 @@ void connection::shut_down() {
 
 bool connection::is_stalled_since(time_point limit) {
   if (borrowing_ && operations_.front().request.stores() && receiving_since_ < limit) {
-    // Clients that announce a value but don't send it are detected while they wait for memory, and
-    // so all at once. Otherwise one after the other would get the memory and keep it unused.
+    // This client waits for memory for a value that it has announced. Check now whether it is
+    // really sending that value. Otherwise many idle clients would get the memory one after
+    // another, and each would keep it unused until it is found to be stalled.
     std::error_code ignored;
     const std::uint64_t expected = operations_.front().request.data_size;
     return input_.size() + socket_.available(ignored) < std::min(expected, unread_data_min);
   }
   if (borrowed_ == 0) return false;
-  // The kernel wakes a writer only after the client has read much, so we try a write to see smaller
-  // progress.
+  // The kernel reports the socket as writable only when much of its buffer is free. So we try a
+  // write now, to notice a client that reads slowly but steadily.
   if (writing_since_ < limit) proceed();
   return std::min(receiving_since_, writing_since_) < limit;
 }
@@ -111,7 +115,8 @@ void connection::proceed() {
     });
   }
   if (last != step::needs_input) return;
-  // A read right after the reply would find nothing, so other clients are served first.
+  // The client is unlikely to have sent more right after our reply, so we defer the read and serve
+  // other clients first.
   reading_ = true;
   asio::defer(socket_.get_executor(), [self = shared_from_this()] { self->read(); });
 }
@@ -270,7 +275,8 @@ void connection::complete(operation& current, std::string bytes) {
   const answer response = decode_answer(bytes);
   if (std::size_t size = 0;
       response.result == outcome::over_budget && parse_number(response.data, size)) {
-    // Rounded up, so that a value that keeps growing can't make us ask again and again.
+    // The value was too large for the reserved memory, so reserve more and repeat the get. Rounding
+    // up to a power of two limits the repetitions if the value keeps growing.
     return reserve_and_execute(current, std::bit_ceil(std::min(size, value_size_max)));
   }
   if (response.result == outcome::needs_write && current.request.name == verb::get) {
@@ -303,10 +309,11 @@ void connection::take_response(operation& current, lifering::result<std::string>
 }
 
 void connection::resume() {
-  // We go on only when the oldest operation is no longer running. That puts the replies to a
-  // pipeline into one packet, and the next requests too.
+  // Replies are sent in order, so we continue only when the oldest command is no longer running.
+  // The replies to pipelined commands then share a packet, and so do the next requests to other
+  // members.
   if (operations_.empty() || operations_.front().state != stage::running) return proceed();
-  send_reads();  // Sends the gets that are repeated with a larger budget.
+  send_reads();  // Sends the gets that must be repeated because their values needed more memory.
 }
 
 bool connection::try_reserve(std::size_t bytes) {
@@ -335,8 +342,8 @@ void connection::reserve_and_execute(operation& pending, std::size_t value_size)
   pending.state = stage::needs_memory;
 }
 
-// Only the oldest operation waits for memory, and only after the client has read all earlier
-// replies.
+// Queues for the worker's memory if the oldest command needs more. It does so only after all
+// earlier replies have been written, so that a waiting connection holds little memory.
 void connection::wait_for_memory() {
   if (operations_.empty() || operations_.front().state != stage::needs_memory || !output_.empty() ||
       std::exchange(borrowing_, true)) {
@@ -362,7 +369,7 @@ void connection::wait_for_memory() {
                    held_ += missing;
                    first.reserved += missing;
                    if (shutting_down_ && first.request.stores())
-                     return;  // The command's value would never be read.
+                     return;  // We no longer read from the client, so the value would never arrive.
                    execute(first);
                    proceed();
                  });
@@ -379,7 +386,8 @@ void connection::read() {
   const std::size_t kept = input_.size();
   if (kept != 0) std::memmove(buffer_.data(), input_.data(), kept);
   input_ = {buffer_.data(), kept};
-  // The rest of a value goes straight into its request, and what follows it into the buffer.
+  // Read the rest of a value directly into its command, to avoid a copy. Any bytes after the value
+  // go into `buffer_`.
   std::array<asio::mutable_buffer, 2> targets{{{}, asio::buffer(buffer_) + kept}};
   if (to_receive_ != 0) {
     std::string& body = operations_.back().bytes;

@@ -41,9 +41,9 @@ class connection : public std::enable_shared_from_this<connection> {
   void proceed();
   /// Accepts no further command, and stops waiting for the client to read or send.
   void shut_down();
-  /// Whether the client holds borrowed memory, or waits for some, and has neither read nor sent
-  /// enough since before `limit`. Each byte that it transfers shortens the time that counts as
-  /// stalled.
+  /// Whether the client ties up the worker's memory, or waits for some, but has stopped reading
+  /// replies or sending its value since before `limit`. A client that transfers too slowly
+  /// eventually counts as stalled too.
   bool is_stalled_since(time_point limit);
 
  private:
@@ -63,22 +63,27 @@ class connection : public std::enable_shared_from_this<connection> {
   // Parsing commands, and passing them to the cache node.
   step next_command();
   step receive_data();
+  /// Whether the command may run now, or must wait for earlier ones, such as one with the same key.
   bool may_start(const command& request) const;
+  /// The key's index in `keys_in_use_`.
   std::size_t key_bit(const std::string& key) const;
   void start(operation& current);
   void refuse(operation& current);
   void run_keyless_command(operation& current);
   void execute(operation& current);
   void submit(operation& current, std::string body);
+  /// Submits the gets in `unsent_reads_` to the cache node.
   void send_reads();
 
   // Turning answers into replies.
   void complete(operation& current, std::string bytes);
   void take_response(operation& current, lifering::result<std::string>&& encoded);
+  /// Continues after a response from the cache node, unless the oldest command is still running.
   void resume();
 
   // Reserving and releasing memory.
   bool try_reserve(std::size_t bytes);
+  /// Raises the operation's reservation to fit a value of this size, if that needs no waiting.
   bool try_reserve_value(operation& pending, std::size_t value_size);
   void reserve_and_execute(operation& pending, std::size_t value_size);
   void wait_for_memory();
@@ -99,7 +104,8 @@ class connection : public std::enable_shared_from_this<connection> {
   /// The bytes of the newest operation's value that are yet to be received.
   std::size_t to_receive_ = 0;
   std::optional<command> parsed_;  ///< A command that has been parsed, but can't start yet.
-  /// In the order of their replies. The first one is never in the stage `done`.
+  /// The commands in progress, in the order in which they must be answered. The first one is never
+  /// `done`, since it is removed as soon as it is.
   std::deque<operation> operations_;
   /// A filter with one bit for the hash of each operation's key. If a new command's bit is clear,
   /// no search of `operations_` for the same key is needed.
@@ -113,12 +119,14 @@ class connection : public std::enable_shared_from_this<connection> {
   std::size_t held_ = 0;         ///< The bytes that are reserved for the operations and the output.
   std::size_t output_held_ = 0;  ///< The bytes of `held_` that are reserved for `output_`.
   std::size_t borrowed_ = 0;     ///< The bytes of `held_` that are borrowed from the worker.
-  /// The budget that would have sufficed for the recently retrieved values.
+  /// The size of recently retrieved values, rounded up. A new get tries to reserve this much, so
+  /// that it seldom has to be repeated with more memory.
   std::size_t usual_value_size_ = 0;
-  /// The work since the connection last yielded the thread, in bytes.
+  /// The work done since the connection last yielded the thread, measured roughly in bytes of
+  /// replies.
   std::size_t work_done_ = 0;
-  /// When the wait for memory ends. Commands that have arrived together share one deadline, until
-  /// one of them gets its memory.
+  /// When a command that waits for memory is refused. Pipelined commands share this deadline until
+  /// one of them gets its memory, so that their waits don't add up.
   time_point borrowing_deadline_ = time_point::max();
   /// Since when we have been waiting for the client to send a value, and to read its replies. Each
   /// is max() while we aren't waiting for that.

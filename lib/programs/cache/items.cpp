@@ -82,8 +82,9 @@ void item_store::restore(shard_id shard, std::string_view key,
   memory_store::restore(shard, key, saved);
 }
 
-// Of all clients that find an entry missing, stale or about to expire, only the first is told to
-// reload its value. That is recorded in the entry, so only that client's get has to be a write.
+// Executes the meta command `mg`. Of all clients that find an entry missing, stale or about to
+// expire, only the first is told to reload its value. That has to be noted in the entry, so without
+// `may_write` the answer is `needs_write`, and the connection repeats the get as a write.
 std::string item_store::meta_get(shard_id shard, std::string_view key, const command& request,
                                  bool may_write) {
   const meta_options& meta = *request.meta;
@@ -116,7 +117,8 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
   if (details.must_recache || meta.sets_expiry) {
     item.marks.is_being_recached = item.marks.is_being_recached || details.must_recache;
     put(shard, key, encode(item), expires);
-    if (details.was_read) find(shard, key);  // Marks the rewritten entry as read again.
+    // put() has cleared the entry's "was read" mark, and find() sets it again.
+    if (details.was_read) find(shard, key);
   }
   if (!meta.keeps_lru_position) find(shard, key);
   return encoded;
@@ -125,7 +127,8 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
 std::string item_store::invalidate(shard_id shard, const command& request, entry old) {
   answer item = request.meta->drops_value ? answer{} : decode_answer(old.value);
   item.marks = {.is_stale = request.meta->invalidates};
-  const std::string value(item.data);  // put_item() may evict the old entry first.
+  // Copy the value, since put_item() may evict the old entry to which it points.
+  const std::string value(item.data);
   item.data = value;
   return put_item(shard, request, item, deadline_after_change(request, old.expires));
 }
@@ -221,8 +224,9 @@ void item_store::limit_fragmentation(std::size_t bytes_written) {
 #if defined(__GLIBC__)
     if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
-    // Keep a reserve, because the process can grow without a write: when clients connect, or when a
-    // shard moves and its keys are listed. A client can put all keys into one shard.
+    // Keep a reserve, because the process can also grow without a write: when clients connect, or
+    // when the keys of a shard are listed to move it. In the worst case, that shard has all our
+    // keys.
     const std::size_t key_list = in_use.key_bytes + in_use.entries * sizeof(std::string);
     const std::size_t needed = resident_bytes() + std::max(key_list, headroom / 4);
     const std::size_t allowed = bytes_max_ + headroom / 8 * 7;
@@ -233,7 +237,8 @@ void item_store::limit_fragmentation(std::size_t bytes_written) {
       limit_ = std::min(limit_ + (allowed - needed) / 2, bytes_max_);
     }
   }
-  // We approach a lower limit in steps, so that no single write has to evict very much.
+  // If the store is above its new limit, it shrinks only by the size of each write, so that no
+  // single write has to evict very much.
   set_limit(std::max(limit_, in_use.bytes - std::min(in_use.bytes, bytes_written)));
 }
 

@@ -20,10 +20,14 @@ class item_store final : public lifering::cache_detail::memory_store {
                std::optional<std::string_view> saved) override;
 
  private:
+  /// Executes the meta command `mg`. Without `may_write`, it leaves the entry's content unchanged.
   std::string meta_get(shard_id shard, std::string_view key, const command& request,
                        bool may_write);
+  /// Executes a meta delete that keeps the entry, but marks it as stale or empties its value.
   std::string invalidate(shard_id shard, const command& request, entry old);
+  /// Executes a write command for a key that has no entry.
   std::string create(shard_id shard, const command& request, std::string_view data);
+  /// Executes a write command for a key that has the entry `old`.
   std::string change(shard_id shard, const command& request, std::string_view data, entry old);
   /// Stores the item with a new CAS id, and returns the encoded answer.
   std::string put_item(shard_id shard, const command& request, answer item,
@@ -33,6 +37,7 @@ class item_store final : public lifering::cache_detail::memory_store {
   const std::size_t bytes_max_;
   /// The current limit for the entries. It is below `bytes_max_` while the process is too large.
   std::size_t limit_ = bytes_max_;
+  /// The bytes written since limit_fragmentation() last measured the size of the process.
   std::size_t written_since_check_ = 0;
   /// Starts at a random number, so that different members don't issue the same CAS ids.
   std::uint64_t last_cas_id_;

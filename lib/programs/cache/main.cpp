@@ -79,7 +79,8 @@ int run(const memcache::arguments& given) {
   lifering::cache_detail::node_shell node(cluster, items, given.node);
   memcache::server clients(given.clients, given.threads, cluster, node);
   join(cluster, given.member);
-  // With --bootstrap-expect or --no-serve-alone there may be no cluster yet that could serve.
+  // With --bootstrap-expect or --no-serve-alone, the member stays in the phase `joining` until it
+  // has found enough peers. Until then it can't serve clients.
   const auto awaits_cluster = [&] {
     const auto joining = lifering::member_phase::joining;
     return cluster.self().phase == joining && given.member.options.phase != joining;

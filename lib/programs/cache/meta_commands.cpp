@@ -12,6 +12,7 @@ constexpr std::size_t opaque_size_max = 32;
 constexpr std::string_view base64_digits =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
+/// One meta command: its name in the protocol, what it does, and the flag letters that it allows.
 struct meta_syntax {
   std::string_view word;
   verb name;
@@ -60,6 +61,7 @@ std::string to_base64(std::string_view bytes) {
   return text.append((4 - text.size() % 4) % 4, '=');
 }
 
+/// Parses the flag M, which selects a variant of the command, such as append instead of set.
 outcome read_mode(std::string_view argument, command& parsed) {
   constexpr std::string_view letters = "SERAPI+D-";
   constexpr std::array verbs{verb::set,  verb::add,  verb::replace, verb::append, verb::prepend,
@@ -217,7 +219,8 @@ bool append_meta_reply(const command& request, const answer& response, std::stri
     if (response.details->must_recache) output.append(" W");
   }
   if (code == "VA") {
-    // Without this, appending the final CRLF could double the capacity of a large string.
+    // Reserve the room at once. Otherwise appending the final CRLF could double the capacity of a
+    // large string.
     output.reserve(output.size() + response.data.size() + 16);
     output.append("\r\n").append(response.data);
   }

@@ -15,7 +15,8 @@
 namespace memcache {
 namespace {
 
-/// The limits for clients are derived from --memory, but never from less than this many bytes.
+/// The limits for the number of clients and for their buffers are fractions of --memory. If
+/// --memory is less than this, they are fractions of this value instead.
 constexpr std::size_t memory_floor = 16 * worker::memory_min;
 /// The cache node's thread serves at most this many clients, so that it answers other members in
 /// time however busy those clients are.
@@ -111,7 +112,8 @@ lifering::result<> server::leave(std::chrono::milliseconds timeout) {
     each.work.reset();
     each.thread.join();
   }
-  // Only this member knows of a delayed flush_all, so it flushes now instead of never.
+  // If a client has scheduled a delayed flush_all, no other member knows of it. So we flush now, or
+  // it would be lost when we exit.
   if (flush_pending_) {
     const auto cleared = std::make_shared<std::promise<void>>();
     node_.clear({}, [cleared](const lifering::result<>&) { cleared->set_value(); });

@@ -46,8 +46,8 @@ class server : lifering::part {
   /// The statistics of a group, as lines of the form "NAME NUMBER". Returns nothing for an unknown
   /// group.
   std::optional<std::string> stats(std::string_view group) const;
-  /// Schedules a flush_all, and cancels the one that is pending on this member. A delay of 0 only
-  /// cancels.
+  /// Schedules memcached's flush_all, which erases all entries, in place of any that is pending on
+  /// this member. A delay of 0 only cancels the pending one.
   void schedule_flush(std::chrono::seconds delay);
 
  private:
@@ -66,7 +66,7 @@ class server : lifering::part {
   void add_metrics(std::vector<lifering::metric>& all) override;
 
   lifering::cache_detail::node_shell& node_;
-  const std::size_t memory_;
+  const std::size_t memory_;  ///< The limit for the cache's entries, in bytes.
   const std::uint16_t port_;
   const std::size_t clients_max_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
@@ -81,7 +81,7 @@ class server : lifering::part {
   asio::ip::tcp::acceptor acceptor_;
   asio::steady_timer accept_timer_;
   asio::steady_timer flush_timer_;
-  bool flush_pending_ = false;
+  bool flush_pending_ = false;  ///< A delayed flush_all is waiting for `flush_timer_`.
 };
 
 }  // namespace memcache

@@ -18,6 +18,8 @@ constexpr auto verbs_by_word = std::to_array<std::pair<std::string_view, verb>>(
     {"quit", verb::quit}});
 // clang-format on
 
+/// Removes the next word from `rest`, and returns it as a number. If it is not a number, the
+/// command `parsed` is marked as refused.
 template <class Number>
 Number take_argument(std::string_view& rest, command& parsed, outcome error = outcome::bad_format) {
   const std::string_view word = take_word(rest);
@@ -67,6 +69,7 @@ bool is_web_request(std::string_view first_word, std::string_view rest) {
          first_word.starts_with('\x16');
 }
 
+/// The reply to a command of this kind that has succeeded.
 std::string_view success_line(verb name) {
   switch (name) {
     case verb::touch:
@@ -178,7 +181,8 @@ class text_protocol final : public protocol {
           .append(std::to_string(response.flags));
       output.append(" ").append(std::to_string(response.data.size()));
       if (request.shows_cas_id) output.append(" ").append(std::to_string(response.cas_id));
-      // Without this, appending the final CRLF could double the capacity of a large string.
+      // Reserve the room at once. Otherwise appending the final CRLF could double the capacity of a
+      // large string.
       output.reserve(output.size() + response.data.size() + 16);
       output.append("\r\n").append(response.data);
     } else if (request.is_arithmetic()) {

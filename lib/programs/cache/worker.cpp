@@ -11,8 +11,8 @@ namespace {
 using namespace std::chrono_literals;
 
 // A client that holds borrowed memory, but neither reads nor sends, is disconnected after one of
-// these times. The first applies while other clients wait for memory, and the second while they
-// merely can't pipeline their commands.
+// these times. The first applies while other clients are blocked waiting for memory. The second
+// applies while the shortage only keeps them from pipelining commands.
 constexpr auto stall_limit_while_others_wait = 1s;
 constexpr auto stall_limit_otherwise = 10s;
 

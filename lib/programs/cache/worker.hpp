@@ -32,13 +32,13 @@ auto posted_to(executor target, auto handler) {
   };
 }
 
-/// Memory is lent in two ways. For a command that is pipelined behind others, a connection gets it
-/// at once or not at all, and only while half of it stays free. A connection waits for memory only
-/// for its oldest command. So the waiting connections together hold at most half, and can't
-/// deadlock.
+/// Lends a fixed amount of memory to the connections of one thread, in two ways. try_borrow() never
+/// waits, and succeeds only while half of the memory stays free. borrow() waits, and may use all of
+/// it, but a connection calls it only for its oldest command. So the waiting connections together
+/// hold at most half of the memory, and can't deadlock.
 ///
-/// When memory is short, clients that hold some or wait for some, but don't read or don't send,
-/// are disconnected.
+/// When memory is short, clients that hold some or wait for some, but don't read or don't send, are
+/// disconnected.
 class alignas(64) worker {
  public:
   /// The least memory of a worker. Half of it is enough for the largest value.
@@ -53,6 +53,7 @@ class alignas(64) worker {
   void borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
               std::function<void(bool)> done);
   void give_back(std::size_t bytes);
+  /// Counts an answered command for the statistics.
   void count(verb name, outcome result);
 
   /// How many commands of a kind have ended with `result`, or with any outcome. Any thread may call
@@ -71,11 +72,12 @@ class alignas(64) worker {
     std::function<void(bool)> done;
   };
 
+  /// Schedules a check that disconnects the clients which tie up memory without making progress.
   void schedule_stall_check();
   /// Refuses the waiters whose deadline has passed, and schedules a stall check if others remain.
   void check_waiters();
 
-  const std::size_t memory_;
+  const std::size_t memory_;  ///< The bytes that this worker can lend in total.
   std::size_t lent_ = 0;
   std::list<waiter> waiters_;
   asio::steady_timer timer_{io};
