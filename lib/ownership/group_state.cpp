@@ -6,7 +6,8 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// A wall clock beyond the year 2109 is ignored, since it would use up the range of terms.
+/// The wall clock is a lower bound for the counter in fencing tokens. A clock beyond the year 2109
+/// is ignored, since it would use up that counter's range.
 constexpr wall_time plausible_wall_time_max = wall_time{1} << 42;
 constexpr std::size_t crashes_remembered_max = 32;
 
@@ -36,7 +37,8 @@ bool group_state::add_crash(const session& revoked, wall_time now) {
   auto& crashes = record_->crashes;
   std::erase_if(crashes, [&](const auto& each) { return !each.second.is_recent(now); });
   crash_history& history = crashes[revoked.record.member];
-  if (history.last_session >= revoked.key) return false;  // Session names sort by age.
+  // Skip a crash that is already counted. Session names sort by their time of creation.
+  if (history.last_session >= revoked.key) return false;
   history.last_session = revoked.key;
   // The uptime before the first crash says nothing about a crash loop, and may have been months.
   if (++history.count > 1)

@@ -1,5 +1,5 @@
 // Our copy of the group record, which is the one record that all members write, and our next write
-// to it. Every write raises the term, which is rule 3 of leases.hpp.
+// to it. Every write raises its term, the counter in fencing tokens (rule 3 in leases.hpp).
 #pragma once
 
 #include <cstdint>
@@ -13,6 +13,7 @@
 
 namespace lifering::ownership_detail {
 
+/// Our copy of the record that all members share, and the write to it that we plan.
 class group_state {
  public:
   /// The request that is needed next. The record is read after another member's write beat ours.
@@ -21,9 +22,8 @@ class group_state {
   /// Takes the group record from the reply to a `list` or a `get`. If that shows that the store has
   /// lost writes, returns the evidence as a text, and otherwise null.
   const char* read(const std::vector<lease_record>& records);
-  /// Called after a listing. Adds the revoked sessions to the crash histories of their members. It
-  /// adds those of earlier calls again until they are stored, since no other member may have seen
-  /// them.
+  /// Counts each revoked lease as a crash of its member. Call it after a listing. Crashes from
+  /// earlier calls are added again until they are stored, since no other member may have seen them.
   void note_crashes(const std::vector<session>& revoked, wall_time now);
   /// Called after a listing. Decides whether the record must be written.
   void plan(const session_table& sessions, bool needs_new_term, base::rng& random);
@@ -41,13 +41,13 @@ class group_state {
   /// The record as last read, plus the crashes seen since. Empty if it is absent or unreadable.
   const std::optional<group_record>& record() const { return record_; }
   bool is_unreadable() const { return !record_ && !version_.empty(); }
-  /// Whether we have read the record, and it has the digest of these sessions.
+  /// Whether the group record's hash of all sessions agrees with this table, which is then current.
   bool matches(const session_table& sessions) const {
     return record_ && record_->digest == sessions.digest();
   }
   /// Whether our last write has failed, and is still needed.
   bool is_failing() const { return is_failing_; }
-  /// The highest term that we have ever read or written.
+  /// The highest value of group_record::term that we have ever read or written.
   std::uint64_t highest_term() const { return highest_term_; }
 
  private:

@@ -12,40 +12,45 @@ namespace {
 
 using namespace std::chrono_literals;
 
+/// The range of the backoff before `acquire` or `start` is called again after a failure.
 constexpr duration start_pause_min = 50ms;
 constexpr duration start_pause_max = 2s;
+/// For how long the status mentions a handler that has failed.
 constexpr duration trouble_shown_for = 5s;
 
-/// A key whose `release` has failed is served for this long before the next attempt.
+/// The range of the backoff after `release` has failed. The key serves requests in the meantime.
 constexpr duration served_pause_min = 1s;
 constexpr duration served_pause_max = 20s;
-/// During a leave such a key is not served, so its `release` is repeated quickly, to notice soon
-/// when the database is back.
+/// The range of that backoff if the key serves no requests in the meantime, as during a leave. It
+/// is short, so that we notice soon when the application's database is back.
 constexpr duration unserved_pause_min = 20ms;
 constexpr duration unserved_pause_max = 500ms;
 
-/// One failure of `release` must not defer the move of a whole shard, whose released keys would
-/// then be acquired again. So the call is made up to this many times, provided that it fails
-/// quickly or that other calls succeed.
+/// How often a failing `release` is tried before the move of its shard is postponed. Postponing is
+/// costly, since the keys already released are acquired again. A call is repeated only if it has
+/// failed within `quick_failure_max`, or if other calls have succeeded meanwhile.
 constexpr unsigned release_attempts_max = 3;
 constexpr duration quick_failure_max = 300ms;
 
-/// About how long the gate of a draining shard is closed the first time; see toggle_gate().
+/// For about how long a draining shard first blocks new requests; see toggle_gate().
 constexpr duration first_gate_period = 80ms;
 
-/// Each hung handler may occupy a thread. So on average, even an urgent lane replaces at most one
-/// hung call in this time.
+/// An urgent handler call counts as hung, and lets another start, after this time multiplied by
+/// `calls_max`. Each hung call may occupy a thread, so this limits how fast threads pile up.
 constexpr duration time_per_hung_call = 1ms;
+/// During a leave, while no `release` counts as hung yet, a call gets at least this long.
 constexpr duration first_hung_call_after = 1s;
-/// Clients choose the keys, and could cause any number of hung calls of `acquire`. Beyond this
-/// number, such calls still count against the limit of their lane.
+/// A hung call of `acquire` normally stops counting against the limit of concurrent calls. That
+/// holds only for this many, since clients choose the keys and could cause any number of hung
+/// calls.
 constexpr std::size_t hung_acquires_max = 1024;
 
 std::string name_of(handler_kind kind) {
   return std::array{"acquire", "release", "start", "stop"}.at(static_cast<std::size_t>(kind));
 }
 
-/// Nothing notifies us when a guard ends, so we poll. The interval grows with the time waited.
+/// When to check again whether the running requests of a key have ended, since nothing notifies us
+/// of that. The interval grows with the time waited.
 time_point next_guard_poll(time_point waiting_since, time_point now) {
   return now + std::clamp<duration>((now - waiting_since) / 8, 1ms, 50ms);
 }
@@ -192,7 +197,7 @@ time_point key_machine::advance(time_point now) {
     start_queued_calls(id, now);
     next = earliest_after(now, {next, oldest_call_hung_at(id)});
   }
-  // Timeouts come last, so that even a request with a timeout of 0 starts `acquire`.
+  // Expire requests last, so that even one with a timeout of 0 first triggers `acquire` above.
   while (first_time_in(request_deadlines_) <= now) {
     const request_id id = request_deadlines_.begin()->second;
     refuse(id, reason_of_timeout(*requests_.at(id).key, now), now);
@@ -218,7 +223,8 @@ void key_machine::visit_keys(shard_state& shard, time_point now, Change change) 
 void key_machine::follow_lease(time_point now) {
   if (has_lease_ && validity_->extend(valid_until(), now)) return;
   if (std::exchange(has_lease_, false)) {
-    followed_revision_.reset();  // The routes depend on whether we have a lease.
+    // Where requests are forwarded depends on our lease, so follow_shards() must run again.
+    followed_revision_.reset();
     if (counters_.active > 0 && !leases_.held().empty()) {
       log(notice::kind::lease_ran_out,
           "Our lease has run out, so " + std::to_string(counters_.active) + " keys are paused.");
@@ -235,7 +241,7 @@ void key_machine::follow_lease(time_point now) {
   has_lease_ = true;
   followed_revision_.reset();
   for (shard_state& shard : shards_) {
-    // Without a lease, no `release` could run.
+    // No `release` could run without a lease, so restart the timeout of the shard's move.
     if (shard.phase == shard_phase::closing) shard.since = now;
     visit_keys(shard, now);
   }
@@ -280,8 +286,8 @@ void key_machine::set_phase(shard_id id, shard_phase phase, time_point now) {
 
 // --- Moves ---
 
-// The time at which unreleased keys are abandoned. Besides a leave, a conflict with another store
-// sets this deadline, because our keys may then have a second holder.
+// The time at which we give up the keys that are not released yet. A leave sets it. So does finding
+// members that use another lease store, because they may hold our keys too.
 time_point key_machine::release_deadline() const {
   const auto conflict_since = leases_.conflict_since();
   return std::min(leases_.leave_deadline(),
@@ -302,17 +308,18 @@ void key_machine::abandon_unreleased_keys(time_point now) {
           " keys were not released before the deadline, so they are lost.");
 }
 
-// Only as many shards move at a time as are needed to keep the calls of `release` busy. The other
-// shards go on serving requests.
+// Starts handing shards over, but only as many at a time as it takes to keep the `release` handlers
+// busy. The other shards go on serving requests.
 void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   std::size_t draining = 0;  // The number of keys in shards that have just begun to drain.
   const auto count = [&](const shard_state& shard) {
-    // A shard whose guards take long must not keep the others waiting.
+    // Don't count a shard that is waiting for long requests, or it would hold up the other moves.
     if (shard.phase == shard_phase::draining && shard.gate_toggles <= 1)
       draining += shard.tenures_held;
   };
   const lane& releases = lanes_[release_lane];
-  // Outside a leave, a database that hangs must not take one key after the other out of service.
+  // Count hung calls as load unless we are in a hurry to leave. Otherwise a hanging database would
+  // take one key after the other out of service.
   const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
   const std::size_t capacity = free_capacity(release_lane, now);
   const std::size_t keys_max =
@@ -361,12 +368,12 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
     leases_.released(id);
     return base::never;
   }
-  // note_tenure_gone() inserts the shard again after its last key.
+  // Stop checking the shard. note_tenure_gone() adds it again when its last key is released.
   if (leases_.is_leaving()) moving_shards_.erase(id);
   if (has_deadline() || !has_lease_) return base::never;
 
-  // The timeout is extended by the slowest release, so even a shard with slow keys moves
-  // eventually.
+  // Add the duration of the slowest `release` to the timeout, so that even a shard whose keys are
+  // slow to release moves eventually.
   const time_point deadline = shard.since + settings_.release_timeout + shard.slowest_release;
   if (now < deadline) return deadline;
   const auto oldest_call = std::ranges::min_element(shard.keys, {}, [](const auto& each) {
@@ -378,14 +385,15 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
   return base::never;
 }
 
-// A guard gets at most half of the time that a leave has left, so that its key is still stored.
+// Running requests get at most half of the time until the leave's deadline. The other half is
+// needed for `release` to save their keys.
 duration key_machine::guard_wait_limit(time_point since) const {
   if (leases_.conflict_since()) return {};
   return std::min(settings_.release_timeout, (release_deadline() - since) / 2);
 }
 
-/// Begins the phase `closing` if no key of the shard has a guard, or if the guards have had their
-/// time. Otherwise returns when to check again.
+/// Waits for the requests that are running on the shard's keys. Once they have ended or timed out,
+/// it begins to release the keys (phase `closing`). Until then it returns when to check again.
 time_point key_machine::drain(shard_id id, time_point now) {
   shard_state& shard = shards_[id];
   const auto is_busy = [this](const auto& each) {
@@ -398,7 +406,8 @@ time_point key_machine::drain(shard_id id, time_point now) {
     return each.second.tenure && each.second.tenure->data->late_guards > 0;
   };
   base::unique_lock lock(shard.mutex);
-  // New guards may be admitted during the first half of the wait, and they get the full wait too.
+  // Requests may still be admitted during the first half of the wait. If such a request is running,
+  // extend the deadline so that it gets the full time too.
   const duration limit = guard_wait_limit(shard.since);
   time_point deadline = shard.since + limit;
   if (now >= deadline && std::ranges::any_of(shard.keys, has_late_guards)) deadline += limit / 2;
@@ -419,10 +428,10 @@ time_point key_machine::drain(shard_id id, time_point now) {
   return base::never;
 }
 
-// Two draining shards can deadlock, if a guard in each waits for a nested request to the other. We
-// can't tell nested requests from new ones. So a shard that doesn't drain closes and opens its gate
-// for random and growing periods, until it happens to be closed while the other is open. In the
-// second half of the wait the gate stays closed, so that long requests can end.
+// Alternates between blocking and admitting new requests ("closing and opening the gate") in a
+// draining shard. Two draining shards that both block would deadlock if a request in each waits for
+// a nested request to the other. With random and growing periods, one is soon open while the other
+// is closed. In the second half of the wait the gate stays closed, so that long requests can end.
 void key_machine::toggle_gate(shard_state& shard, time_point now) {
   const time_point half_time = shard.since + guard_wait_limit(shard.since) / 2;
   const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
@@ -514,7 +523,8 @@ void key_machine::advance_tenure(key_state& key, time_point now) {
 void key_machine::note_use(key_state& key, time_point now) {
   if (settings_.idle_timeout == duration{} || !key.tenure) return;
   const base::unique_lock lock(shards_[key.shard].mutex);
-  // A guard that exists now may end just after this check, so it also counts as a use in the next.
+  // A request that is running now may end just after this check. Keep `was_used` set, so that the
+  // next check still counts the key as used.
   const bool is_in_use = key.tenure->data->guards != 0 || !key.requests.empty();
   if (std::exchange(key.was_used, is_in_use) || is_in_use) key.tenure->used_at = now;
 }
@@ -542,7 +552,8 @@ void key_machine::request_stop(tenure_state& tenure) {
   out_.stops.push_back(tenure.data->stop());
 }
 
-/// Called when the key's guards have all ended, or when it has waited long enough for them.
+/// Tells the requests still running on the key that they may no longer use it, by making their
+/// guards invalid. Called when all requests have ended, or when we have waited long enough.
 void key_machine::invalidate_guards(key_state& key) {
   tenure_data& data = *key.tenure->data;
   if (!data.are_guards_valid.exchange(false) || data.guards == 0) return;
@@ -574,7 +585,8 @@ void key_machine::mark_lost(key_state& key, time_point now) {
   tenure.status = tenure_status::lost;
   tenure.data->is_live = false;
   note_tenure_gone(key.shard);
-  // The key's job gets as much time to stop as it would have had at the end of the lease.
+  // Keep the shard a little longer, so that the application's background job for this key gets as
+  // much time to stop as it would when the lease runs out.
   if (tenure.stage != stage::paused) shards_[key.shard].no_move_before = now + settings_.lease / 8;
   if (tenure.stage == stage::acquiring) return;
   ++counters_.lost;
@@ -646,8 +658,8 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
   key.start_backoff.note_failure(now, start_pause_min, start_pause_max);
   // If we have asked the handler to stop, that explains its error, so the requests keep waiting.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
-  // Once any `acquire` has succeeded, a failure may be caused by a bad key from a client. So it
-  // then counts as trouble only for keys that the application keeps active.
+  // Once any `acquire` has succeeded, a failure may just mean that a client has sent a bad key.
+  // From then on, the status reports failures only for keys that the application keeps active.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
   const char* const prefix = counters_.acquired > 0
                                  ? "the job doesn't start for "
@@ -660,7 +672,8 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   backoff& retry = tenure.release_backoff;
   const duration took = now - tenure.since;
   leave_lane(tenure, stage::paused, now);
-  if (!tenure.data->is_live) return;  // The end of the lease may have caused the failure.
+  // Don't count the failure if our lease has ended, since that may have caused it.
+  if (!tenure.data->is_live) return;
   const shard_state& shard = shards_[key.shard];
   const bool may_be_transient = retry.failures + 1 < release_attempts_max &&
                                 (took < quick_failure_max || pace_.succeeded_at() > now - took);
@@ -682,7 +695,8 @@ void key_machine::release_succeeded(key_state& key, time_point now) {
   if (shard.phase == shard_phase::closing) shard.since = now;
   if (shard.phase != shard_phase::open)
     shard.slowest_release = std::max(shard.slowest_release, took);
-  // A deferred move resumes at once, before a request can acquire this key again.
+  // If this key was holding up its shard's move, resume the move at once, before a request can
+  // acquire the key again.
   const bool resumes = shard.phase == shard_phase::deferred &&
                        (shard.unreleased_key == &key || took >= settings_.release_timeout);
   leave_lane(*key.tenure, stage::paused, now);
@@ -691,9 +705,9 @@ void key_machine::release_succeeded(key_state& key, time_point now) {
   if (resumes) begin_move(id, now);
 }
 
-// --- The lanes ---
+// --- The lanes: queues that limit how many handlers run at once ---
 
-/// The queue in which the key should wait now, if any.
+/// The queue in which the key should wait for its next handler call, or nothing if no call is due.
 auto key_machine::due_queue(const key_state& key, time_point now) const
     -> std::optional<std::pair<lane_id, priority>> {
   const shard_state& shard = shards_[key.shard];
@@ -728,7 +742,8 @@ std::size_t key_machine::free_capacity(lane_id id, time_point now) {
   return limit - std::min(limit, taken);
 }
 
-/// When the oldest running call of the lane counts as hung, so that another call may start.
+/// The time at which the oldest running handler call of this lane counts as hung. It then stops
+/// counting against the limit of concurrent calls, so that another call may start.
 time_point key_machine::oldest_call_hung_at(lane_id id) const {
   if (lanes_[id].running.empty()) return base::never;
   const time_point began_at = lanes_[id].running.begin()->first;
@@ -736,8 +751,8 @@ time_point key_machine::oldest_call_hung_at(lane_id id) const {
   // `stop` is urgent, because another member may be about to start the same jobs.
   if (id != release_lane)
     return began_at + (id == stop_lane ? urgent_limit : settings_.handler_timeout);
-  // During a leave, `release` is urgent too. If other calls succeed much faster, then this call is
-  // not just queued in the database, but hangs. Only the first such call gets a longer time.
+  // During a leave, `release` is urgent too. If other calls succeed much faster, this call hangs
+  // and is not just queued in the database. We are more patient until the first call has hung.
   const duration limit_in_leave =
       lanes_[id].hung_count > 0 ? urgent_limit : std::max(urgent_limit, first_hung_call_after);
   const bool others_succeed = has_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
@@ -747,7 +762,8 @@ time_point key_machine::oldest_call_hung_at(lane_id id) const {
 
 void key_machine::start_queued_calls(lane_id id, time_point now) {
   for (const priority rank : {with_requests, without_requests, release_retry}) {
-    // Retries may hang, so they must leave capacity for the keys whose guards haven't ended yet.
+    // A retried `release` may hang, so retries leave a quarter of the capacity to the keys that are
+    // still finishing their requests.
     const std::size_t reserved =
         rank == release_retry && has_deadline() ? settings_.calls_max / 4 : 0;
     for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {

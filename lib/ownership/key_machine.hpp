@@ -47,28 +47,33 @@ enum class handler_kind : std::uint8_t { acquire, release, start, stop };
 
 using request_id = std::uint64_t;
 
-/// The answer to a request. Either `tenure` is set, and tenure_data::guards already counts a guard
-/// for the request, or `holder` names the member to forward it to.
+/// The answer to a request for a key. If we hold the key, `tenure` is set, and the request is
+/// already counted in tenure_data::guards. Otherwise `holder` is the member to forward it to.
 struct enter_result {
   tenure_data_ptr tenure{};
   std::shared_ptr<const member> holder{};
-  bool is_late = false;  ///< The guard began while its shard was draining.
+  /// The request was admitted while its shard was draining, so the shard's move waits longer for
+  /// it.
+  bool is_late = false;
 };
 
+/// Decides when to call the application's handlers for each key, and admits requests to the keys.
 class key_machine {
  public:
-  /// A fencing token is a shard's term, followed by this many bits that count its tenures.
+  /// The low bits of a fencing token, which count how often a key of the shard was acquired. The
+  /// high bits are the shard's term, a number that rises whenever a member acquires the shard.
   static constexpr unsigned tenure_bits = 20;
 
   struct settings {
-    unsigned shard_bits = 0;
+    unsigned shard_bits = 0;  ///< There are 2^shard_bits shards.
     duration lease{};
     duration release_timeout{};
     duration handler_timeout{};
     duration idle_timeout{};  ///< 0 means that idle keys are never released.
-    /// How many keys of one lane may run their handlers at once.
+    /// How many keys may run handlers of one kind at once; see `lane_id`.
     std::size_t calls_max = 0;
-    /// After this many tenures a shard is released and acquired again, which gives it a new term.
+    /// After this many acquisitions of keys, a shard has run out of fencing tokens. It is then
+    /// released and acquired again, which gives it a new range of them.
     std::uint32_t tenures_per_term = (1U << tenure_bits) - 1;
   };
 
@@ -77,20 +82,21 @@ class key_machine {
     /// The handlers to call. Report the end of each to handler_finished(). Before calling `stop`,
     /// request a stop from the tenure's stop source.
     std::vector<std::pair<handler_kind, tenure_data_ptr>> calls;
-    std::vector<std::stop_source> stops;  ///< Call request_stop() on each.
-    /// Lost tenures. Destroy them on a thread that may run the application's destructors.
+    /// The stop sources of keys whose work must stop. Call request_stop() on each.
+    std::vector<std::stop_source> stops;
+    /// The data of lost keys. Destroy it on a thread that may run the application's destructors.
     std::vector<tenure_data_ptr> dropped;
     std::vector<std::pair<request_id, result<enter_result>>> answers;
     std::vector<notice> notices;
   };
 
   struct counters {
-    std::size_t active = 0;
+    std::size_t active = 0;  ///< The keys that we hold now.
     std::uint64_t acquired = 0;
     std::uint64_t released = 0;
     std::uint64_t lost = 0;
-    std::uint64_t lost_in_leave = 0;
-    std::uint64_t failed = 0;
+    std::uint64_t lost_in_leave = 0;  ///< The keys that were lost while this member was leaving.
+    std::uint64_t failed = 0;         ///< The handler calls that have failed.
   };
 
   key_machine(const settings& given, leases& shards, base::rng random);
@@ -106,7 +112,9 @@ class key_machine {
   void enter(request_id id, std::string_view key, time_point now, time_point deadline);
   /// Answers the request with an error, unless it has been answered.
   void refuse(request_id id, const result<>& reason, time_point now);
+  /// Acquires the key without a request, and keeps it even while it is idle.
   void keep_active(std::string_view key, time_point now);
+  /// Undoes keep_active(), and releases the key.
   void deactivate(std::string_view key, time_point now);
   void handler_finished(const tenure_data& data, const result<>& outcome, time_point now);
 
@@ -121,7 +129,7 @@ class key_machine {
   bool has_calls() const;
   /// The keys whose handlers are running past their deadlines.
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_keys_; }
-  /// For each shard whose move is deferred, the key that could not be released.
+  /// For each shard whose move is postponed, the key whose `release` has failed or hangs.
   std::vector<std::string> unreleased_keys() const;
   /// Describes a handler that keeps failing outside a move, or is empty if there is none.
   std::string trouble(time_point now) const { return now < trouble_.second ? trouble_.first : ""; }
@@ -133,8 +141,9 @@ class key_machine {
   struct key_state;
   using keys_by_time = std::multimap<time_point, key_state*>;
 
-  /// The top of this file shows the transitions. A `draining` key takes no requests, and waits for
-  /// its guards to end. A `paused` key has its state in memory, but its job is stopped.
+  /// Where a held key is in its life cycle; the top of this file shows the transitions. A
+  /// `draining` key takes no new requests, and waits for the running ones. A `paused` key has its
+  /// state in memory, but the application's background job for it is stopped.
   enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
 
   /// After a stop request, a key is served again only after the handlers `stop` and `start` have
@@ -147,7 +156,7 @@ class key_machine {
   enum lane_id : std::uint8_t {
     stop_lane,     ///< Calls `stop` for a key that is not being released.
     restart_lane,  ///< Calls `start` for a paused key.
-    release_lane,  ///< Waits for the guards, and calls `stop` and `release`.
+    release_lane,  ///< Waits for the key's running requests, and calls `stop` and `release`.
     acquire_lane,  ///< Calls `acquire` and `start`.
   };
   static constexpr std::array all_lanes{stop_lane, restart_lane, release_lane, acquire_lane};
@@ -170,17 +179,20 @@ class key_machine {
     time_point until{};
   };
 
-  /// The state of one tenure, from the start of `acquire` to the end of the last handler.
+  /// The state of one tenure (one period of holding a key), from the start of `acquire` to the end
+  /// of the last handler.
   struct tenure_state {
     tenure_data_ptr data;
     key_machine::stage stage = key_machine::stage::acquiring;
     tenure_status status = tenure_status::normal;
+    /// The application has called deactivate(), so the key must be released.
     bool is_deactivated = false;
     time_point since{};  ///< When the stage began.
     time_point used_at{};
     backoff release_backoff{};
 
-    // The lane in which the key has last run, since when, and its entry in lane::running.
+    // The handler queue (lane) that the key has last run in, since when, and its entry in
+    // lane::running. The entry is empty once the handler has ended or counts as hung.
     lane_id lane = acquire_lane;
     time_point entered_lane_at{};
     std::optional<keys_by_time::iterator> running_entry{};
@@ -188,7 +200,7 @@ class key_machine {
 
   /// The state of a key, which can outlast its tenures. It is erased when no longer needed.
   struct key_state {
-    /// Set while the key admits new guards. Guarded by the shard's mutex.
+    /// The key's tenure while the key admits new requests, or null. Protected by the shard's mutex.
     tenure_data_ptr open_tenure;
     /// A request has come since the last check for idleness. Guarded by the shard's mutex.
     bool was_used = false;
@@ -199,7 +211,7 @@ class key_machine {
     /// In which of the lanes' queues the key is, by lane and priority.
     std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
     std::set<request_id> requests;
-    std::optional<keys_by_time::iterator> timer;
+    std::optional<keys_by_time::iterator> timer;  ///< The key's entry in `timers_`, if it has one.
 
     backoff start_backoff;  ///< Delays the next attempt after `acquire` or `start` has failed.
     /// The error that requests get during that delay. If there is none, they wait.
@@ -210,9 +222,10 @@ class key_machine {
   enum class shard_phase : std::uint8_t {
     not_held,
     open,
-    /// Its move has failed, so it is served until shard_state::unreleased_key is released.
+    /// Its move to another member has failed, because shard_state::unreleased_key can't be
+    /// released. We serve the shard until that succeeds.
     deferred,
-    draining,  ///< It has to move, and waits until none of its keys has a guard.
+    draining,  ///< It has to move to another member, and waits for its running requests to end.
     closing,   ///< Its keys are being released.
   };
   struct shard_state {
@@ -223,22 +236,25 @@ class key_machine {
     /// annotations can't express this rule.
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
-    /// Saves try_enter() most searches of `keys`, which is a tree so that no choice of keys can
-    /// make it slow. The index is the low bits of the key's hash, and the size is 0 or a power of
-    /// two.
+    /// A hash table in front of `keys` that speeds up try_enter(). (`keys` is a tree, so that no
+    /// choice of keys can make it slow.) The size is 0 or a power of two.
     std::vector<key_state*> lookup_cache;
-    /// Set if requests can be forwarded to that member at once.
+    /// The other member that holds the shard, if requests can be forwarded to it at once.
     std::shared_ptr<const member> holder;
-    bool is_gate_closed = true;  ///< While the gate is closed, the shard admits no new guards.
+    bool is_gate_closed = true;  ///< While this is set, the shard admits no new requests.
     shard_phase phase = shard_phase::not_held;
 
+    /// How often toggle_gate() has flipped `is_gate_closed` in the current move.
     unsigned gate_toggles = 0;
-    std::uint32_t tenures_begun = 0;  ///< The number of tenures that have begun in this term.
+    /// How many keys were acquired since we got the shard. It forms the low bits of fencing tokens.
+    std::uint32_t tenures_begun = 0;
     std::uint64_t term = 0;
-    std::size_t tenures_held = 0;  ///< The number of its current tenures that are not lost.
-    time_point since{};            ///< When its phase began, or when its move last made progress.
+    /// The number of its keys that we hold or are acquiring, not counting lost ones.
+    std::size_t tenures_held = 0;
+    time_point since{};  ///< When its phase began, or when its move last made progress.
     time_point gate_toggles_at{};
-    /// The shard stays until then, so that the jobs of lost keys have time to stop.
+    /// We keep the shard until then, so that the background jobs of its lost keys have time to
+    /// stop.
     time_point no_move_before{};
     duration slowest_release{};  ///< The slowest successful `release` in the current move.
     /// Set while the move is deferred because this key can't be released.
@@ -254,17 +270,18 @@ class key_machine {
   void log(notice::kind type, const std::string& text) { out_.notices.push_back({type, text}); }
 
   // The lease and the shards.
-  /// Tenures become invalid a little before the lease ends, so that `stop` has time to run.
+  /// When our keys become invalid: a little before the lease ends, so that `stop` has time to run.
   time_point valid_until() const { return leases_.lease_end() - settings_.lease / 16; }
   /// Pauses all keys when our lease has run out, and resumes them when it is renewed.
   void follow_lease(time_point now);
   /// Opens the shards that we have acquired, and marks the keys of lost shards as lost.
   void follow_shards(time_point now);
   void set_phase(shard_id id, shard_phase phase, time_point now);
+  /// Calls `change` for each held key of the shard, and does what is due for all its keys.
   template <class Change = std::identity>
   void visit_keys(shard_state& shard, time_point now, Change change = {});
 
-  // Moves.
+  // Moving shards to other members.
   time_point release_deadline() const;
   /// Whether we must give our shards up at some time, even if their keys can't be released.
   bool has_deadline() const { return release_deadline() != base::never; }
@@ -272,29 +289,35 @@ class key_machine {
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
   time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
-  /// For how long a move that began at `since` waits for guards to end.
+  /// For how long a move that began at `since` waits for running requests to end.
   duration guard_wait_limit(time_point since) const;
+  /// Waits for the shard's running requests to end, and returns when to check again.
   time_point drain(shard_id id, time_point now);
-  /// Closes a draining shard to new guards, or opens it again.
+  /// Makes a draining shard block new requests, or admit them again.
   void toggle_gate(shard_state& shard, time_point now);
+  /// Postpones the move of the key's shard, because this key can't be released.
   void defer_move(key_state& key, time_point now);
 
-  // One key.
+  // The life cycle of a single key.
   key_state& find_or_add(std::string_view key);
+  /// Does all that is due for the key, and erases it if it is no longer needed.
   void advance_key(key_state& key, time_point now);
+  /// Does what is due for a held key: opens or closes it to requests, and notices stuck handlers.
   void advance_tenure(key_state& key, time_point now);
   /// Updates tenure_state::used_at, from which the idle timeout runs.
   void note_use(key_state& key, time_point now);
   bool needs_release(const key_state& key, time_point now) const;
+  /// Lets the key admit new requests, or stops that.
   void set_open(key_state& key, bool is_open);
   void request_stop(tenure_state& tenure);
+  /// Tells the requests still running on the key that they may no longer use it.
   void invalidate_guards(key_state& key);
   bool is_stuck(const key_state& key) const { return stuck_keys_.contains(*key.name); }
   void mark_stuck(key_state& key, time_point now);
   std::string describe_stuck(const key_state& key, time_point now) const;
   void mark_lost(key_state& key, time_point now);
   void end_tenure(key_state& key);
-  /// Counts one tenure less in shard_state::tenures_held.
+  /// Notes that a key of the shard was released or lost, so that a move can end after the last.
   void note_tenure_gone(shard_id id);
   time_point next_deadline_of(const key_state& key, time_point now) const;
 
@@ -307,20 +330,24 @@ class key_machine {
   void release_failed(key_state& key, const result<>& error, time_point now);
   void release_succeeded(key_state& key, time_point now);
 
-  // The lanes.
+  // The lanes: queues that limit how many handlers run at once.
+  /// The queue in which the key should wait for its next handler call, if one is due.
   std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
   /// How many more keys may start their handlers in this lane now.
   std::size_t free_capacity(lane_id id, time_point now);
+  /// When the lane's oldest running handler call will count as hung.
   time_point oldest_call_hung_at(lane_id id) const;
   void start_queued_calls(lane_id id, time_point now);
+  /// Starts the work that the key was queued for, and counts it against the lane's limit.
   void enter_lane(key_state& key, lane_id id, time_point now);
+  /// Frees the key's place among the lane's running handlers, and enters the stage `next`.
   void leave_lane(tenure_state& tenure, stage next, time_point now);
 
   // Requests.
   void answer_requests(key_state& key, time_point now);
   void answer(request_id id, result<enter_result> given);
   void answer_all(key_state& key, const result<enter_result>& given);
-  /// Gives a guard to each request that waits for the key.
+  /// Lets all requests that wait for the key proceed, each with a guard that keeps the key here.
   void admit_all(key_state& key);
   result<> reason_of_timeout(const key_state& key, time_point now) const;
 
@@ -337,10 +364,12 @@ class key_machine {
 
   std::vector<shard_state> shards_;
   std::set<shard_id> moving_shards_;  ///< The shards that advance_move() has to look at.
-  shard_set exhausted_;  ///< The shards that have used all fencing tokens of their term.
+  /// The shards that have run out of fencing tokens, and must be released and acquired again.
+  shard_set exhausted_;
 
   keys_by_time timers_;
   std::array<lane, all_lanes.size()> lanes_;
+  /// Limits the concurrent calls of `release` to what the application's database can take.
   release_pace pace_;
   std::size_t running_calls_ = 0;
   std::set<std::string, std::less<>> stuck_keys_;

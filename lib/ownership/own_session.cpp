@@ -8,7 +8,7 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// A lease is as long as this many of the slowest recent requests. It must fit at least three.
+/// A lease lasts this many times as long as the slowest recent store call. Three is the minimum.
 constexpr int requests_per_lease = 6;
 /// A slow store lengthens a lease at most by this factor, and not beyond this time.
 constexpr int lengthening_max = 5;
@@ -54,7 +54,8 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
   written_at_ = now;
   slowest_answer_ -= slowest_answer_ / 8;
   if (!lists_fail) slowest_failure_ = {};
-  // Our next write may state a shorter lease than this one did, so we rely only on the shorter.
+  // Our next write may state a shorter lease than this one did, and may take effect without a
+  // reply. So we rely only on the shorter of the two.
   used_lease_ = std::min(acknowledged_.lease, wanted_lease());
   lease_end_ = sent + used_lease_;
   // Leave a gap between two renewals, so that there is time to read even from a slow store.
@@ -67,10 +68,11 @@ bool own_session::refuse() {
 }
 
 void own_session::note_request(duration took, bool was_answered) {
-  // The read after a failed write may have waited for the end of an outage. If the store is slow,
-  // the write that follows shows it.
+  // The read after a failed write may have been slow only because of an outage, so it is counted
+  // with the failures, which are soon forgotten. If the store is really slow, the next write shows
+  // it.
   duration& slowest = was_answered && !is_version_unknown_ ? slowest_answer_ : slowest_failure_;
-  // A longer time means that this process was paused.
+  // Cap the time at the timeout, since a longer one means that this process was frozen.
   slowest = std::max(slowest, std::min<duration>(took, timeout()));
 }
 

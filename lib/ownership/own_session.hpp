@@ -17,16 +17,18 @@
 
 namespace lifering::ownership_detail {
 
+/// This member's record in the lease store, and the lease that results from writing it.
 class own_session {
  public:
-  /// `lease` is the shortest lease that a write states.
+  /// `lease` is the configured lease duration. A slow store can lengthen it, but nothing shortens
+  /// it.
   own_session(std::string member, std::uint64_t process, milliseconds lease, unsigned shard_bits);
 
   /// Returns the next write, which must be sent now. If there is no session, the write begins one.
   lease_record write(offer offered, shard_set requested, std::uint64_t reached_count,
                      time_point now, wall_time wall, base::rng& random);
-  /// Reports that the write sent at `sent` has succeeded. Past failures then stop lengthening the
-  /// lease, unless `lists_fail`, because listings may need the longer timeout.
+  /// Reports that the write sent at `sent` has succeeded. Earlier slow failures then no longer
+  /// lengthen the lease and the timeout, unless `lists_fail` says that listings are still failing.
   void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
   /// Reports that the write was refused. Returns whether the write before it was refused too.
   bool refuse();
@@ -50,16 +52,17 @@ class own_session {
   const session_record& sent() const { return sent_; }
   /// Whether our last write was acknowledged, so that no earlier write can still take effect.
   bool is_acknowledged() const { return is_acknowledged_; }
-  /// Whether our requests have kept failing until well after the end of our lease.
+  /// Whether others may have revoked our lease: our store calls have failed until well after its
+  /// end.
   bool may_be_revoked() const { return may_be_revoked_; }
 
   duration age(time_point now) const { return now - began_at_; }
   /// When our last write was acknowledged.
   time_point written_at() const { return written_at_; }
   time_point renew_at() const;
-  /// The lease that our next write states.
+  /// The lease duration that our next write will put into our record.
   milliseconds wanted_lease() const;
-  /// How much of the last acknowledged write's lease we rely on.
+  /// The lease duration that we rely on. It may be shorter than the one in our stored record.
   milliseconds used_lease() const { return used_lease_; }
   /// For how long a request may take at present.
   milliseconds timeout() const;

@@ -113,7 +113,7 @@ ownership::ownership(cluster& members, std::shared_ptr<lease_store> store,
 }
 
 ownership::~ownership() {
-  // In a forked child the threads don't exist, but their references do, so the driver is leaked.
+  // In a forked child our threads don't exist and can't be joined, so the driver is leaked.
   if (shell_->is_in_forked_child()) return;
   shell_->stop();
   extension(shell_->members()).callbacks()->flush();

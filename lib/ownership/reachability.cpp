@@ -10,12 +10,14 @@
 namespace lifering::ownership_detail {
 namespace {
 
+/// The longest time for which a member that keeps crashing gets no shards after a restart.
 constexpr milliseconds probation_max = std::chrono::minutes{10};
-/// We ask several holders, since our link to the oldest one may be broken.
+/// How many peers we ask whether they hold shards although our store has no record of them. One is
+/// not enough, since our link to it may be broken.
 constexpr std::size_t holders_asked_max = 3;
 
-/// If members use different stores, the store of the member with the least value wins. Established
-/// members come first, so that a new member with a wrong clock can't displace a running group.
+/// A sort key that puts older members first. If members use different stores, the first member's
+/// store wins. Established members come first, so that a new one with a wrong clock can't win.
 auto seniority(const announcement& announced, const std::string& name) {
   return std::tuple(!announced.is_established, announced.since, std::string_view(name));
 }
@@ -92,11 +94,12 @@ std::string reachability::find_conflict(const session_table& sessions,
   return {};
 }
 
-// A copy of a store has the same id, so only missing sessions reveal it. But gossip may list a dead
-// member as a holder for a long time, as when a whole region is lost. So only direct answers from
-// the holders count as proof.
+// Returns a text for the operator if a peer uses a copy of our store. A copy has the same id, so it
+// shows only in a peer that holds shards without a record in our store. Gossip can say that of a
+// dead member for a long time, so only a direct answer from the peer counts as proof.
 std::string reachability::find_store_copy(const session_table& sessions, time_point listed_at) {
-  std::map<std::uint64_t, bool> is_overdue;  // By process. The latest session of each counts.
+  // Whether each process has missed a lease renewal, judged by its latest record.
+  std::map<std::uint64_t, bool> is_overdue;
   for (const auto& [key, each] : sessions.all())
     is_overdue[each.record.process] = each.is_overdue;
   sees_holder_without_lease_ = false;
@@ -117,7 +120,7 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
       absent_oldest_holder = is_absent ? &each : nullptr;
     }
   }
-  // Only a listing that is newer than the news from gossip is evidence.
+  // Update the list only after a new listing. An older one may predate a peer's record.
   if (std::exchange(listed_at_, listed_at) != listed_at) absent_holders_ = std::move(absent);
   if (absent_oldest_holder == nullptr) {
     absent_holders_.clear();
@@ -131,16 +134,20 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
 }
 
 void reachability::count_reached_sessions(const session_table& sessions, time_point now) {
-  std::vector<const session*> others;  // The other sessions that have been renewed, and still are.
-  std::optional<bool> reaches_oldest;  // The sessions are sorted by age.
+  // The other members that renew their leases and offer to hold shards.
+  std::vector<const session*> others;
+  // Whether we reach the oldest member, which is the first in the loop.
+  std::optional<bool> reaches_oldest;
   reached_count_ = 1;
   cut_off_delay_ = cut_off_after_;
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.has_our_shard_bits(each) || each.record.age == milliseconds(0)) continue;
-    // A new member must not conclude from a late renewal that the running members are gone.
+    // Skip members that have missed a renewal, unless we are new. A new member must not conclude
+    // from a late renewal that the running members are gone.
     if (each.is_overdue && announced_.is_established) continue;
-    // New members that don't reach the running ones offer no weight, so they can't outvote them.
+    // Skip members without a weight, so that new members which can't reach the running ones don't
+    // form a majority against them.
     if (!is_ours && each.record.offered.weight.owns_nothing()) continue;
     const peer* known = peer_of(each);
     const bool is_reached = known != nullptr && known->is_alive;
@@ -150,7 +157,8 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
     reached_count_ += is_reached;
     cut_off_delay_ = std::max<duration>(cut_off_delay_, each.record.lease);
   }
-  // Of two equal halves only one may go on, since neither can forward requests to the other.
+  // Check for a majority. Of two equal halves, the one with the oldest member wins. Only one may go
+  // on, since neither can forward requests to the other.
   if (2 * reached_count_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {

@@ -31,10 +31,11 @@ struct peer {
 /// What gossip says about this member and its peers at one moment.
 struct gossip_view {
   lifering::weight weight{0};  ///< This member's weight, or 0 unless its phase is `serving`.
-  ring_claims claims{};        ///< This member's overrides on the group's ring.
+  ring_claims claims{};  ///< This member's pinned keys and claimed segments on the group's ring.
   std::vector<peer> peers{};
 };
 
+/// Detects from gossip that this member is cut off, or that peers use a different lease store.
 class reachability {
  public:
   /// `cut_off_after` is for how long we must reach only a minority before we give our shards away.
@@ -54,14 +55,16 @@ class reachability {
     if (minority_since_) minority_since_ = std::min(*minority_since_, since);
   }
 
-  /// Reports that one of absent_holders() has confirmed that it holds shards. A member that uses
-  /// our store can do so for at most `lease` after its record is gone. Call reassess() afterwards.
+  /// Reports that one of absent_holders() has confirmed that it holds shards. If that goes on for
+  /// longer than `lease`, the peer must be using another store. Call reassess() afterwards.
   void note_holder_answer(duration lease, time_point now);
 
-  /// Call it when our grace period has ended, and there is no conflict().
+  /// Announces us as a full member of the group. Call it when our grace period has ended, and there
+  /// is no conflict().
   void establish() { announced_.is_established = true; }
 
-  /// The weight and overrides that we put into our record. `age` is the age of our session.
+  /// The share of the ring that we ask for in our record. `age` is how long that record has
+  /// existed.
   offer offered(duration age, time_point now, wall_time wall) const;
 
   /// Whether we have reached only a minority for a long time, while other members reach more.
@@ -75,7 +78,7 @@ class reachability {
   /// is empty unless the oldest holder is such a peer. They are either dead or use a copy of the
   /// store, so we have to ask them.
   const std::vector<std::string>& absent_holders() const { return absent_holders_; }
-  /// The value for session_record::reached_count.
+  /// How many members we reach, including ourselves, if that is a minority; otherwise 0.
   std::uint64_t reached_count() const { return minority_since_ ? reached_count_ : 0; }
   /// What we announce by gossip, except for the fields `has_no_lease` and `holds_shards`.
   const announcement& announced() const { return announced_; }
@@ -103,15 +106,17 @@ class reachability {
   std::string conflict_;
   bool sees_holder_without_lease_ = false;
   std::vector<std::string> absent_holders_;
-  /// If a holder answers although a listing after this time lacks it, one store is a copy.
+  /// If a peer still says that it holds shards, and a listing after this time has no record of it,
+  /// then it uses a copy of our store.
   time_point proves_copy_after_ = base::never;
   bool is_store_copy_ = false;
   time_point listed_at_{};
+  /// This member's own recent crashes, from the group record.
   std::optional<crash_history> crashes_;
   std::uint64_t reached_count_ = 1;
   std::optional<time_point> minority_since_;
-  /// The greater of `cut_off_after_` and the peers' longest lease, which is how long it takes to
-  /// learn from the store whether they are dead.
+  /// For how long we must reach only a minority to count as cut off. It is `cut_off_after_`, or the
+  /// peers' longest lease if that is longer, since the store takes that long to show their death.
   duration cut_off_delay_ = cut_off_after_;
   bool has_better_connected_peer_ = false;
 };

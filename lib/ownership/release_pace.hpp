@@ -12,9 +12,11 @@
 
 namespace lifering::ownership_detail {
 
+/// Adapts the number of concurrent `release` calls to the speed of the application's database.
 class release_pace {
  public:
-  /// Call it when no `release` is running. The next calls then show the time without a queue.
+  /// Call it when no `release` is running. The database then has no queue of our calls, so this is
+  /// the moment to measure the quickest call anew.
   void note_no_calls_running() { quickest_.reset(); }
 
   /// Records a call that has succeeded after the time `took`.
@@ -40,9 +42,9 @@ class release_pace {
     std::size_t keys = 0;
   };
 
-  /// The limits allow twice the work that was done in the last period, which by Little's law takes
-  /// two periods. So they grow while the database keeps up, and otherwise a key waits about a
-  /// second.
+  /// The current limits, which allow twice as much work as was completed in the last period(). So
+  /// they grow while the database keeps up. If it doesn't, a call waits for about two periods (by
+  /// Little's law), which is usually a second.
   limits limit(base::time_point now) {
     forget_old(now);
     return {.calls = limit_min + static_cast<std::size_t>(2 * work_ / period()),
@@ -52,15 +54,16 @@ class release_pace {
  private:
   static constexpr std::size_t limit_min = 8;
   static constexpr base::duration period_min = std::chrono::milliseconds{500};
-  /// A shorter call may not have used the database at all.
+  /// A call shorter than this may not have used the database, so it doesn't count for `quickest_`.
   static constexpr base::duration trivial_max = period_min / 10;
 
   struct call {
     base::time_point ended_at;
-    base::duration work;  ///< Its duration, but at most one period.
+    base::duration work;  ///< The call's duration, capped at period().
   };
 
-  /// The time over which calls are summed. It is at least the duration of a call that had no queue.
+  /// The length of the sliding window over which calls are summed. It is at least as long as the
+  /// quickest call.
   base::duration period() const { return std::max(period_min, quickest_.value_or(period_min)); }
 
   void forget_old(base::time_point now) {
@@ -70,7 +73,7 @@ class release_pace {
 
   std::optional<base::duration> quickest_;  ///< The quickest call that took at least `trivial_max`.
   std::deque<call> ended_;                  ///< The calls that have succeeded in the last period.
-  base::duration work_{};                   ///< The sum of call::work over `ended_`.
+  base::duration work_{};                   ///< The total duration of the calls in `ended_`.
   base::duration slowest_{};
   base::time_point succeeded_at_{};
 };

@@ -13,11 +13,12 @@ namespace {
 constexpr duration ended_remembered_for = std::chrono::hours{24};
 constexpr std::size_t ended_remembered_max = 4096;
 
-/// Even while a quarter of the members are leaving, one of this many nearly always stays.
+/// How many candidates for a shard we consider. Even while a quarter of the members are leaving,
+/// one of this many nearly always stays.
 constexpr std::size_t preference_list_size = 8;
 
-/// 64 bits from two checksums. The text is not chosen by an attacker, and a collision only delays
-/// a move.
+/// A 64-bit hash made of two CRCs. That is good enough, since no attacker chooses the text, and a
+/// collision only delays a move.
 std::uint64_t digest_of(std::string text) {
   const std::uint64_t forwards = crc32(text);
   std::ranges::reverse(text);
@@ -25,7 +26,7 @@ std::uint64_t digest_of(std::string text) {
 }
 
 /// Removes the candidates whose offer `is_unfit`, provided that at least `left_min` remain.
-void prefer_others(std::vector<const session*>& candidates, std::size_t left_min, auto is_unfit) {
+void drop_unfit(std::vector<const session*>& candidates, std::size_t left_min, auto is_unfit) {
   auto fit = candidates;
   std::erase_if(fit, [&](const session* each) { return is_unfit(each->record.offered); });
   if (fit.size() >= left_min) candidates = std::move(fit);
@@ -51,7 +52,7 @@ bool session_table::observe(const lease_record& found, time_point sent, time_poi
     known = {found.key, found.version, std::move(record), now, false, known.has_reappeared};
   }
   known.erase_was_tried = false;
-  // A renewal is due after a third of the lease.
+  // A renewal is due after a third of the lease. Two fifths leave a margin for its delay.
   known.is_overdue = sent > known.unchanged_since + duration(known.record.lease) * 2 / 5;
   return has_changed || known.is_overdue;
 }
@@ -93,12 +94,13 @@ void session_table::assign_targets(const std::string& own_key) {
   }
   digest_ = digest_of(std::move(offers));
 
-  prefer_others(candidates, 1, [](const offer& offered) { return offered.is_cut_off; });
-  // If most members keep crashing, the cause may be their load, which the rest would not survive.
-  prefer_others(candidates, (candidates.size() + 1) / 2,
-                [](const offer& offered) { return offered.is_on_probation; });
+  drop_unfit(candidates, 1, [](const offer& offered) { return offered.is_cut_off; });
+  // Exclude members that keep crashing, but only if half of all remain. If most members crash, the
+  // cause may be their load, which the rest would not survive.
+  drop_unfit(candidates, (candidates.size() + 1) / 2,
+             [](const offer& offered) { return offered.is_on_probation; });
 
-  // Of two sessions of one member, the older counts.
+  // If a member has two records, as after a restart, the older one is used.
   std::map<std::string_view, const session*> by_name;
   for (const session* each : candidates)
     by_name.emplace(each->record.member, each);

@@ -1,4 +1,4 @@
-// The sessions that we have last seen in the store, and the ring that they form.
+// The sessions (the members' lease records) that we last saw in the store, and the ring they form.
 //
 // The ring is computed from the store and not from gossip, so that members which can't reach each
 // other still agree on it. While nothing changes, it equals the group's service ring.
@@ -19,7 +19,7 @@ namespace lifering::ownership_detail {
 using base::duration;
 using base::time_point;
 
-/// What we know about one session.
+/// What we know about one session, which is one member's lease record in the store.
 struct session {
   std::string key;
   std::string version;
@@ -40,11 +40,12 @@ class session_table {
     bool shows_rollback = false;   ///< A session that had ended exists again.
   };
 
-  /// Which session should hold one shard, and which sessions request it.
+  /// Which member should hold one shard, and which members ask for it in their lease records.
   struct shard_location {
-    /// The owner by the ring. Null if no session offers a weight.
+    /// The session that should hold the shard according to the ring. Null if none offers a weight.
     const session* target = nullptr;
-    /// A session that still requests the shard, other than the target and ours.
+    /// The member that the shard is moving away from: it still requests the shard, but is not
+    /// `target`. Null if there is none, or if it is this member.
     const session* source = nullptr;
     bool is_requested_by_target = false;
   };
@@ -55,7 +56,8 @@ class session_table {
   changes replace(const std::vector<lease_record>& records, const std::string& own_key,
                   time_point sent, time_point now);
 
-  /// Updates one session from its record. Returns whether it is overdue, or its offer has changed.
+  /// Updates one session from its record. Returns whether it has missed a renewal, or has changed
+  /// the share of the ring that it asks for.
   bool observe(const lease_record& found, time_point sent, time_point now);
 
   /// Notes that we have tried to erase the session's current version.
@@ -75,21 +77,25 @@ class session_table {
   }
 
   const shard_location& location_of(shard_id id) const { return locations_[id]; }
-  /// The start of the shard's preference list: its target, and the sessions that would succeed it.
-  /// Takes linear time in the number of sessions.
+  /// The session that should hold the shard, followed by the first few that would succeed it. Takes
+  /// linear time in the number of sessions.
   std::vector<const session*> preference_list(shard_id id) const;
+  /// A hash of all sessions and their shares of the ring, to compare with group_record::digest.
   std::uint64_t digest() const { return digest_; }
   /// Whether our session is in the ring.
   bool includes_us() const { return includes_us_; }
   const shard_set& assigned_to_us() const { return assigned_to_us_; }
-  /// Includes all shards if a session is unreadable, or has other `shard_bits` and requests any.
+  /// The shards that other members hold or wait for. To be safe it has all shards if a record is
+  /// unreadable, or requests shards under a different `shard_bits`.
   const shard_set& requested_by_others() const { return requested_by_others_; }
-  /// The shards that their target has requested, or that have no target.
+  /// The shards that an old holder may release: their next holder has requested them, or there is
+  /// none.
   const shard_set& ready_to_move() const { return ready_to_move_; }
-  /// Whether each shard is requested by its target and by no other session.
+  /// Whether no shard is moving: each is requested by the member that should hold it, and no other.
   bool is_stable() const { return is_stable_; }
 
  private:
+  /// Computes the ring, and from it the session that should hold each shard.
   void assign_targets(const std::string& own_key);
   void collect_shard_requests(const std::string& own_key);
 
@@ -100,7 +106,7 @@ class session_table {
   std::uint64_t digest_ = 0;
 
   // replace() computes the following from the last listing.
-  /// ring_node::epoch in `ring_` is an index into this vector.
+  /// The sessions in `ring_`. Each node's ring_node::epoch is used as an index into this vector.
   std::vector<const session*> in_ring_;
   std::vector<shard_location> locations_;
   bool includes_us_ = false;

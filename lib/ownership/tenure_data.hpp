@@ -1,5 +1,5 @@
-// The data behind a lifering::tenure. The application's threads read it without a lock, except for
-// the stop source.
+// The data behind a lifering::tenure, which is one period in which this member holds a key. The
+// application's threads read it without a lock, except for the stop source.
 #pragma once
 
 #include <any>
@@ -16,11 +16,12 @@
 
 namespace lifering::ownership_detail {
 
-/// The time until which all tenures of this member are valid. It is thread-safe.
+/// The time until which this member's lease lets it use its keys. It is thread-safe.
 class lease_validity {
  public:
-  /// A thread that sees the validity expire sets its end to 0. So a concurrent extend() fails, and
-  /// can't revive a tenure that the application has already seen as invalid.
+  /// Whether the lease is still valid at `now`. If not, this sets the end to 0, so that a
+  /// concurrent extend() fails and can't revive a key that the application has already seen as
+  /// invalid.
   bool covers(base::time_point now) noexcept {
     base::time_point end = end_;
     while (now >= end) {
@@ -38,25 +39,31 @@ class lease_validity {
     return false;
   }
 
-  /// Begins a new period after an expiry. No tenure may be live at this moment.
+  /// Makes the lease valid again after it has expired. `is_live` must be false for all keys by
+  /// then.
   void restart(base::time_point until) noexcept { end_ = until; }
 
  private:
   std::atomic<base::time_point> end_{};
 };
 
+/// What the state machine and the application's threads share about one held key.
 struct tenure_data {
   tenure_data(std::string name, std::uint64_t number, std::shared_ptr<lease_validity> of_member)
       : key(std::move(name)), fencing_token(number), validity(std::move(of_member)) {}
 
-  /// `validity` must be read first, because `is_live` is cleared before restart() is called.
+  /// Whether the key may be used. The order of the two checks matters: `is_live` is cleared before
+  /// `validity` is restarted, so reading it first could combine an old `true` with a new lease.
   bool is_valid(base::time_point now) const noexcept { return validity->covers(now) && is_live; }
 
+  /// Whether requests are running on the key, and may still use it.
   bool has_valid_guards() const noexcept { return guards > 0 && are_guards_valid; }
+  /// Counts requests that begin on the key. `are_late` means that its shard is already draining.
   void add_guards(std::size_t count, bool are_late) noexcept {
     guards += count;
     if (are_late) late_guards += count;
   }
+  /// Counts a request as ended. `is_late` must be what was passed to add_guards().
   void end_guard(bool is_late) noexcept {
     if (is_late) --late_guards;
     --guards;
@@ -76,10 +83,13 @@ struct tenure_data {
   const std::string key;
   const std::uint64_t fencing_token;
   const std::shared_ptr<lease_validity> validity;
-  std::atomic<bool> is_live{true};  ///< False while the key is released, lost or paused.
+  /// False once the key is released or lost, and from the end of the lease until the key resumes.
+  std::atomic<bool> is_live{true};
   std::atomic<bool> are_guards_valid{true};
+  /// The number of requests running on the key. Each holds a lifering::guard.
   std::atomic<std::size_t> guards{0};
-  std::atomic<std::size_t> late_guards{0};  ///< The guards that began while the shard was draining.
+  /// How many of those requests began while the shard was draining. A move waits longer for them.
+  std::atomic<std::size_t> late_guards{0};
   std::any state;
 
  private:

@@ -53,6 +53,7 @@ class host_lookups {
   }
 
  private:
+  /// For how long a DNS answer that nobody has collected stays usable.
   static constexpr std::chrono::seconds answer_lifetime{30};
 
   // We can't use base::resolve_host(). On a host that has only IPv6 it omits 127.0.0.1 from

@@ -19,7 +19,7 @@ namespace lifering::stores {
 
 /// Throws std::system_error unless libpq can parse the text. `store` names the store in the error.
 inline void check_connection_string(const std::string& text, const std::string& store) {
-  // libpq's own message may quote the password.
+  // Don't pass on libpq's own error message, which may quote the password.
   if (postgres_options(PQconninfoParse(text.c_str(), nullptr), PQconninfoFree)) return;
   throw_if(problem{errc::invalid_option,
                    "libpq can't read the connection string of " + store +
@@ -110,7 +110,8 @@ class postgres_connection {
   /// Whether nothing has been sent since the login.
   bool is_new() const { return is_new_; }
 
-  /// A server sends data between two statements only when it closes the connection.
+  /// Whether the idle connection is still open. A readable socket means that it isn't, since a
+  /// server sends data between two statements only when it closes the connection.
   bool is_open() const {
     pollfd socket{PQsocket(handle_.get()), POLLIN, 0};
     return ::poll(&socket, 1, 0) == 0;
@@ -122,7 +123,8 @@ class postgres_connection {
   }
 
  private:
-  /// `was_sent` is the result of one of libpq's functions PQsend...().
+  /// Flushes the query that was just sent, and waits for its results. `was_sent` is what libpq's
+  /// function PQsend...() has returned.
   postgres_answer finish(int was_sent, deadline_type deadline) {
     is_new_ = false;
     if (was_sent == 0) fail_connection();
@@ -160,6 +162,7 @@ class postgres_connection {
   const postgres_handle handle_;
   /// The names of the prepared statements, by their text.
   std::map<std::string, std::string> names_;
+  /// Whether we are connected without a pooler. Empty until is_direct() has asked.
   std::optional<bool> is_direct_;
   bool is_new_ = true;
 };

@@ -73,6 +73,7 @@ class postgres_connector {
   }
 
  private:
+  /// For how long an attempt runs alone before the next server is tried in parallel.
   static constexpr std::chrono::milliseconds attempt_delay{250};
 
   /// One server to try. For an empty field, libpq uses its default.
@@ -87,15 +88,16 @@ class postgres_connector {
     server at;
     postgres_handle link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
     PostgresPollingStatusType state = PGRES_POLLING_WRITING;
-    bool is_ready = false;        ///< Its socket has the event that `state` names.
+    bool is_ready = false;        ///< poll() has reported the event that `state` waits for.
     bool has_sent_query = false;  ///< It has logged in, and waits for the answer to a first query.
     std::string error{};
 
     std::string name() const { return link ? server_of(link) : at.host; }
   };
 
+  /// Starts a nonblocking connection to that server.
   postgres_handle start(const server& at, const char* ssl_mode = "") const {
-    // A later value overrides an earlier one, unless it is empty.
+    // If a parameter occurs twice, libpq uses the later value, unless that is empty.
     const char* const names[] = {"target_session_attrs",
                                  "fallback_application_name",
                                  "dbname",
@@ -117,8 +119,8 @@ class postgres_connector {
 
   /// The servers of the connection string, beginning with the one that was used last.
   std::deque<server> servers() const {
-    // libpq merges the string, the environment and a service file only when it starts a connection.
-    // With an invalid sslmode, that connection fails before it touches the network.
+    // To get libpq's merged settings (string, environment and service file), we must start a
+    // connection. An invalid sslmode makes it fail before it touches the network.
     const postgres_options options(PQconninfo(start({}, "invalid").get()), PQconninfoFree);
     std::deque<server> found(1);
     const auto read = [&](const PQconninfoOption& option, std::string server::*field) {
@@ -205,7 +207,7 @@ class postgres_connector {
 
   const std::string connection_;
   host_lookups lookups_;
-  std::atomic<std::size_t> last_used_{0};
+  std::atomic<std::size_t> last_used_{0};  ///< The index of the host to which we last connected.
 };
 
 }  // namespace lifering::stores

@@ -8,12 +8,14 @@
 namespace lifering::tenants_detail {
 namespace {
 
+/// How many redirects or requests for a ticket we follow at once, before we pause.
 constexpr unsigned hops_max = 6;
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
+/// The pending requests of all tenants together may take this many times `queue_max` bytes.
 constexpr std::uint64_t full_queues_max = 64;
-/// Tickets are cached far shorter than receipts are kept. Otherwise a new change could be refused
-/// as older than record::horizon.
+/// For how long we reuse a holder's ticket. It is far shorter than the holder keeps its answers
+/// (receipts). With an older ticket, a new change could be refused as possibly applied already.
 constexpr milliseconds ticket_cache_time{10'000};
 constexpr std::size_t tickets_max = 65536;
 
@@ -68,13 +70,14 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
 }
 
 void caller::use_ticket(call& pending, const dated_ticket& latest) {
-  // Translates our deadline to the holder's clock. The ticket was made before we received it, so
-  // the result is no later than our deadline. A 64th is subtracted because clock rates differ.
+  // Translates our deadline to the holder's clock, by the timestamp in its ticket. That was taken
+  // before we received it, so the result errs on the early side. 1/64 is subtracted for clock
+  // drift.
   const auto left =
       std::max<std::int64_t>((pending.deadline - latest.received) / milliseconds(1), 0);
   ticket& change_ticket = pending.asked.change_ticket;
-  // The request keeps the sequence of its first ticket, since it may have been applied at any time
-  // after that.
+  // Keep the save number from the request's first ticket. The change may have been applied in any
+  // later save, and the holder must be able to tell whether it still remembers all of those.
   if (change_ticket.load_id == 0) change_ticket.sequence = latest.given.sequence;
   change_ticket.load_id = latest.given.load_id;
   change_ticket.time = latest.given.time + static_cast<std::uint64_t>(left - left / 64);
@@ -100,8 +103,8 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   const auto found = calls_.find(number);
   if (found == calls_.end()) return;
   call& pending = found->second;
-  // A reply that only asks for a retry is harmless from any sender. Any other must name this
-  // request.
+  // A reply must carry this request's caller id and number, unless it only asks for a retry, which
+  // is harmless.
   const bool names_this_request = address.empty() || (got.caller == id_ && got.number == number);
   if (!names_this_request && got.type != reply_type::retry)
     got = {reply_type::retry, address + " has sent the reply to another request"};

@@ -25,7 +25,7 @@ using std::chrono::milliseconds;
 /// If an attempt gets no reply for this long, another attempt is made in parallel.
 inline constexpr milliseconds attempt_timeout{1000};
 
-/// The bytes that a request counts against `tenants_options::queue_max`.
+/// The bytes that a request counts against `tenants_options::queue_max`, with 1 KiB for overhead.
 inline std::size_t queued_size_of(const request& asked) {
   return asked.body.size() + 1024;
 }
@@ -33,6 +33,7 @@ inline std::size_t queued_size_of(const request& asked) {
 /// Converts the final reply to a request into the result for the application.
 result<std::string> result_of(reply last);
 
+/// Sends the application's requests to their tenants' holders, and retries until the deadline.
 class caller {
  public:
   struct attempt {
@@ -52,8 +53,8 @@ class caller {
 
   /// Returns the request's number, and makes its first attempt, which goes to this member.
   std::uint64_t begin(request asked, milliseconds timeout, time_point now);
-  /// Handles a reply from `address` to that request, however late. The next attempt waits for
-  /// advance().
+  /// Handles a reply from `address` to any attempt of that request, however late. If another
+  /// attempt is needed, a later advance() makes it.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
   /// Ends the request, unless it has ended.
   void end(std::uint64_t number, result<std::string> outcome);
@@ -73,13 +74,14 @@ class caller {
   struct call {
     request asked;
     time_point deadline;
-    time_point due{};
+    time_point due{};       ///< When the next attempt is made, or the request times out.
     std::string address{};  ///< Where the next attempt goes.
-    unsigned hops = 0;      ///< How many attempts in a row have followed a reply without a pause.
+    /// How many redirects or requests for a ticket we have followed without a pause.
+    unsigned hops = 0;
     unsigned failures = 0;
     std::string last_error{};
   };
-  /// The pending requests for one tenant: which receipt slots they use, and their size.
+  /// The pending requests for one tenant: which values of request::slot they use, and their size.
   struct queue {
     std::vector<bool> slots;
     std::size_t bytes = 0;
@@ -87,16 +89,19 @@ class caller {
 
   void make_attempt(call& pending, time_point now);
   void schedule(call& pending, time_point due, std::string address);
+  /// Attaches the holder's ticket, its permission to send changes, to the request.
   static void use_ticket(call& pending, const dated_ticket& latest);
 
   const std::uint64_t id_;
   const std::size_t queue_max_;
   std::uint64_t last_number_ = 0;
-  std::uint64_t bytes_ = 0;
+  std::uint64_t bytes_ = 0;  ///< The size of all pending requests.
   std::map<std::uint64_t, call> calls_;
+  /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;
   std::unordered_map<std::string, queue> queues_;
-  /// The latest ticket of each tenant, which saves the next change a round trip.
+  /// The latest ticket (permission to send changes) from each tenant's holder. Reusing it saves the
+  /// next change a round trip.
   std::unordered_map<std::string, dated_ticket> tickets_;
   time_point tickets_cleared_{};
   effects out_;

@@ -20,6 +20,7 @@
 
 namespace lifering::tenants_detail {
 
+/// Encrypts and authenticates the messages between members.
 class envelope {
  public:
   /// A message is valid only in this cluster and group. `keys` may be null.
@@ -34,7 +35,7 @@ class envelope {
   std::string seal(const Message& message) const {
     std::string id;
     secret key;
-    do {  // The keyring may change between the two calls.
+    do {  // Repeat if the key was removed from the keyring between ids() and derive().
       const auto ids = keys_->ids();
       id = ids.empty() || keys_->mode() == encryption_mode::off ? "" : ids.front();
     } while (!derive(id, key));
@@ -76,11 +77,13 @@ class envelope {
     std::array<std::uint8_t, 32> bytes{};
   };
 
+  /// Derives the message key from the encryption key `id`. Returns false if that is unknown.
   bool derive(const std::string& id, secret& key) const {
     return id.empty() || keys_->derive(id, "tenants", key.bytes);
   }
 
-  /// The associated data. It differs by direction, so that an echoed request can't pass as a reply.
+  /// The associated data for the AEAD cipher. It differs by direction, so that an echoed request
+  /// can't pass as a reply.
   template <class Message>
   std::string scope_of() const {
     return scope_ + (std::is_same_v<Message, request> ? '>' : '<');
@@ -92,7 +95,7 @@ class envelope {
   }
 
   const std::shared_ptr<keyring> keys_;
-  std::string scope_;
+  std::string scope_;  ///< The cluster and group names, which are authenticated with each message.
 };
 
 }  // namespace lifering::tenants_detail

@@ -16,12 +16,14 @@ namespace lifering::tenants_detail {
 
 inline constexpr std::uint64_t format_version = 1;
 
-/// A holder's permission to send changes to it. Every reply of a holder carries a ticket.
+/// The permission to send changes to a tenant's holder, which issues it with its replies. It lets
+/// the holder refuse a delayed or repeated change that it could otherwise apply twice.
 struct ticket {
   /// A random id for each time the tenant is loaded. 0 means no ticket.
   std::uint64_t load_id = 0;
-  std::uint64_t sequence = 0;  ///< A value that record::sequence has had in the store.
-  std::uint64_t time = 0;      ///< In milliseconds of the holder's monotonic clock.
+  /// How often the tenant had been saved (record::sequence) when the ticket was issued.
+  std::uint64_t sequence = 0;
+  std::uint64_t time = 0;  ///< In milliseconds of the holder's monotonic clock.
 
   static auto fields(auto& self) { return std::tie(self.load_id, self.sequence, self.time); }
 };
@@ -35,10 +37,11 @@ struct request {
   std::string idempotency_key{};
   std::uint64_t caller = 0;  ///< Random for each `tenants` object.
   std::uint64_t number = 0;  ///< Rises with each request of that caller.
-  /// Where its receipt is stored. The caller's pending changes of one key differ in this.
+  /// The slot in which the holder stores the answer, to recognize a repeat of this request. The
+  /// changes that one caller has pending for one tenant all have different slots.
   std::uint64_t slot = 0;
-  /// The ticket for a change. Its `sequence` is that of the request's first ticket, and its `time`
-  /// is the request's deadline on the holder's clock.
+  /// The holder's permission for this change. Its `sequence` comes from the first ticket that the
+  /// request had, and its `time` is the request's deadline on the holder's clock.
   ticket change_ticket{};
 
   static auto fields(auto& self) {
@@ -67,7 +70,7 @@ enum class reply_type : std::uint8_t {
 struct reply {
   reply_type type = reply_type::retry;
   std::string text{};
-  ticket new_ticket{};
+  ticket new_ticket{};  ///< The permission to send further changes to this holder.
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
 
@@ -76,12 +79,14 @@ struct reply {
   }
 };
 
-/// The stored answer to a change.
+/// The stored answer to a change. A repeat of the request gets it, and is not applied again.
 struct receipt {
-  std::uint64_t request = 0;   ///< The request's number, or in record::by_key the hash of its body.
-  std::uint64_t sequence = 0;  ///< record::sequence of the save that first stored this receipt.
-  std::uint64_t clock = 0;     ///< record::clock when the change was applied.
-  std::uint64_t wall = 0;      ///< The holder's wall clock when the change was applied.
+  /// Identifies the request: by its number, or in record::by_key by the hash of its body.
+  std::uint64_t request = 0;
+  /// The number of the save (record::sequence) that first stored this receipt.
+  std::uint64_t sequence = 0;
+  std::uint64_t clock = 0;  ///< record::clock when the change was applied.
+  std::uint64_t wall = 0;   ///< The holder's wall clock when the change was applied.
   reply_type type = reply_type::answered;
   std::string text{};
 
@@ -94,11 +99,12 @@ using receipts = std::map<std::string, receipt>;
 /// What the state store keeps for one tenant.
 struct record {
   std::uint64_t sequence = 0;  ///< Counts the saves.
-  /// The greatest sequence of any receipt that was dropped from `by_slot`.
+  /// The newest save whose stored answers may have been dropped from `by_slot`. A change that began
+  /// before that save is refused, since we can't tell whether it was applied.
   std::uint64_t horizon = 0;
   std::uint64_t clock = 0;  ///< The milliseconds that the tenant has spent in memory.
-  receipts by_slot{};       ///< By caller and slot.
-  receipts by_key{};        ///< By idempotency key.
+  receipts by_slot{};  ///< The answers to recent changes, by request::caller and request::slot.
+  receipts by_key{};   ///< The answers to changes that had an idempotency key, by that key.
   std::string state{};
 
   static auto fields(auto& self) {

@@ -11,9 +11,9 @@
 namespace lifering::tenants_detail {
 namespace {
 
-/// A receipt in a slot is dropped after the tenant has spent a minute in memory. A tenant that is
-/// seldom in memory would collect receipts, so they are also dropped after a day by the wall clock,
-/// or after a minute if they have reached answers_max. record::horizon makes dropping them safe.
+/// In milliseconds. The stored answer to a change (its receipt) is dropped after the tenant has
+/// spent a minute in memory. For tenants that are seldom in memory, it is also dropped after a day
+/// by the wall clock, or after a minute if the answers have reached `answers_max`.
 constexpr std::uint64_t receipt_lifetime = 60'000;
 constexpr std::uint64_t receipt_wall_lifetime = 24 * 3600'000;
 constexpr const char* lease_ended_text = "the holder's lease has run out";
@@ -88,7 +88,8 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
     known_.sequence = record_.sequence;
     known_.version = new_version_;
     notices_.push_back({notice::kind::saved});
-    // Without the lease, a successor may have loaded before this save, and would miss the changes.
+    // If our lease has ended, don't confirm the changes. The next holder may have loaded the tenant
+    // before this save, and would then lack them.
     now.is_held ? finish_batch(now) : refuse_all(reply_type::retry, lease_ended_text);
   }
 }
@@ -97,7 +98,8 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
 
 holder::need holder::run_batch(const member_snapshot& now) {
   if (!now.is_held) return refuse_all(reply_type::retry, lease_ended_text);
-  // Encoding after each change would be slow, so we do that only to find and undo one that fails.
+  // Encoding the state after each change is slow. So we first run the batch without that, and run
+  // it again carefully only if a change fails and has to be undone.
   pass quick{now, batch_.size() == 1};
   pass careful{now, true};
   const result<> ran = base::run_catching([&] {
@@ -142,7 +144,8 @@ reply holder::serve(const request& asked, pass& current) {
   const std::uint64_t other_slots = current.bytes_by_slot - (has_slot ? size_of(*before) : 0);
   if (other_slots >= options_.answers_max && asked.type != operation::erase) return receipts_full();
 
-  // Every outcome gets a receipt, since a repeat of the request might otherwise have another.
+  // Store the answer even if it is an error. Otherwise a repeat of the request might succeed after
+  // the caller was told that it has failed.
   const reply made = execute(asked, current);
   const auto kept =
       record_.by_slot.insert_or_assign(slot, receipt_for(asked.number, made, current));
@@ -151,7 +154,7 @@ reply holder::serve(const request& asked, pass& current) {
   return made;
 }
 
-/// Applies the request, unless its idempotency key has an answer.
+/// Applies the request, unless an answer is already stored under its idempotency key.
 reply holder::execute(const request& asked, pass& current) {
   const std::string& name = asked.idempotency_key;
   const auto apply = [&] {
@@ -207,8 +210,8 @@ reply holder::erase(pass& current) {
   record_.state.clear();
   make_object();
   current.has_changes = false;
-  // The receipts stay, without their answers, so that a repeated change isn't applied to the new
-  // tenant.
+  // Erase the texts of the stored answers, but keep their entries. Otherwise a repeat of an old
+  // change would be applied to the new, empty tenant.
   const auto blank = [](receipt& each) {
     each.type = reply_type::forgotten;
     each.text.clear();
@@ -216,8 +219,8 @@ reply holder::erase(pass& current) {
   for (auto& [slot, each] : record_.by_slot) {
     if (!each.text.empty()) blank(each);
   }
-  // The hash would reveal a short request. The receipt of an earlier erasure has the hash 0, and
-  // stays.
+  // Erase the hashes of the requests too, since a short request could be guessed from its hash. An
+  // entry with the hash 0 needs no change: it is blank already, or belongs to an earlier erasure.
   for (auto& [key, each] : record_.by_key) {
     if (std::exchange(each.request, 0) != 0) blank(each);
   }
@@ -229,8 +232,8 @@ std::optional<reply> holder::encode_state(pass& current) {
   std::string state;
   const result<> ran = base::run_catching([&] { state = object_->encode(); });
   if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.request_max)};
-  // A member with a greater state_max may have stored the state, which must still be able to
-  // shrink.
+  // Allow a state above `state_max` as long as it doesn't grow. A member with a higher limit may
+  // have stored it, and it must still be able to shrink.
   if (state.size() > std::max(options_.state_max, record_.state.size()))
     return too_large("the state", state.size(), "state_max", options_.state_max);
   record_.state = std::move(state);

@@ -18,21 +18,24 @@ namespace lifering::tenants_detail {
 /// Identifies a version of a record that the state store has acknowledged or returned.
 struct record_version {
   std::string key{};
-  std::uint64_t sequence = 0;
+  std::uint64_t sequence = 0;  ///< The number of saves so far (record::sequence).
   std::int64_t version = 0;
 
-  /// Whether a later load proves that the store has lost this version. A damaged record doesn't.
+  /// Whether `found`, which was loaded later, proves that the store has lost this version. A record
+  /// that can't be decoded proves nothing.
   bool is_lost_in(const state_record& found) const;
 };
 
-/// What the member knows at the moment of an input.
+/// This member's clocks and lease state, which are passed to the state machine with each input.
 struct member_snapshot {
   std::uint64_t steady = 0;     ///< Its monotonic clock, in milliseconds.
   std::uint64_t wall = 0;       ///< Its wall clock, in milliseconds.
   bool is_held = false;         ///< Its lease on the key is valid.
-  std::uint64_t rollbacks = 0;  ///< How many rollbacks of the state store it has seen.
+  std::uint64_t rollbacks = 0;  ///< How often it has seen the state store lose writes.
 };
 
+/// Applies requests to one tenant that this member holds. They are processed in batches, so that
+/// several changes share one save.
 class holder {
  public:
   /// The store call that must follow an input. With `nothing`, replies() is complete.
@@ -42,7 +45,7 @@ class holder {
   struct notice {
     enum class kind { saved, conflict, store_error, undecodable, rollback, count_ } type;
     std::string text{};
-    /// For `rollback`: how many had been seen when the tenant was loaded.
+    /// For `rollback`: how many losses of writes the member had seen when the tenant was loaded.
     std::uint64_t rollbacks = 0;
   };
 
@@ -50,10 +53,12 @@ class holder {
   holder(std::string key, const tenants_options& options, const tenant_factory& make, base::rng rng)
       : options_(options), make_(make), rng_(rng), known_{std::move(key)} {}
 
-  /// Answers a read between two batches, if that needs no load.
+  /// Answers a read-only request from memory, while no other requests are being processed. Returns
+  /// nothing if the tenant has to be loaded first, or the lease has ended.
   std::optional<reply> read_at_once(std::string_view body, const member_snapshot& now) const;
 
-  /// Begins a batch. This and loaded() run the application's code.
+  /// Begins to process these requests, which share one save. This and loaded() run the
+  /// application's code.
   need begin(std::vector<request> batch, const member_snapshot& now);
   need loaded(result<state_record> found, const member_snapshot& now);
   /// Reports whether the store has accepted write(), and ends the batch.
@@ -68,35 +73,41 @@ class holder {
   std::vector<notice>& notices() { return notices_; }
 
  private:
-  /// One pass over the batch. A careful pass encodes the state after every change, so that it can
-  /// undo a single change.
+  /// One run through the batch of requests. If `is_careful`, the state is encoded after every
+  /// change, which is slow but allows undoing a single change that fails.
   struct pass {
     const member_snapshot& now;
     bool is_careful;
-    std::uint64_t bytes_by_slot = 0;
-    std::uint64_t bytes_by_key = 0;
-    bool has_receipts = false;  ///< The record has to be saved.
-    bool has_changes = false;   ///< The tenant object has changes that record::state lacks.
-    bool has_failed = false;    ///< A change has failed in a pass that can't undo it.
+    std::uint64_t bytes_by_slot = 0;  ///< The size of the stored answers in record::by_slot.
+    std::uint64_t bytes_by_key = 0;   ///< The size of the stored answers in record::by_key.
+    bool has_receipts = false;        ///< An answer was added to the record, so it has to be saved.
+    bool has_changes = false;         ///< The tenant object has changes that record::state lacks.
+    /// A change has failed while `is_careful` was off, so the batch must be run again with it on.
+    bool has_failed = false;
   };
 
+  /// Whether the tenant is loaded, and the store has not been seen to lose writes since.
   bool is_current(const member_snapshot& now) const {
     return load_id_ && rollbacks_ == now.rollbacks;
   }
   need run_batch(const member_snapshot& now);
+  /// Executes all requests of the batch, and fills `replies_`.
   void run(pass& current);
-  /// Answers a change from its receipt, refuses it, or executes it and stores a receipt.
+  /// Handles a change: returns the stored answer (receipt) if it is a repeat, refuses it, or
+  /// executes it and stores its answer.
   reply serve(const request& asked, pass& current);
   reply execute(const request& asked, pass& current);
   receipt receipt_for(std::uint64_t asked, const reply& made, const pass& current) const;
-  /// The reply for a tenant whose receipts have reached `answers_max`.
+  /// The error reply for a tenant whose stored answers have reached `answers_max`.
   reply receipts_full() const;
   reply read(std::string_view body) const;
   reply change(const request& asked, pass& current);
   reply erase(pass& current);
   std::optional<reply> encode_state(pass& current);
   void drop_old_receipts(pass& current);
+  /// Resets the tenant in memory to the stored record.
   void restore();
+  /// Creates the application's tenant object from record::state.
   void make_object();
   need finish_batch(const member_snapshot& now);
   need refuse_all(reply_type type, const std::string& text);
@@ -106,17 +117,19 @@ class holder {
   const tenant_factory& make_;
   base::rng rng_;
 
-  record_version known_;
-  std::string stored_;           ///< The encoded record that `known_` identifies.
-  std::uint64_t load_id_ = 0;    ///< See ticket::load_id. It is 0 if the tenant has to be loaded.
-  std::uint64_t rollbacks_ = 0;  ///< member_snapshot::rollbacks just before the tenant was loaded.
+  record_version known_;       ///< The version that was loaded or saved last.
+  std::string stored_;         ///< The encoded record that `known_` identifies.
+  std::uint64_t load_id_ = 0;  ///< See ticket::load_id. It is 0 if the tenant has to be loaded.
+  /// How many losses of writes the member had seen before the load. After another, we load again.
+  std::uint64_t rollbacks_ = 0;
   std::uint64_t rollbacks_at_begin_ = 0;
-  std::uint64_t clock_offset_ = 0;  ///< record::clock minus member_snapshot::steady.
+  /// Added to the monotonic clock, this gives the tenant's total time in memory (record::clock).
+  std::uint64_t clock_offset_ = 0;
   record record_;
   std::unique_ptr<tenant> object_;
 
   std::vector<request> batch_;
-  std::string unsaved_;
+  std::string unsaved_;  ///< The encoded record that is being saved.
   std::int64_t new_version_ = 0;
   std::vector<reply> replies_;
   std::vector<notice> notices_;

@@ -1,6 +1,7 @@
 // Detects that the state store has lost writes, even if no request reads an affected record. A
-// database loses its newest writes first, so it is enough to probe for one of our latest saves. A
-// save made after the loss would prove nothing, so each probe picks the save for the next probe.
+// database loses its newest writes first, so it is enough to read back (probe) one of our latest
+// saves. Each probe checks a save from before the previous probe, since a save made after the loss
+// would prove nothing.
 #pragma once
 
 #include <chrono>
@@ -12,6 +13,7 @@
 
 namespace lifering::tenants_detail {
 
+/// Chooses recent saves to read back, in order to detect that the state store has lost writes.
 class rollback_watch {
  public:
   static constexpr std::chrono::seconds interval{2};
@@ -23,7 +25,7 @@ class rollback_watch {
   /// Reports an error of the store. A failover may lose only the last save before such an error, so
   /// the next probe looks for that save.
   void failed() {
-    if (!std::exchange(has_store_failed, true)) next_probed_ = latest_;
+    if (!std::exchange(has_store_failed_, true)) next_probed_ = latest_;
   }
 
   /// Forgets all saves after a loss has been reported, so that the loss counts only once.
@@ -31,15 +33,15 @@ class rollback_watch {
 
   /// Returns the record to load now, if any. probed() must follow.
   std::optional<record_version> next_probe(base::time_point now) {
-    if (!next_probed_ || now < next_) return std::nullopt;
-    next_ = base::never;
+    if (!next_probed_ || now < next_probe_at_) return std::nullopt;
+    next_probe_at_ = base::never;
     return next_probed_;
   }
 
   /// Returns whether the store has lost that record.
   bool probed(const record_version& probed_save, const result<state_record>& found,
               base::time_point now) {
-    next_ = now + interval;
+    next_probe_at_ = now + interval;
     if (!found) {
       failed();
       return false;
@@ -47,15 +49,15 @@ class rollback_watch {
     const bool is_lost = probed_save.is_lost_in(found.value);
     if (is_lost) reset();
     next_probed_ = latest_;
-    has_store_failed = false;
+    has_store_failed_ = false;
     return is_lost;
   }
 
  private:
   std::optional<record_version> latest_;
-  std::optional<record_version> next_probed_;
-  bool has_store_failed = false;
-  base::time_point next_{};
+  std::optional<record_version> next_probed_;  ///< The save that the next probe reads back.
+  bool has_store_failed_ = false;
+  base::time_point next_probe_at_{};  ///< When the next probe is due.
 };
 
 }  // namespace lifering::tenants_detail

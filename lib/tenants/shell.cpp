@@ -15,6 +15,7 @@ using base::boot_time;
 
 constexpr milliseconds housekeeping_interval{250};
 constexpr milliseconds trouble_shown_for{10'000};
+/// The most requests of one tenant that are processed together and share one save.
 constexpr std::size_t batch_max = 256;
 constexpr const char* stopped_text = "this member has stopped serving tenants";
 
@@ -35,8 +36,8 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
           log_level::debug)) {}
 
 void shell::start(std::shared_ptr<lease_store> leases) {
-  // The first batch loads the tenant, and every acknowledged change is already stored. So there is
-  // no `release` handler, and a move waits only for the running requests.
+  // A tenant is loaded by its first request, and every acknowledged change is already stored. So
+  // there is no `release` handler, and a move waits only for the running requests.
   const auto acquire = [this](const tenure& held) {
     held.state() = std::make_shared<held_tenant>(
         holder(held.key(), options_, make_, base::rng(base::random_seed())));
@@ -66,7 +67,8 @@ void shell::stop() {
       caller_.end(number, {{errc::stopped, stopped_text}, {}});
   });
   timer_thread_ = {};
-  callbacks_->flush();  // A callback may be making the next call, which uses `keys_`.
+  // Wait for running callbacks, since one may be making a new call, which uses `keys_`.
+  callbacks_->flush();
   extension(cluster_).detach(*this);
   keys_.reset();
   for (unsigned left = 0; (left = running_batches_) != 0;)
@@ -246,8 +248,8 @@ void shell::start_next_batch(const held_tenant_ptr& state) {
 void shell::begin_batch(const held_tenant_ptr& state) {
   std::vector<request> requests;
   base::unique_lock lock(state->mutex);
-  // Clients that have just got their answers often send again at once. Without this short wait they
-  // would miss this save, and the clients would split into two groups that alternate.
+  // Wait briefly for more requests, since clients that have just got their answers often send again
+  // at once. Otherwise they would split into two groups that each wait for the other's save.
   state->has_gathered.wait_for(
       lock, state->gather_until - boot_time(),
       [&]() LIFERING_REQUIRES(state->mutex) { return state->queue.size() >= state->expected; });
@@ -289,7 +291,8 @@ void shell::end_batch(const held_tenant_ptr& state) {
   lock.unlock();
   std::vector<admitted_request> batch = std::exchange(state->batch, {});
   std::vector<reply> replies = std::exchange(state->machine.replies(), {});
-  // This comes before the replies, so that a read after a change finds the tenant idle.
+  // Do this before sending the replies, so that a client's read right after its change finds the
+  // tenant idle and is answered at once.
   start_next_batch(state);
   for (std::size_t i = 0; i < batch.size(); ++i) {
     if (replies[i].type < reply_type::needs_ticket) call_on_request(batch[i].held->key());
@@ -318,7 +321,7 @@ void shell::take_notice(const holder::notice& found, const record_version& known
   const time_point now = boot_time();
   if (found.type == saved) {
     ++status_.saves;
-    watch_.saved(known);
+    rollback_watch_.saved(known);
     if (std::exchange(is_store_failing_, false)) trouble_until_ = {};
     return;
   }
@@ -327,14 +330,14 @@ void shell::take_notice(const holder::notice& found, const record_version& known
   if (found.type == undecodable) ++status_.undecodable;
   if (found.type == store_error) {
     ++status_.store_errors;
-    watch_.failed();
+    rollback_watch_.failed();
   }
   if (found.type == rollback) {
-    // Raising the count makes every tenant load again. Other tenants that have lost writes then
-    // report the same rollback with the old count, so it is counted only once.
+    // Raising `rollbacks_` makes every tenant load again. Other tenants may then report the same
+    // loss of writes, but with the old count, so it is not counted twice.
     if (found.rollbacks == rollbacks_) {
       status_.rollbacks = ++rollbacks_;
-      watch_.reset();
+      rollback_watch_.reset();
     }
     text = "the state store has lost acknowledged writes, such as those of " +
            base::quoted(known.key) + "; the tenants go on from what it has now";
@@ -352,14 +355,14 @@ void shell::take_notice(const holder::notice& found, const record_version& known
 
 void shell::probe_store() {
   base::unique_lock lock(mutex_);
-  const auto probed_save =
-      std::make_shared<const std::optional<record_version>>(watch_.next_probe(boot_time()));
+  const auto probed_save = std::make_shared<const std::optional<record_version>>(
+      rollback_watch_.next_probe(boot_time()));
   lock.unlock();
   if (!*probed_save) return;
   const auto done = [this, probed_save,
                      known = rollbacks_.load()](const result<state_record>& found) {
     base::unique_lock held(mutex_);
-    const bool is_lost = watch_.probed(**probed_save, found, boot_time());
+    const bool is_lost = rollback_watch_.probed(**probed_save, found, boot_time());
     held.unlock();
     if (is_lost) take_notice({holder::notice::kind::rollback, "", known}, **probed_save);
   };

@@ -27,6 +27,7 @@
 
 namespace lifering::tenants_detail {
 
+/// Runs the state machines of one `tenants` object on threads.
 class shell final : public std::enable_shared_from_this<shell>, private part {
  public:
   using result_handler = std::function<void(result<std::string>)>;
@@ -39,7 +40,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
 
   /// Begins a request, and returns the function that cancels it. `done` must not block.
   std::function<void()> begin(request asked, milliseconds timeout, result_handler done);
-  /// Answers on this thread, if the tenant is in our memory and has no batch under way.
+  /// Answers a read on this thread, if the tenant is in memory and isn't processing other requests.
   std::optional<reply> read_at_once(std::string_view key, std::string_view body);
   void receive(std::string_view message,
                std::shared_ptr<async_detail::completion<std::string>> done);
@@ -47,11 +48,12 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
 
   const tenants_options& options() const { return options_; }
   const auto& callbacks() const { return callbacks_; }
-  bool is_in_forked_child() const { return process_.is_forked_child(); }
+  bool is_in_forked_child() const { return fork_detector_.is_forked_child(); }
 
  private:
   using reply_handler = std::function<void(reply)>;
 
+  /// A request for a tenant that we hold. `held` keeps the tenant here until the request ends.
   struct admitted_request {
     request asked;
     reply_handler done;
@@ -65,30 +67,36 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
 
     // Only the thread that has set `is_busy` uses these.
     holder machine;
-    std::vector<admitted_request> batch;
-    bool is_suspect = false;    ///< See store_queue::job::is_suspect.
-    time_point gather_until{};  ///< Until when the next batch waits for `expected` requests.
+    std::vector<admitted_request> batch;  ///< The requests being processed, which share one save.
+    /// Its last store call has failed, so it gets calls of its own until a save succeeds.
+    bool is_suspect = false;
+    /// Until when we wait for more requests, so that they can share the next save.
+    time_point gather_until{};
 
     base::mutex mutex;
-    std::condition_variable has_gathered;
+    std::condition_variable has_gathered;  ///< Signaled when `queue` has `expected` requests.
     std::deque<admitted_request> queue LIFERING_GUARDED_BY(mutex);
-    /// The caller and number of each request in `queue` and `batch`. If their repeats were queued
-    /// too, a tenant that is a second behind would get ever more work, and never catch up.
+    /// The caller and number of each request in `queue` and `batch`, to recognize retries. If those
+    /// were queued too, a tenant that is a second behind would get ever more work, and never catch
+    /// up.
     std::set<std::pair<std::uint64_t, std::uint64_t>> admitted LIFERING_GUARDED_BY(mutex);
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
-    /// How many requests the next batch waits for.
+    /// How many requests we wait for, until `gather_until`, before we process them together.
     std::size_t expected LIFERING_GUARDED_BY(mutex) = 0;
     bool is_busy LIFERING_GUARDED_BY(mutex) = false;
   };
   using held_tenant_ptr = std::shared_ptr<held_tenant>;
 
+  /// Passes an input to the state machine `caller_`, and performs the resulting effects.
   void drive(auto input);
+  /// Ends our own request with that number with an error.
   void end(std::uint64_t number, const result<>& error);
   void handle_reply(std::uint64_t number, const std::string& address, reply got);
   void send(const caller::attempt& made);
   void run_timers();
 
-  /// `own_number` is the request's number if this member is its caller, and otherwise 0.
+  /// Serves the request if we hold its tenant, and otherwise redirects it. `own_number` is the
+  /// request's number if it comes from this member, and otherwise 0.
   void serve(request asked, reply_handler done, std::uint64_t own_number);
   /// Queues a request at a tenant that this member holds.
   void admit(admitted_request entered);
@@ -98,10 +106,14 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void proceed(const held_tenant_ptr& state, holder::need next);
   void end_batch(const held_tenant_ptr& state);
   member_snapshot snapshot_for(const guard& held) const;
+  /// Calls the application's hook tenants_options::on_request.
   void call_on_request(const std::string& key) const;
 
+  /// Logs and counts an event from a tenant's state machine.
   void take_notice(const holder::notice& found, const record_version& known);
+  /// Reads a recent save back when that is due, to detect that the store has lost writes.
   void probe_store();
+  /// Tells the cluster about current trouble with the state store, or withdraws that report.
   void report();
   void add_metrics(std::vector<metric>& all) override;
 
@@ -110,24 +122,26 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   const tenant_factory make_;
   const envelope envelope_;
   const std::shared_ptr<base::callback_thread> callbacks_;
-  const base::fork_detector process_;
+  const base::fork_detector fork_detector_;
 
   std::atomic<bool> is_stopped_{false};
+  /// How often the state store was found to have lost writes.
   std::atomic<std::uint64_t> rollbacks_{0};
-  /// The number of running batches, which stop() waits for.
+  /// The number of tenants that are processing requests. stop() waits until it is 0.
   std::atomic<unsigned> running_batches_{0};
-  std::optional<ownership> keys_;
+  std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   store_queue store_;
   base::thread_pool workers_{"lifering-change"};
   std::jthread timer_thread_;
-  bool has_report_ = false;  ///< Only the timer thread uses it.
+  /// We have reported trouble to the cluster. Only the timer thread uses it.
+  bool has_report_ = false;
 
   base::mutex mutex_;
   std::condition_variable timer_wakeup_;
   time_point timer_deadline_ LIFERING_GUARDED_BY(mutex_){};
   caller caller_ LIFERING_GUARDED_BY(mutex_);
   std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
-  rollback_watch watch_ LIFERING_GUARDED_BY(mutex_);
+  rollback_watch rollback_watch_ LIFERING_GUARDED_BY(mutex_);
   tenants_status status_ LIFERING_GUARDED_BY(mutex_);
   time_point trouble_until_ LIFERING_GUARDED_BY(mutex_){};
   /// status_.trouble describes an error of the store.

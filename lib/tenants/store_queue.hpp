@@ -25,7 +25,8 @@ class store_queue {
     /// The tenant was part of a failed call, and may have caused the failure. So the job gets a
     /// call of its own, and all such jobs together may use only half of the threads.
     bool is_suspect = false;
-    /// Gets the loaded record. After a save it gets only the new version, which is 0 for a refusal.
+    /// Called with the loaded record. After a save only `version` is set, to 0 if the save was
+    /// refused.
     std::function<void(result<state_record>)> done;
     base::time_point queued = base::boot_time();
   };
@@ -61,13 +62,15 @@ class store_queue {
 
  private:
   enum kind : std::size_t { loads, saves, suspects, none };
-  static constexpr std::size_t writes_max = 64;
-  static constexpr std::size_t bytes_max = 1 << 20;
+  /// The most writes, and roughly the most bytes, that share one call of the store.
+  static constexpr std::size_t writes_per_call_max = 64;
+  static constexpr std::size_t bytes_per_call_max = 1 << 20;
   /// A call costs the database far more than one more write in a call. So while a save is running,
   /// the next save waits until that one ends, this many writes are queued, or this time has passed.
   static constexpr std::size_t writes_enough = 16;
   static constexpr std::chrono::milliseconds gather_time{2};
 
+  /// Whether a thread may start a store call for the jobs in that queue now.
   bool may_begin(kind from) const LIFERING_REQUIRES(mutex_) {
     const std::deque<job>& jobs = queues_[from];
     if (jobs.empty()) return false;
@@ -99,8 +102,8 @@ class store_queue {
       do {
         bytes += jobs.emplace_back(std::move(queues_[from].front())).write.bytes.size();
         queues_[from].pop_front();
-      } while (from == saves && !queues_[from].empty() && jobs.size() < writes_max &&
-               bytes < bytes_max);
+      } while (from == saves && !queues_[from].empty() && jobs.size() < writes_per_call_max &&
+               bytes < bytes_per_call_max);
       ++calls_[from];
       if (!queues_[saves].empty()) has_job_.notify_one();
       lock.unlock();

@@ -74,7 +74,8 @@ std::optional<problem> tenants_options::validate() const {
            "tenants::receive() of another member";
   });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
-  // A ticket expires when its tenant is unloaded, so the timeout must be longer than a round trip.
+  // A change needs two round trips to a tenant that stays loaded: one for a ticket (a permission
+  // from the holder), and one for the change. So idle tenants must not be unloaded too quickly.
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("request_max", request_max, 1 << 10, 256 << 20);
@@ -102,7 +103,7 @@ tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
 }
 
 tenants::~tenants() {
-  // In a forked child the threads don't exist, but their references do, so the driver is leaked.
+  // In a forked child our threads don't exist and can't be joined, so the driver is leaked.
   if (!shell_->is_in_forked_child()) shell_->stop();
 }
 

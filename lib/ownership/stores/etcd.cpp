@@ -38,9 +38,9 @@ std::string from_base64(const std::string& text) {
   return bytes;
 }
 
-/// The comparisons which hold if the key has that version. etcd can't compare a part of a value,
-/// but the values that begin with "VERSION " are those between that and "VERSION!". No comparison
-/// of a value holds for a key that is missing.
+/// The conditions for a transaction that are true if the key has that version. The version is a
+/// prefix of the value, and etcd can't compare prefixes. So we test that the value lies between
+/// "VERSION " and "VERSION!". No comparison of a value is true for a key that is missing.
 json has_version(const std::string& key, const std::string& version) {
   if (version.empty())
     return json::array({{{"key", to_base64(key)}, {"target", "CREATE"}, {"create_revision", 0}}});
@@ -64,8 +64,8 @@ bool wants_login(const http_response& response) {
          (mentions(response, "revision") && mentions(response, "is old"));
 }
 
-/// Whether this answer to a linearizable read comes from a server that has a leader. etcd checks
-/// who we are only after it has asked the leader, so a refusal shows that too.
+/// Whether this answer to a linearizable read comes from a server that has a leader. A refusal for
+/// lack of a login or permission counts too, since etcd checks that only after asking the leader.
 bool has_leader(const http_response& response) {
   return response.status == 200 || wants_login(response) ||
          mentions(response, "permission denied") || mentions(response, "leader changed");
@@ -116,7 +116,7 @@ class etcd_store final : public lease_store {
                  settings_.key_file} {}
 
   result<std::vector<lease_record>> list(const std::string& group, milliseconds timeout) override {
-    // '0' is the character after '/'.
+    // The range has all keys that begin with "GROUP/", since '0' is the character after '/'.
     const json range{{"key", to_base64(path(group, ""))},
                      {"range_end", to_base64(settings_.prefix + group + '0')}};
     return read(json::array({{{"request_range", range}}}), timeout);

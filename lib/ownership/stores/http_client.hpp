@@ -128,7 +128,7 @@ class http_connection {
   }
 
  private:
-  /// libcurl ends a wait earlier when the time of a transfer runs out.
+  /// How long to wait for socket events. libcurl returns earlier if a transfer times out.
   static constexpr std::chrono::milliseconds long_wait{1000};
 
   /// One request to one server. The destructor abandons it.
@@ -141,9 +141,9 @@ class http_connection {
       const std::string& address = response_.address;
       if (!address.empty()) {  // The URL still names the host whose certificate we expect.
         const bool is_v6 = address.find(':') != address.npos;
-        route_ = curl_slist_append(nullptr,
-                                   ("::" + (is_v6 ? '[' + address + ']' : address) + ':').c_str());
-        set(CURLOPT_CONNECT_TO, route_);
+        connect_to_ = curl_slist_append(
+            nullptr, ("::" + (is_v6 ? '[' + address + ']' : address) + ':').c_str());
+        set(CURLOPT_CONNECT_TO, connect_to_);
       }
       headers_ = curl_slist_append(nullptr, "Content-Type: application/json");
       curl_slist_append(headers_, "Expect:");
@@ -154,8 +154,8 @@ class http_connection {
       set(CURLOPT_HTTPHEADER, headers_);
       set(CURLOPT_USERAGENT, "lifering");
       if (!request.body.empty()) {
-        // When a used connection breaks, libcurl repeats the request, and a write that has
-        // succeeded would seem refused. It can't do that if the body comes from a function.
+        // Supply the body through a callback, so that libcurl can't resend it after a reused
+        // connection breaks. A write that has succeeded would be refused when repeated.
         set(CURLOPT_POST, 1L);
         set(CURLOPT_POSTFIELDSIZE, static_cast<long>(request.body.size()));
         set(CURLOPT_READFUNCTION, &supply_request_body);
@@ -187,7 +187,7 @@ class http_connection {
       curl_multi_remove_handle(connections_, handle_);
       curl_easy_cleanup(handle_);
       curl_slist_free_all(headers_);
-      curl_slist_free_all(route_);
+      curl_slist_free_all(connect_to_);
     }
 
     CURL* handle() const { return handle_; }
@@ -238,9 +238,10 @@ class http_connection {
     CURLM* const connections_;
     CURL* const handle_ = curl_easy_init();
     curl_slist* headers_ = nullptr;
-    curl_slist* route_ = nullptr;
+    /// The value of CURLOPT_CONNECT_TO, which selects the server's IP address.
+    curl_slist* connect_to_ = nullptr;
     http_response response_;
-    std::string_view unsent_;
+    std::string_view unsent_;  ///< The rest of the request body.
     char error_[CURL_ERROR_SIZE] = "";
   };
 
@@ -281,7 +282,8 @@ class http_connection {
   http_servers& servers_;
   const std::unique_ptr<CURLM, void (*)(CURLM*)> connections_{open_connections(),
                                                               close_connections};
-  http_response chosen_;  ///< Only its server and address are set.
+  /// The server that this connection uses. Only `server` and `address` are set.
+  http_response chosen_;
 };
 
 /// Like as_result(), and also returns an error that names `server` if its JSON is malformed.

@@ -56,7 +56,8 @@ class postgres_states final : public state_store {
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
     // A commit that waits for a lost standby ignores statement_timeout, and keeps its connection.
-    // This thread's later calls wait for this advisory lock instead, where the timeout works.
+    // So that retries don't use up the connections, this thread's later calls wait for this
+    // advisory lock instead, where the timeout works.
     thread_local const std::string lock = as_int8(static_cast<std::int64_t>(base::random_seed()));
     return stores::as_result([&] {
       const stores::postgres_answer got = run(
@@ -80,8 +81,8 @@ class postgres_states final : public state_store {
                               milliseconds timeout) {
     const stores::deadline_type deadline = stores::deadline_after(timeout);
     const auto execute = [&](stores::postgres_connection& link) {
-      // The server gets our timeout. A plan that was made for an empty table must still use the
-      // index.
+      // Set our timeout on the server. Also forbid sequential scans, or a query plan that was
+      // cached while the table was empty would never use the index.
       if (link.is_new() && link.is_direct(deadline)) {
         link.query("SET statement_timeout = " + std::to_string(timeout.count()) +
                        "; SET default_transaction_isolation = 'read committed'; SET jit = off"
