@@ -6,6 +6,7 @@
 
 namespace lifering::control {
 
+/// POST /drain makes this member give its keys away, and POST /ready makes it take them back.
 response post_drain_or_ready(context& shared, const request& asked) {
   cluster& local = shared.cluster;
   const auto phase = asked.path == "/drain" ? member_phase::draining : member_phase::serving;
@@ -63,6 +64,7 @@ response post_join(context& shared, const request& asked) {
   return reply({{"answered", answered}, {"members", shared.cluster.members().size()}});
 }
 
+/// POST /forget: declares that a failed member won't return.
 response post_forget(context& shared, const request& asked) {
   accept_only(asked, {"name"});
   const auto& name = parameter(asked, "name");
@@ -75,6 +77,7 @@ response post_forget(context& shared, const request& asked) {
   return reply({{"forgotten", name}});
 }
 
+/// POST /log: sets the log level.
 response post_log(context& shared, const request& asked) {
   accept_only(asked, {"level"});
   const auto& name = parameter(asked, "level");

@@ -39,6 +39,8 @@ constexpr misconfiguration misconfigurations[] = {
      "check the address, and which program has the port"},
 };
 
+/// The finding that `target` is kept out of the cluster by the wrong setting that `code` stands
+/// for.
 finding misconfigured(std::error_code code, const std::string& target, const std::string& detail) {
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
   for (const auto& each : misconfigurations)
@@ -68,6 +70,7 @@ member_names names_without_answer(const reachability_by_member& peers, protocol_
   return names;
 }
 
+/// Returns a finding if a setting of the examined process keeps it out of our cluster.
 std::optional<finding> compare_settings(const process_evidence& evidence) {
   const auto& inspected = evidence.inspected;
   const auto target = describe_target(evidence);
@@ -148,14 +151,16 @@ std::string blocked_directions(const process_evidence& evidence, protocol_field 
   if (outward && inward) return "in both directions between here and " + target;
   if (outward) return "from here to " + target;
   if (inward) return "from " + target + " to here";
-  // If only one checking peer fails to reach the target, and that peer cannot reach us either, the
-  // fault is on the host of that peer.
+  // We have asked some peers to try both the target and us. If a single peer fails to reach the
+  // target, and cannot reach us either, the fault is on that peer's host, so the target isn't
+  // blamed.
   auto peers = names_without_answer(evidence.peers_to_target, protocol);
   if (peers.size() == 1 && peers == names_without_answer(evidence.peers_to_us, protocol))
     peers.clear();
   return peers.empty() ? "" : "from " + base::name_list(peers) + " to " + target;
 }
 
+/// Returns a finding if that protocol (UDP or TCP) is blocked to or from the examined process.
 std::optional<finding> check_protocol(const process_evidence& evidence, protocol_field protocol) {
   const auto directions = blocked_directions(evidence, protocol);
   if (directions.empty()) return std::nullopt;

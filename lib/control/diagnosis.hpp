@@ -15,6 +15,7 @@
 
 namespace lifering::control {
 
+/// One result of `lifering why`: a fault of the examined process, or that it has none.
 struct finding {
   /// An identifier such as "wrong_key". examples/guide/http.md lists them all.
   std::string cause;
@@ -31,6 +32,7 @@ struct reachability {
 };
 using reachability_by_member = std::map<std::string, reachability>;
 
+/// Which of UDP and TCP got an answer when we inspected an address.
 reachability reachability_of(const inspection& inspected);
 
 /// What we have found out about one process, the target. We also ask other members, the "checking
@@ -44,6 +46,7 @@ struct process_evidence {
   endpoint address{};
   /// The member that our member list has at `address`. It may have failed or left.
   std::optional<member> listed_member{};
+  /// The result of asking over UDP and TCP which process listens at `address`.
   inspection inspected{};
   /// The present member that has the name with which the target answered. It may be the target
   /// itself, or another process with the same name.
@@ -54,9 +57,11 @@ struct process_evidence {
   /// Whether the target can reach us. Known only if the target is a member, and has answered our
   /// query about that.
   std::optional<reachability> target_to_us{};
-  reachability_by_member peers_to_target{};  ///< Whether each checking peer reaches the target.
-  reachability_by_member peers_to_us{};      ///< Whether each checking peer reaches us.
-  std::size_t other_failures = 0;            ///< How many other members have failed.
+  /// Whether the examined process answers each of the peers that we asked to try it.
+  reachability_by_member peers_to_target{};
+  /// Whether we answer each of the peers that we asked to test their network path to us.
+  reachability_by_member peers_to_us{};
+  std::size_t other_failures = 0;  ///< How many other members have failed.
   /// For how much longer flap damping keeps the target out of the ring, if it does.
   std::optional<std::chrono::milliseconds> flap_damping_left{};
   /// The health of the whole cluster. Filled in only if `member_with_name` is set.
@@ -65,6 +70,7 @@ struct process_evidence {
   /// `inspected.udp` and `inspected.tcp` are error codes, so an empty one means that the target has
   /// answered.
   bool has_answered() const { return !inspected.udp || !inspected.tcp; }
+  /// Whether the target has neither answered nor accepted a TCP connection.
   bool is_silent() const { return !has_answered() && !inspected.tcp_connected; }
 };
 

@@ -62,8 +62,10 @@ class event_history {
 
   void record(const event& change);
 
+  /// Limits the number of entries in `members_`.
   const std::size_t members_max_;
   mutable base::mutex mutex_;
+  /// Notified when an event has been recorded.
   mutable std::condition_variable recorded_;
   /// The text of each event, by its number.
   std::multimap<std::uint64_t, std::string> events_ LIFERING_GUARDED_BY(mutex_);

@@ -63,6 +63,7 @@ const route& find_route(const request& asked) {
                             base::quoted(method));
 }
 
+/// The log line for a POST request: who sent it, and its path and parameters.
 std::string describe_change(const request& asked) {
   auto target = asked.path;
   for (char separator = '?'; const auto& [name, value] : asked.query)
@@ -175,6 +176,7 @@ std::chrono::milliseconds timeout_parameter(const request& asked) {
       number_parameter(asked, "timeout_ms", default_timeout.count(), timeout_ms_max));
 }
 
+/// Throws status 400 if the request has a body, or a parameter that is not in `names`.
 void accept_only(const request& asked, std::initializer_list<std::string_view> names) {
   std::string hint;
   for (const auto name : names)

@@ -81,13 +81,13 @@ member_names health_monitor::choose_sample(const survey& previous, const std::st
   return {names.begin(), names.end()};
 }
 
-/// Returns the first path that has failed in the survey and fails again now. In the survey, each
-/// member has tried UDP and TCP to the next member by name, which tests both directions of every
-/// host's firewall.
+/// Returns the first network path that has failed in the survey and fails again now. In the survey,
+/// each member has tried UDP and TCP to the member that follows it in the order of names, so every
+/// host's firewall was tested both outbound and inbound.
 std::optional<blocked_path> health_monitor::find_blocked_path(const survey& results,
                                                               const member_names& sample,
                                                               std::vector<blocked_path> suspects) {
-  // Limited, because the paths are tried one after the other.
+  // The number of network paths to test is limited, because they are tested one after the other.
   constexpr std::size_t paths_max = 100;
   for (const member& each : results.members) {
     if (suspects.size() == paths_max) break;
@@ -95,8 +95,9 @@ std::optional<blocked_path> health_monitor::find_blocked_path(const survey& resu
     const auto answer = results.answers.find(each.name);
     if (answer != results.answers.end() && answer->second.next_member_reach == udp_and_tcp_work)
       continue;
-    // A member that does not link lifering::control has not tried its path, so we try to reach the
-    // next member ourselves.
+    // If the member gave no answer, as when it is built without lifering::control, it has not
+    // tested its network path to the next member. We then test our own path to that next member
+    // instead.
     suspects.push_back({answer != results.answers.end() ? each.name : cluster_.name(),
                         member_after(results.members, each.name).name});
   }

@@ -1,6 +1,6 @@
-// Keeps the latest survey of the members, so that the status page, the metrics and /status are all
-// based on the same answers. Also limits how many surveys the page and the scrapes of /metrics can
-// cause.
+// Keeps the latest survey (the members' answers to a query about their health), so that the status
+// page, the metrics and /status are all based on the same answers. Also limits how many surveys the
+// page and the scrapes of /metrics can cause.
 #pragma once
 
 #include <chrono>
@@ -14,7 +14,8 @@
 
 namespace lifering::control {
 
-/// Thread-safe. The destructor waits for a survey that is under way.
+/// Surveys the members, and judges the cluster's health from their answers. Thread-safe. The
+/// destructor waits for a survey that is under way.
 class health_monitor {
  public:
   /// Which members a survey asks.
@@ -25,6 +26,7 @@ class health_monitor {
     /// members, the traffic would grow with the square of their number.
     sample,
   };
+  /// The most members that are asked in a survey with scope::sample.
   static constexpr std::size_t sample_size = 32;
 
   struct survey_result {
@@ -34,8 +36,9 @@ class health_monitor {
 
   explicit health_monitor(cluster& member) : cluster_(member), last_sampled_name_(member.name()) {}
 
-  /// Takes a survey, and waits for it. A sample always includes the member `suspect`.
-  /// `suspect_path` is the first path that is checked for being blocked.
+  /// Asks the members about their health, and waits for the answers. If only a sample is asked, it
+  /// includes the member named `suspect`. The search for a network path that a firewall blocks
+  /// begins with `suspect_path`.
   survey_result survey_now(scope coverage, const std::string& suspect = {},
                            std::optional<blocked_path> suspect_path = {});
 
@@ -50,6 +53,7 @@ class health_monitor {
   member_names choose_sample(const survey& previous, const std::string& suspect);
   std::optional<blocked_path> find_blocked_path(const survey& results, const member_names& sample,
                                                 std::vector<blocked_path> suspects);
+  /// Takes a survey on the background thread, and sets the earliest time for the next one.
   void refresh(scope coverage) noexcept;
 
   cluster& cluster_;
@@ -57,6 +61,7 @@ class health_monitor {
   std::condition_variable refreshed_;
   std::shared_ptr<const survey> latest_survey_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<survey>();
+  /// Samples go through the members in round-robin order. The next one starts after this name.
   std::string last_sampled_name_ LIFERING_GUARDED_BY(mutex_);
   std::optional<clock::time_point> refreshing_since_ LIFERING_GUARDED_BY(mutex_);
   /// The earliest time for the next background survey of each scope.

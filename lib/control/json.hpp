@@ -18,6 +18,7 @@ json parse_answer(const std::string& text);
 /// dump() would throw by default; here they are replaced.
 std::string serialize(const json& value);
 
+/// An HTTP response with a JSON body.
 response reply(const json& body, int status = 200);
 
 /// A response whose body is `fields` with the further field "error".

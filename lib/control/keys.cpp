@@ -96,8 +96,8 @@ std::string install(keyring& keys, std::string_view argument) {
 /// its id for the later steps. Throws std::runtime_error with the reason if the step fails.
 void take_step(keyring& keys, std::string_view step, std::string_view argument,
                std::string& new_key_id) {
-  // In the other encryption modes anybody could have forged the request, and the new key would
-  // cross the network unencrypted.
+  // A rotation needs the mode `require`. In the other modes anybody could have forged the request,
+  // and the query with the new key would cross the network unencrypted.
   if (keys.mode() != encryption_mode::require)
     throw std::runtime_error("the encryption mode is " + std::string(to_string(keys.mode())) +
                              ", not require");
@@ -150,8 +150,9 @@ key_report read_report(const std::string& answer) try {
   return {.problem = "the answer is malformed"};
 }
 
-/// Sends a step of a rotation, or "list", to all members. Those that can't take part get a
-/// `problem`.
+/// Sends a step of a key rotation, or the command "list", to all members, and returns their
+/// answers. For a member that has failed, declines or doesn't answer, the report's `problem` says
+/// so.
 key_reports send_step_to_all(cluster& local, std::string step, std::chrono::milliseconds timeout) {
   const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports reports;
@@ -196,9 +197,10 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
 void require_whole_cluster(cluster& local, bool without_left) {
   const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
   verdict health = judge(local, responses, responses.members, absence_rule::not_replaced);
-  // Some faults don't prevent a rotation. It is safe when all members are drained, and also while
-  // data is moving, which a balancer may cause at any time. A degraded component does prevent it,
-  // because the component may know of a member that gossip doesn't reach.
+  // Two faults don't prevent a key rotation: that all members are drained ("no_owners"), and that
+  // data is moving between members ("unsettled"), which a balancer may cause at any time. A
+  // degraded component does prevent it, because the component may know of a member that gossip
+  // doesn't reach.
   std::erase_if(health.faults, [without_left](const fault& each) {
     return each.cause == "no_owners" || each.cause == "unsettled" ||
            (each.cause == "bootstrap" && without_left);
@@ -244,6 +246,7 @@ void peer_service::answer_keys(const incoming_query& query) {
       reply({{"ids", keys.ids()}, {"mode", to_string(keys.mode())}, {"problem", problem}}).body);
 }
 
+/// GET /keys: lists the ids of every member's encryption keys.
 response get_keys(context& shared, const request& asked) {
   accept_only(asked, {});
   auto reports = send_step_to_all(shared.cluster, "list", query_timeout(shared.cluster));
@@ -257,6 +260,7 @@ response get_keys(context& shared, const request& asked) {
   return reply({{"members", std::move(members)}});
 }
 
+/// POST /keys/rotate: replaces the encryption key on all members.
 response post_rotate(context& shared, const request& asked) {
   accept_only(asked, {"without_left"});
   // The timeout is longer than usual, because each member writes its key file before it answers.

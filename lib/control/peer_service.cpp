@@ -25,10 +25,10 @@ peer_service::~peer_service() {
   extension(cluster_).detach(*this);
 }
 
-// Without encryption, the queries for which this returns true are accepted only over TCP, because
-// datagrams can be forged. topic::keys needs no such protection, since it is refused without
-// encryption. topic::confirmed changes nothing, but it makes us ping all peers, so a forged
-// datagram must not cause it either.
+// Datagrams can be forged, so without encryption the queries for which this returns true are
+// accepted only over TCP. topic::confirmed is among them although it changes nothing, because it
+// makes us ping all peers. topic::keys is not, because its changes are always refused without
+// encryption.
 bool peer_service::changes_member(std::string_view query_topic, std::string_view payload) const {
   return query_topic == topic::phase || query_topic == topic::confirmed ||
          (query_topic == topic::balancer && payload != "status");

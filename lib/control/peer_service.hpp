@@ -27,8 +27,8 @@ inline constexpr char rejections[] = "lifering.rejections";
 inline constexpr char balancer[] = "lifering.balancer.operator";
 }  // namespace topic
 
-/// The answer to topic::reach if both UDP and TCP work. In other answers, a dash replaces each
-/// protocol that fails.
+/// A member's answer when it is asked whether it reaches another (topic::reach), and both UDP and
+/// TCP work. In other answers, a dash replaces each protocol that fails.
 inline constexpr char udp_and_tcp_work[] = "udp tcp";
 
 /// Answers the queries of other members for as long as it exists, on the thread that runs the
@@ -44,23 +44,33 @@ class peer_service : part {
  private:
   using atomic_time = std::atomic<std::chrono::steady_clock::time_point>;
 
+  /// Whether such a query alters this member's state, and so must not be accepted from a datagram
+  /// that could be forged.
   bool changes_member(std::string_view query_topic, std::string_view payload) const override;
+  /// Reports this member's health, and a checksum of its member list.
   void answer_view(const incoming_query& query);
+  /// Answers once all peers have applied this member's latest change, or the time is up.
   void answer_confirmed(const incoming_query& query);
+  /// Drains this member, or lets it serve again, as the query demands.
   void answer_phase(const incoming_query& query);
+  /// Carries out a step of a key rotation, if asked to, and lists the ids of our encryption keys.
   void answer_keys(const incoming_query& query);
+  /// Reports whether we reach the named member over UDP and over TCP.
   void answer_reach(const incoming_query& query);
+  /// Lists the senders whose packets or joins we have refused recently.
   void answer_rejections(const incoming_query& query);
-  /// Tries UDP and TCP to the named member, and calls `done` with a text such as "udp -". Never
-  /// calls `done` if that member is unknown or can't be tried now.
+  /// Tests UDP and TCP to the named member. Calls `done` with "udp tcp", in which a dash replaces
+  /// each protocol that failed. Never calls `done` if that member is unknown or can't be tested
+  /// now.
   void try_to_reach(const std::string& name, std::function<void(std::string)> done);
   void log_change(const incoming_query& query, const std::string& description) const;
 
   cluster& cluster_;
   /// The id of the encryption key that the most recent rotation has installed on this member.
   std::string new_key_id_;
-  /// Until this time, a routine survey assumes that the path to the next member works. It is
-  /// shared, because the inspection that sets it may outlive this object.
+  /// Health surveys make us test UDP and TCP to the next member in the order of names. After a
+  /// successful test, routine surveys skip it until this time. The value is in a shared_ptr because
+  /// the callback that sets it may outlive this object.
   const std::shared_ptr<atomic_time> path_open_until_ = std::make_shared<atomic_time>();
   std::vector<lifering::listener> listeners_;
 };

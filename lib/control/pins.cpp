@@ -1,13 +1,13 @@
-// The routes for pins, dedicated members, held keys and the balancer, and the parameter that
-// selects a service ring.
+// The HTTP routes that pin keys to members, reserve a member for its pinned keys, list the keys
+// that are held by a lease, and pause the balancer. Also reads the parameter `ring` for all routes.
 
 #include "control/routes.hpp"
 
 namespace lifering::control {
 namespace {
 
-/// Waits until all rings have the latest changes of the members in `changed`, and then returns
-/// `answer`. If `answer` has a key, the key's owner at that time is added.
+/// Waits until every member has applied the latest changes of the members in `changed`, and then
+/// responds with `answer`. If `answer` has a field "key", that key's new owner is added to it.
 response reply_when_confirmed(cluster& local, const request& asked, const member_names& changed,
                               json answer) {
   std::string problem;
@@ -85,6 +85,7 @@ response get_pins(context& shared, const request& asked) {
   return reply({{"pins", std::move(rows)}, {"dedicated", dedicated}});
 }
 
+/// GET /held: lists the keys that this member holds by a lease.
 response get_held(context& shared, const request& asked) {
   constexpr std::uint64_t limit_max = 1'000'000;
   const auto limit = static_cast<std::size_t>(number_parameter(asked, "limit", 100, limit_max));
@@ -126,6 +127,7 @@ response post_unpin(context& shared, const request& asked) {
                               {{"key", key}, {"ring", ring}, {"was_pinned", !pinned_to.empty()}});
 }
 
+/// POST /dedicate: lets a member take only the keys that are pinned to it, or undoes that.
 response post_dedicate(context& shared, const request& asked) {
   accept_only(asked, {"member", "off", "timeout_ms"});
   const auto& name = parameter(asked, "member");
@@ -135,8 +137,9 @@ response post_dedicate(context& shared, const request& asked) {
                               {{"member", name}, {"dedicated", dedicated}});
 }
 
-/// POST /balancer/pause and /balancer/resume. Each lifering::balancer answers the query itself, so
-/// its member needs no control address.
+/// POST /balancer/pause and /balancer/resume: passes the command on to the balancers of all
+/// members. Each balancer answers by itself, so this also works for members without a control
+/// address.
 response post_balancer_order(context& shared, const request& asked) {
   const std::string command = asked.path.substr(asked.path.rfind('/') + 1);
   accept_only(asked, {});

@@ -30,10 +30,13 @@ namespace lifering::control {
 struct context {
   explicit context(lifering::cluster& member) : cluster(member), events(member) {}
 
+  /// Tells whether we are in a forked child, where our threads don't exist and can't be joined.
   const base::fork_detector forks;
   lifering::cluster& cluster;
   event_history events;
+  /// Answers the control queries that other members send us.
   peer_service peers{cluster};
+  /// Encodes the ring tables that clients download from /ring/table.
   table_feed tables{cluster};
   health_monitor health{cluster};
 
@@ -42,8 +45,8 @@ struct context {
   /// changing a ring is much quicker than building one.
   std::optional<hash_ring> full_ring LIFERING_GUARDED_BY(full_ring_mutex);
 
-  // The threads that answer requests for the callback form of `handler`. They are started at its
-  // first use.
+  // The thread pool for the asynchronous overload of handler::operator(), which takes a callback.
+  // The pool is started by the first such call.
   std::once_flag workers_started;
   std::atomic<bool> is_closing{false};
   std::atomic<int> busy_workers{0};
@@ -66,6 +69,7 @@ std::uint64_t number_parameter(const request& asked, const std::string& name,
                                std::uint64_t fallback, std::uint64_t max);
 /// Reads a boolean parameter: "?wait", "?wait=1" and "?wait=true" all mean true.
 bool bool_parameter(const request& asked, const std::string& name);
+/// The greatest value that a request may give for the parameter `timeout_ms`.
 inline constexpr std::uint64_t timeout_ms_max = 600'000;
 
 /// The value of the parameter `timeout_ms`, or the cluster's default timeout if there is none.
@@ -85,9 +89,9 @@ std::string default_ring_of(const cluster& member);
 /// member offers the service that the parameter names.
 std::string ring_parameter(const context& shared, const request& asked);
 
-/// The address to which a client sends its requests for a member of that ring. That is normally the
-/// address of the named service. But the named service of the cache is a port that only other
-/// members may use, so for it `member::service` is returned.
+/// The address to which clients send their requests for the keys that `server` owns on `ring`. That
+/// is normally the address that `server` advertises for the service of that name. The cache
+/// advertises a port there that is only for other members, so its clients get `member::service`.
 std::string address_for_clients(const member& server, const std::string& ring);
 
 /// Waits until all members have applied the named member's latest change to their rings. Returns an
@@ -99,41 +103,54 @@ std::string await_confirmation(cluster& local, const std::string& name,
 /// `suspect`.
 json verdict_fields(const verdict& found);
 
-// table_feed.cpp
+// table_feed.cpp: GET /ring/table, from which clients download the owner of every segment.
 response get_table(context& shared, const request& asked);
 
 // views.cpp
 response get_page(context& shared, const request& asked);
 response get_members(context& shared, const request& asked);
 response get_ring(context& shared, const request& asked);
+/// GET /overview: the members, their shares and the cluster's health, for the status page.
 response get_overview(context& shared, const request& asked);
 response get_owner(context& shared, const request& asked);
 response get_events(context& shared, const request& asked);
 response get_metrics(context& shared, const request& asked);
+/// GET /services: the metrics of this member's components, such as the cache, as JSON.
 response get_services(context& shared, const request& asked);
+/// GET /ready: the readiness probe. Answers 200 if this member is ready, and otherwise 503.
 response get_ready(context& shared, const request& asked);
 
 // changes.cpp
+/// POST /drain makes this member give its keys away, and POST /ready makes it take them back.
 response post_drain_or_ready(context& shared, const request& asked);
 response post_leave(context& shared, const request& asked);
 response post_join(context& shared, const request& asked);
+/// POST /forget: declares that a failed member won't return.
 response post_forget(context& shared, const request& asked);
+/// POST /log: sets the log level.
 response post_log(context& shared, const request& asked);
 
 // pins.cpp
 response get_pins(context& shared, const request& asked);
+/// GET /held: lists the keys that this member holds by a lease.
 response get_held(context& shared, const request& asked);
 response post_pin(context& shared, const request& asked);
 response post_unpin(context& shared, const request& asked);
+/// POST /dedicate: lets a member take only the keys that are pinned to it.
 response post_dedicate(context& shared, const request& asked);
 response post_balancer_order(context& shared, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
 response get_status(context& shared, const request& asked);
+/// GET /confirmed: waits until all members have applied the named member's latest change.
 response get_confirmed(context& shared, const request& asked);
+/// POST /phase: tells the named member to drain, or to serve again.
 response post_phase(context& shared, const request& asked);
+/// GET /keys: lists the ids of every member's encryption keys.
 response get_keys(context& shared, const request& asked);
+/// POST /keys/rotate: replaces the encryption key on all members.
 response post_rotate(context& shared, const request& asked);
+/// GET /why: explains why a process is not a healthy member.
 response get_why(context& shared, const request& asked);
 
 }  // namespace lifering::control

@@ -31,8 +31,9 @@ bool is_out_of_descriptors() {
   return false;
 }
 
-/// A checksum of the names and epochs of all members. Comparing ring checksums is not enough, since
-/// they change neither when a member restarts nor when a member without keys joins.
+/// A checksum of the names and epochs of all members; an epoch changes with each restart. Comparing
+/// ring checksums is not enough, since they change neither when a member restarts nor when a member
+/// without keys joins.
 std::string view_checksum(const member_list& members) {
   std::string text;
   for (const auto& each : members)
@@ -40,7 +41,7 @@ std::string view_checksum(const member_list& members) {
   return std::to_string(crc32(text));
 }
 
-/// Takes one survey, in its constructor.
+/// Asks the members about their health. The constructor does all the work, and fills in `results`.
 class surveyor {
  public:
   surveyor(cluster& local, const member_names& names, const std::string& depth)
@@ -72,8 +73,8 @@ class surveyor {
  private:
   void ask(member_names names, const std::string& payload, bool tries_paths) {
     auto timeout = names.empty() ? query_timeout(local_) : query_timeout(local_, names.size());
-    // A member needs most of a query timeout to find that its path is blocked, so we wait longer
-    // for its answer.
+    // A member that tests a blocked network path needs most of a query timeout to give up on it, so
+    // we wait longer for its answer.
     if (tries_paths) timeout += query_timeout(local_, 0) / 2;
     const query_result replies =
         messenger(local_).query({topic::view, payload, std::move(names)}, timeout).or_throw();
@@ -83,7 +84,8 @@ class surveyor {
       for (const auto field : answer_lines)
         std::getline(lines, parsed.*field);
       std::getline(lines, parsed.component_reports, '\0');
-      // An answer without the results of those two checks must not erase the earlier ones.
+      // When we ask a member again, it neither tests its network path nor asks its balancer, so we
+      // keep those two results from its first answer.
       if (!tries_paths) parsed.next_member_reach = stored.next_member_reach;
       if (!tries_paths) parsed.balancer_status = stored.balancer_status;
       stored = std::move(parsed);
@@ -150,7 +152,8 @@ std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   const std::string reach =
       messenger(local).query(query, query_timeout(local, 1)).or_throw().answers[path.from];
   if (reach != "- tcp" && reach != "udp -" && reach != "- -") return std::nullopt;
-  // If nothing gets through, gossip keeps the two together by way of a third member.
+  // Even with both protocols blocked, the two can remain members, because a third member relays
+  // their probes.
   path.protocol = reach == "- -" ? "all traffic" : reach == "- tcp" ? "UDP" : "TCP";
   return path;
 }

@@ -11,11 +11,12 @@
 
 namespace lifering::control {
 
-/// Which failed members are counted as absent.
+/// Which failed members count as absent, that is, are still expected back and so make the cluster
+/// unhealthy.
 enum class absence_rule {
   recently_failed,  ///< Members that have failed recently.
-  /// All failed members that have not been replaced, however long ago they failed. This is for
-  /// steps that can't be undone.
+  /// All failed members for which no new member has joined, however long ago they failed. This
+  /// stricter rule is used before steps that can't be undone, such as a key rotation.
   not_replaced,
 };
 
@@ -24,15 +25,19 @@ enum class absence_rule {
 struct survey_answer {
   std::string view_checksum;  ///< A checksum of the member's list of members.
   std::string flags;          ///< Any of the three flag characters below.
-  /// The absent_member_id() of each member that it counts as absent, separated by spaces.
+  /// The failed and left members that the answering member still expects back, each as its
+  /// absent_member_id(), separated by spaces.
   std::string absent_ids;
-  /// Whether it reaches the next member by name, in the form of an answer to topic::reach.
+  /// Whether the answering member reaches the member that follows it in the order of names: "udp
+  /// tcp", with a dash in place of each protocol that fails.
   std::string next_member_reach;
   std::string balancer_status;    ///< What its balancer reports, if it has one.
   std::string component_reports;  ///< The status texts of its components.
 
-  static constexpr char rebalancing_flag = '!';     ///< components_are_stable() is false.
-  static constexpr char degraded_flag = '?';        ///< See component_report::degraded.
+  /// A component of the member is still moving data, or can't serve requests.
+  static constexpr char rebalancing_flag = '!';
+  /// A component of the member works only in a reduced way.
+  static constexpr char degraded_flag = '?';
   static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
 };
 
@@ -51,16 +56,18 @@ struct survey {
   std::set<std::string> differing;  ///< The members whose ring or member list differs from ours.
   bool is_changing = false;         ///< Our ring or member list changed during the survey.
   std::optional<blocked_path> blocked;
-  std::vector<std::string> balancers;  ///< The status of the balancers, as sentences.
-  std::string join_problem;            ///< If this member is alone, why its last join failed.
+  /// What the members' load balancers are doing, as sentences for the operator.
+  std::vector<std::string> balancers;
+  std::string join_problem;  ///< If this member is alone, why its last join failed.
 };
 
 /// How much a survey asks of each member. The value is the payload of the query.
 namespace survey_depth {
-/// Each member reports only its view, its condition, and all failed members that have not been
-/// replaced.
+/// Each member reports its health, a checksum of its member list, and all failed members for which
+/// no new member has joined, however long ago they failed. It tests no network path.
 inline constexpr char with_all_absent[] = "any";
-/// Each member also asks its balancer, and tries UDP and TCP to the next member by name.
+/// Each member also reports the status of its load balancer, and tests UDP and TCP to the member
+/// that follows it in the order of names. Only recent failures are reported.
 inline constexpr char full[] = "full";
 /// Like `full`, but a path that has worked within the last ten seconds is not tried again.
 inline constexpr char routine[] = "routine";
@@ -81,11 +88,12 @@ survey_answer own_condition(const cluster& member);
 /// after the latest drain or return to serving.
 bool components_are_stable(const cluster& member);
 
-/// The failed and left members that this member counts as absent, the failed ones first.
+/// The members that have failed or left and are still expected back, since no new member has
+/// replaced them. The failed ones come first.
 std::vector<member> absent_members(const cluster& local, absence_rule counted);
 
-/// A short hash that stands for an absent member in a survey_answer. The name itself could be too
-/// long.
+/// A short hash of the name of a member that has failed or left. Answers to a survey carry it in
+/// place of the name, which could be too long for a datagram.
 std::string absent_member_id(const member& gone);
 
 }  // namespace lifering::control

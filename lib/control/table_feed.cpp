@@ -15,7 +15,9 @@
 namespace lifering::control {
 namespace {
 
+/// A bit in the table's header: we may be on the smaller side of a network partition.
 constexpr unsigned flag_minority = 1;
+/// A bit in the table's header: the body is a delta from the client's table, not a whole table.
 constexpr unsigned flag_changes = 2;
 constexpr std::size_t table_members_max = 0xffff;
 
@@ -25,20 +27,22 @@ constexpr std::size_t cached_rings_max = 64;
 /// A table that no client has requested or waited for within this time may be dropped from the
 /// cache.
 constexpr std::chrono::seconds cache_idle_time{5};
-/// No change of the member list signals that the list of failed members has changed. So the
-/// minority flag, which depends on that list, is recomputed this often.
+/// How often we recompute whether we are on the smaller side of a network partition. That depends
+/// on the list of failed members, which can change without any notice, so we have to poll.
 constexpr std::chrono::milliseconds minority_check_interval{250};
 
+/// Appends the text, with one byte for its length in front.
 void append_text(std::string& to, const std::string& text) {
   base::append_big_endian(to, text.size(), 1);
   to += text;
 }
 
-/// The number of each ring node in the table, from 1. Null, which is no owner, has the number 0.
+/// The number that stands for each ring node in the encoded table, counted from 1. A null pointer
+/// means "no owner", and has the number 0.
 using node_numbers = std::unordered_map<const ring_node*, std::uint16_t>;
 
 /// Encodes the fields that a whole table and a delta have in common: the number of segments, the
-/// members, and the shared segments.
+/// members, and the segments that several members claim at once.
 std::string encode_common_fields(const ring_table& ring, const node_numbers& numbers,
                                  const member_list& members) {
   std::string bytes;
@@ -68,8 +72,9 @@ std::string encode_common_fields(const ring_table& ring, const node_numbers& num
   return bytes;
 }
 
-/// Computes a table's tag from everything that determines the table. Members with equal views
-/// therefore give it the same tag, and a client that switches to another member downloads nothing.
+/// Computes a table's tag, which works like an ETag: a hash of everything that determines the
+/// table. Members that agree on the ring therefore compute the same tag, and a client that switches
+/// to another member need not download the table again.
 std::uint64_t tag_of(std::string bytes, std::uint64_t fingerprint, bool minority) {
   base::append_big_endian(bytes, fingerprint, 8);
   base::append_big_endian(bytes, minority, 1);
@@ -98,6 +103,7 @@ bool is_in_minority(cluster& local, const member_list& members, const std::strin
   return reachable.size() != lost.size() ? reachable.size() < lost.size() : lost < reachable;
 }
 
+/// An encoded_table that answers every request with this HTTP error.
 std::shared_ptr<const encoded_table> error_table(int status, const std::string& explanation) {
   return std::make_shared<encoded_table>(encoded_table{.whole = error_reply(status, explanation)});
 }
@@ -170,8 +176,8 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       std::to_address(latest.members.begin()) == std::to_address(members.begin());
   if (is_unchanged && latest.requested_at < latest.checked_at + minority_check_interval)
     return latest.encoded;
-  // An empty ring counts as a minority. New members that can't reach the running ones have an empty
-  // ring, although the running ones still serve.
+  // The minority flag warns clients that other members may know better. It is also set for an empty
+  // ring, which new members have if they can't reach the running ones that still serve.
   const bool minority = alone || ring.empty() || is_in_minority(cluster_, members, name);
   latest.checked_at = latest.requested_at;
   if (is_unchanged && latest.minority == minority) return latest.encoded;

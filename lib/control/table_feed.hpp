@@ -19,9 +19,10 @@ namespace lifering::control {
 /// The parameters of GET /ring/table.
 struct table_request {
   std::string ring{};
-  std::uint64_t after = 0;     ///< The tag of the table that the client has, or 0.
+  /// The tag (a hash, like an ETag) of the table that the client already has, or 0.
+  std::uint64_t after = 0;
   bool accepts_delta = false;  ///< Whether the client accepts a delta instead of a whole table.
-  /// When the request is answered with "no change".
+  /// If no new table has appeared by this time, the request is answered with "no change".
   std::chrono::steady_clock::time_point deadline{};
 };
 
@@ -33,6 +34,7 @@ struct encoded_table {
 
   std::uint64_t tag = 0;  ///< Identifies the table. 0 if `whole` is an error response.
   response whole{};
+  /// Identifies the table before this one, to which `delta` applies.
   std::uint64_t previous_tag = 0;
   /// The delta from the table with `previous_tag`. Its body is empty if the whole table is shorter.
   response delta{};
@@ -45,10 +47,12 @@ struct cached_table {
 
   ring_snapshot ring{};
   member_list members{};
-  bool minority = false;  ///< See "flags" in examples/guide/ring-table.md.
+  /// Whether we may be on the smaller side of a network partition. The table tells clients so.
+  bool minority = false;
   std::chrono::steady_clock::time_point requested_at{};
   std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
-  std::vector<std::uint16_t> owners{};                 ///< The owner's number, for each segment.
+  /// For each segment, the position of its owner among the ring's nodes, from 1. 0 means no owner.
+  std::vector<std::uint16_t> owners{};
   std::shared_ptr<const encoded_table> encoded{};
 };
 
@@ -61,12 +65,13 @@ class table_feed {
   /// serve.
   table_request parse_request(const request& asked) const;
 
-  /// The current table of a ring, or an error response. It compares the ring and the members with
-  /// those of the last call, and does not rely on events, which a slow listener can delay. Takes
-  /// some milliseconds after a change, and a microsecond otherwise.
+  /// Returns the encoded table of a ring, or an error response. The table is encoded again if the
+  /// ring or the member list differs from that of the last call, which takes some milliseconds. We
+  /// compare them instead of listening for events, because a slow listener can delay events.
   std::shared_ptr<const encoded_table> current(const std::string& ring);
 
  private:
+  /// Evicts idle tables if the cache is full. Returns whether the table of `ring` then fits.
   bool make_room_for(const std::string& ring) LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;

@@ -12,8 +12,8 @@ namespace lifering::control {
 namespace {
 
 /// Returns a sentence of advice for each ring that has far too few segments for its members. That
-/// is not a fault, because it only makes the shares uneven, and the number can't be changed while
-/// the cluster or the ownership group runs.
+/// doesn't count as a fault, because it only makes the members' shares of the keys uneven, and the
+/// number of segments can't be changed while the members run.
 std::vector<std::string> advise_on_rings(const placement_options& placement,
                                          const member_list& members) {
   std::vector<std::string> sentences;
@@ -45,9 +45,9 @@ std::vector<std::string> advise_on_rings(const placement_options& placement,
   return sentences;
 }
 
-/// The members that we or any peer count as absent, grouped by their state. One member's knowledge
-/// is not enough: it may have started after the failure, or may have been out of contact with the
-/// failed member for so long that it takes an earlier newcomer for the replacement.
+/// The failed and left members that we or any peer still expect back, grouped by their state. Our
+/// own knowledge is not enough: we may have started after the failure, or may wrongly believe that
+/// another member has replaced the failed one.
 std::map<member_state, member_names> absent_by_state(const cluster& local, const survey& responses,
                                                      absence_rule counted) {
   std::set<std::string> absent_ids;
@@ -99,8 +99,8 @@ void add_conditions(verdict& health, const cluster& local, const survey& respons
       const survey_answer& answer = each.name == local.name() ? own_answer : surveyed->second;
       if (answer.flags.find(flag) == std::string::npos) continue;
       names.push_back(each.name);
-      // Each distinct report is quoted only once, and only in the first fault that names its
-      // member.
+      // To keep the message short, we skip a status text that it already quotes, and the text of a
+      // member that an earlier fault has named.
       if (quoted.size() == reports_max || answer.component_reports.empty() ||
           health.unhealthy.contains(each.name) || !quoted.insert(answer.component_reports).second)
         continue;
@@ -118,8 +118,8 @@ void add_conditions(verdict& health, const cluster& local, const survey& respons
       " are moving data or can't serve it");
 }
 
-/// Adds the differing views and the blocked path that a survey has found, as far as the members
-/// concerned are still present.
+/// Adds a fault for the members whose ring or member list differs from ours, and one for a blocked
+/// network path. Members that have gone since the survey are ignored.
 void add_disagreements(verdict& health, const survey& responses) {
   member_names differing(responses.differing.begin(), responses.differing.end());
   std::erase_if(differing, [&](const auto& name) { return !health.members.find(name); });

@@ -29,6 +29,7 @@ struct verdict {
   /// Sentences that list all faults, followed by notes for the operator.
   std::string summary;
 
+  /// The members whose health was judged.
   member_list members;
   member_names left;        ///< The members that have left recently and have not been replaced.
   std::string ring;         ///< The name of the default ring.

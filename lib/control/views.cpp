@@ -35,7 +35,7 @@ std::vector<member> listed_members(const context& shared, bool all) {
   return listed;
 }
 
-/// Writes the rows of /members.
+/// Builds the JSON that describes each member in the responses to /members and /overview.
 struct member_row_writer {
   json row(const member& subject) const {
     json fields = subject;
@@ -88,10 +88,12 @@ struct ring_shares {
   std::vector<member> members;
   share_map current = shares_in(ring);
 
-  /// The shares if no member were drained or gone. Equal to `current` if that ring cannot be built.
+  /// The share of the keys that each member would have if all members were serving. Equal to
+  /// `current` if such a ring cannot be built.
   share_map if_all_served = current;
 };
 
+/// Computes each member's share of the keys on the ring with that name.
 ring_shares shares_of(context& shared, const std::string& name) {
   ring_shares shares{routing(shared.cluster, name).snapshot(), listed_members(shared, false)};
   std::vector<ring_node> nodes;
@@ -145,11 +147,12 @@ response get_ring(context& shared, const request& asked) {
                 {"shares", std::move(by_name)}});
 }
 
+/// GET /overview: the members, their shares and the cluster's health, for the status page.
 response get_overview(context& shared, const request& asked) {
   constexpr std::size_t rows_max = 200;
   const std::string ring = ring_parameter(shared, asked);
-  // 3.5 s is long enough for a survey to find a silent member. The status page waits only in its
-  // first request.
+  // We wait up to 3.5 s for the members' answers about their health, which is long enough to notice
+  // one that doesn't answer. The status page turns this wait off after its first request.
   const bool waits = !asked.query.contains("wait") || bool_parameter(asked, "wait");
   const verdict health = shared.health.latest_verdict(health_monitor::scope::all,
                                                       std::chrono::milliseconds(waits ? 3500 : 0));
@@ -174,8 +177,8 @@ response get_overview(context& shared, const request& asked) {
     by_urgency.emplace(urgency, &each);
   }
 
-  // The members that don't fit into the rows are only counted, in groups with equal state, phase,
-  // zone and fault.
+  // The response lists at most `rows_max` members. The rest are only counted, in groups with equal
+  // state, phase, zone and fault.
   struct group {
     std::size_t count = 0;
     double share = 0;
@@ -243,8 +246,8 @@ response get_events(context& shared, const request& asked) {
 }
 
 response get_metrics(context& shared, const request& asked) {
-  // A survey takes more than 250 ms only if a member or a path is down, and then it must not delay
-  // the scrape.
+  // Asking the members about their health takes more than 250 ms only if a member or a network path
+  // is down. The scrape of the metrics must not be delayed then, so it uses the previous answers.
   const std::chrono::milliseconds wait_max(bool_parameter(asked, "wait") ? 250 : 0);
   const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, wait_max);
   std::vector<metric> all = monitor(shared.cluster).stats();
@@ -262,6 +265,7 @@ response get_metrics(context& shared, const request& asked) {
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }
 
+/// GET /services: the metrics of this member's components, such as the cache, as JSON.
 response get_services(context& shared, const request&) {
   auto rows = json::array();
   for (const metric& each : extension(shared.cluster).component_metrics()) {
@@ -272,6 +276,7 @@ response get_services(context& shared, const request&) {
   return reply({{"metrics", std::move(rows)}});
 }
 
+/// GET /ready: the readiness probe.
 response get_ready(context& shared, const request&) {
   const readiness now = shared.cluster.readiness();
   return now ? reply({{"ready", true}}) : reply({{"ready", false}, {"error", now.reason}}, 503);

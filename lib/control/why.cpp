@@ -16,11 +16,12 @@
 namespace lifering::control {
 namespace {
 
+/// How many other members we ask to test their own network path to the examined process.
 constexpr std::size_t checking_peers_max = 2;
 /// One response describes at most this many senders whose packets could not be decoded.
 constexpr std::size_t unknown_senders_max = 4;
 
-/// A rejection, as the member that made it has reported it.
+/// A member's report that it has refused a packet or a join from some process.
 struct reported_rejection {
   rejection rejected;
   std::string reporter;
@@ -57,14 +58,15 @@ std::vector<reported_rejection> collect_rejections(cluster& local, const std::st
   return all;
 }
 
-/// Finds the member whose `field` equals `value`. Present members take precedence over tombstones.
+/// Finds the member whose `field` equals `value`. Looks among the present members first, and then
+/// among those that have failed or left.
 template <class Value>
 std::optional<member> find_known(const cluster& local, Value member::*field, const Value& value) {
   for (const auto& each : local.members())
     if (each.*field == value) return each;
   for (const auto& each : monitor(local).tombstones())
     if (each.*field == value) return each;
-  // If our peers refuse us, this member is in neither of those two lists.
+  // While our peers refuse to admit us, we are listed neither as present nor as failed or left.
   if (auto self = local.self(); self.*field == value) return self;
   return std::nullopt;
 }
@@ -96,13 +98,14 @@ std::optional<endpoint> resolve_target(const std::string& text, const cluster& l
   return found.addresses.empty() ? std::nullopt : std::optional(found.addresses.front());
 }
 
+/// Whether this is the address of a single process, to which we can send a test packet.
 bool is_inspectable(const endpoint& address) {
   return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }
 
-/// The network path on which the inspection of the target has failed. A survey itself tries only
-/// the path from each member to the next by name. So it is given this path, and keeps trying it for
-/// as long as it is blocked.
+/// The network path to or from the examined process on which UDP or TCP has failed. The caller
+/// hands it to the health monitor, which otherwise tests only the path from each member to the next
+/// in the order of names, and so would miss it.
 std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
   if (diagnose(evidence).empty()) return std::nullopt;
   reachability_by_member paths = evidence.peers_to_target;
@@ -180,7 +183,8 @@ class investigation {
     }
     const auto& inspected = evidence.inspected = await_inspection(std::move(pending));
     if (!evidence.has_answered()) return evidence;
-    // Flap damping applies to one epoch, so it does not apply if the member has been restarted.
+    // Flap damping keeps only the process that failed out of the ring. A restarted member has a new
+    // epoch, and is not affected.
     const auto hold_downs = extension(cluster_).hold_downs();
     const auto known = find_known(cluster_, &member::name, inspected.name);
     if (hold_downs.contains(inspected.name) && known && known->epoch == inspected.epoch)
@@ -200,9 +204,9 @@ class investigation {
     return evidence;
   }
 
-  /// Adds a finding for a rejected sender, after inspecting it. If the inspection shows the same
-  /// fault, the finding goes to the front. Otherwise the fault may have been repaired since, and
-  /// the finding goes to the end.
+  /// Adds a finding for a process that a member has refused. We first contact that process to see
+  /// whether it still has the fault. If so, the finding goes to the front of the list, and
+  /// otherwise, since the fault may have been repaired, to the end.
   void add_rejection(const reported_rejection& report, const std::string& remark) {
     auto result = diagnose(report.rejected, report.reporter, report.age);
     auto address = report.rejected.address;
@@ -255,7 +259,8 @@ class investigation {
         return each.rejected.name == known.name && each.rejected.reason != errc::name_in_use &&
                !each.is_at(known.address);
       });
-      // Senders without a name are listed last, since they may have nothing to do with this member.
+      // Refused senders whose name we couldn't read are listed last, since they may have nothing to
+      // do with the member in question.
       next_index_ = std::ssize(findings_);
       add_unknown_senders();
     } else if (findings_.empty()) {
@@ -280,8 +285,8 @@ class investigation {
     const auto report =
         std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
     if (!evidence.is_silent() || report == rejections_.end()) return;
-    // A process stops when its name is in use. If its port is now closed, that rejection is the
-    // cause, and is listed first.
+    // A process exits when it is refused because its name is in use. So if its port is now closed,
+    // that refusal explains why, and is listed first.
     const bool is_cause =
         report->rejected.reason == errc::name_in_use && evidence.inspected.udp == errc::unreachable;
     findings_.insert(is_cause ? findings_.begin() : findings_.end(),
@@ -295,8 +300,8 @@ class investigation {
   /// The addresses that need no further finding, because they are a member's or have one already.
   std::vector<endpoint> explained_;
   std::vector<finding> findings_;
-  /// The findings that an inspection has confirmed are the first in `findings_`. add_rejection()
-  /// inserts the next one at this index.
+  /// `findings_` begins with the faults that we have confirmed by contacting the process, and ends
+  /// with unconfirmed ones. add_rejection() inserts the next confirmed one at this index.
   std::ptrdiff_t next_index_ = 0;
 };
 
@@ -341,6 +346,7 @@ void peer_service::answer_rejections(const incoming_query& query) {
   query.respond(reply(rows).body);
 }
 
+/// GET /why: explains why a process is not a healthy member.
 response get_why(context& shared, const request& asked) {
   accept_only(asked, {"target"});
   const auto& target = parameter(asked, "target");

@@ -57,7 +57,8 @@ access_control::access_control(const options& settings, base::logger log)
 
 access_control::decision access_control::decide(const request& asked, const caller& client,
                                                 base::time_point now) {
-  // The address from which a kubelet or a load balancer probes is rarely known in advance.
+  // GET /ready is allowed from any address, because the address from which a kubelet or a load
+  // balancer probes is rarely known in advance.
   if (is_read(asked) && asked.path == "/ready") return {};
   if (client.address && !allowed_.allows(*client.address)) {
     return {error_reply(403, client.address->to_string() +

@@ -45,14 +45,19 @@ bool is_probe(const request& asked);
 /// The caller passes the time in. Not thread-safe.
 class access_control {
  public:
+  /// For how long an IP address is slowed down after it has sent a wrong bearer token.
   static constexpr base::duration penalty_time = std::chrono::seconds(5);
+  /// The delay of each request with a bearer token from such an address.
   static constexpr base::duration penalty_delay = std::chrono::milliseconds(500);
+  /// Responses to wrong bearer tokens are sent this far apart, over all clients together.
   static constexpr base::duration refusal_interval = std::chrono::milliseconds(100);
+  /// No response to a wrong bearer token is held back for longer than this.
   static constexpr base::duration refusal_delay_max = std::chrono::seconds(10);
 
   /// `settings` must be valid, and must outlive this object.
   access_control(const options& settings, base::logger log);
 
+  /// Whether a request is allowed, and how long its response is delayed.
   struct decision {
     std::optional<response> refusal{};  ///< Empty if the request is allowed.
     base::time_point not_before{};      ///< The response must be held back until this time.
@@ -62,6 +67,7 @@ class access_control {
   std::uint64_t wrong_bearer_tokens() const noexcept { return wrong_bearer_tokens_; }
 
  private:
+  /// The kinds of log line that are rate-limited, each on its own.
   enum class log_line_kind { wrong_bearer_token, count_ };
 
   decision authenticate(const request& asked, const caller& client, base::time_point now);

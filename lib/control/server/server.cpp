@@ -30,9 +30,9 @@
 namespace lifering::control {
 namespace {
 
-/// The limit of open connections is this number plus the limit of followers (see
-/// followers_allowed()). At the limit, each new connection closes the one that has been idle for
-/// longest.
+/// The limit of open connections is this number plus the connections that are reserved for clients
+/// of /ring/table (see followers_allowed()). At the limit, each new connection closes the one that
+/// has been idle for longest.
 constexpr std::size_t ordinary_connections_max = 384;
 /// Extra room for connections that we have closed, which libmicrohttpd releases only in the next
 /// iteration of the event loop.
@@ -57,11 +57,11 @@ std::size_t followers_allowed() {
   return static_cast<std::size_t>(std::clamp(share, lower_limit, upper_limit));
 }
 
-/// The most followers that are answered in one iteration of the event loop. A readiness probe
-/// therefore waits for at most this many tables to be sent.
+/// The most requests for /ring/table that are answered in one iteration of the event loop. A
+/// readiness probe therefore waits for at most this many tables to be sent.
 constexpr std::size_t tables_per_iteration = 16;
-/// A follower that takes longer than this to read its table is disconnected, since it keeps that
-/// table in memory.
+/// A client that takes longer than this to download a ring table is disconnected, since it keeps
+/// that table in memory.
 constexpr std::chrono::seconds download_time_max{10};
 
 constexpr std::size_t header_bytes_max = 32 << 10;
@@ -89,8 +89,9 @@ struct connection {
     awaiting_metrics,  ///< Waits for the answer to /metrics.
     sending,
     streaming,
-    awaiting_table,  ///< Waits for a table.
-    downloading,     ///< Is being sent `table`.
+    /// A long poll of /ring/table that waits for the ring to change.
+    awaiting_table,
+    downloading,  ///< Is being sent `table`.
     closing,
   };
 
@@ -100,8 +101,8 @@ struct connection {
     LIFERING_CHECK(!std::exchange(suspended, true));
     MHD_suspend_connection(handle);
   }
-  /// Enters that stage and suspends the connection. Returns the value with which libmicrohttpd
-  /// keeps the request open.
+  /// Sets the state to `next` and suspends the connection. Returns MHD_YES, which tells
+  /// libmicrohttpd to keep the request open.
   MHD_Result wait_in(stage next) {
     state = next;
     suspend();
@@ -175,12 +176,12 @@ class server {
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
   table_feed tables_;
-  /// Declared after the handler, so that the handler's listener has stored an event before this one
-  /// wakes the event loop.
+  /// Wakes the event loop on each event of the cluster. It is declared after `handler_`, whose
+  /// listener therefore runs first and has stored the event by the time the loop looks for it.
   const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
-  /// The suspended followers, in the order of their requests.
+  /// The connections whose long poll of /ring/table is waiting, in the order of their requests.
   std::list<connection*> waiting_followers_;
   std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is under way, if any.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
@@ -288,8 +289,8 @@ void server::run() {
 /// so that the caller pauses before it tries again. We accept connections ourselves because in that
 /// situation libmicrohttpd either spins, or accepts nothing more until one of its connections ends.
 bool server::accept_waiting() {
-  // The loop counts the connections that it adds, because newer versions of libmicrohttpd notify us
-  // of a new connection only in the next iteration of the event loop.
+  // `connections_` may not yet include the connections that this loop adds, since newer versions of
+  // libmicrohttpd report them only in the next iteration of the event loop. So `added` counts them.
   const auto live = connections_.size() - count_in(stage::closing);
   const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
@@ -342,8 +343,8 @@ void server::resume_ready_connections() {
   }
 }
 
-/// Resumes the followers for which there is a new table, or whose deadline has passed. Returns how
-/// long the event loop may sleep before it calls this again.
+/// Resumes the long polls of /ring/table for which there is a new table, or whose deadline has
+/// passed. Returns how long the event loop may sleep before it calls this again.
 std::chrono::milliseconds server::resume_followers() {
   // A change of the ring normally wakes the event loop through an event. But a slow listener of the
   // application can delay events, so we also poll at this interval.
@@ -382,7 +383,8 @@ void server::finish_requests() {
       client.answer.body += more({});
     client.resume();
   }
-  // Each call of MHD_run() writes only the headers, one part of the body, or its end.
+  // Sending a response takes several calls of MHD_run(), because each call writes only the headers,
+  // one part of the body, or its end.
   constexpr int iterations = 8;
   for (int iteration = 0; iteration < iterations; ++iteration)
     MHD_run(daemon_.get());
@@ -517,8 +519,8 @@ MHD_Result server::follow(connection& client) try {
 }
 
 /// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This function
-/// ends the wait of such followers, so that the next iteration of the event loop frees their
-/// places.
+/// finds the long polls of /ring/table whose client has done so, and makes them time out, so that
+/// they no longer count towards the limit.
 void server::release_departed_followers() {
   std::vector<pollfd> sockets;
   for (const connection* client : waiting_followers_)
@@ -533,13 +535,15 @@ void server::release_departed_followers() {
 MHD_Result server::send_table(connection& client) {
   client.state = stage::downloading;
   client.last_active = std::chrono::steady_clock::now();
-  // Only finish_requests() resumes a follower without giving it a table.
+  // A waiting request is resumed without a table only by finish_requests(), when the server stops.
   if (!client.table) return client.refuse(503, "this member is stopping");
   const auto* answer = client.table->response_to(client.table_query);
   return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)
                 : send_response(client.handle, {.status = 204});
 }
 
+/// Starts the HTTP server on the member's control address, and stores it in `opened`. Returns the
+/// reason if that fails.
 std::optional<problem> open_server(cluster& member, std::shared_ptr<void>& opened) {
   const auto failed = [&](errc code, const std::string& explanation) {
     return problem{code, "the control address " +

@@ -18,6 +18,7 @@
 namespace lifering::detail {
 namespace {
 
+/// Handles --profile, which selects a preset of the protocol's timing.
 void read_profile(const flag_value& given, member_settings& settings) {
   if (given.text != "lan" && given.text != "wan" && given.text != "local")
     given.reject("lan, wan or local");
@@ -34,6 +35,7 @@ void read_seed(const flag_value& given, member_settings& settings) {
   settings.seeds.push_back(given.text);
 }
 
+/// Handles --control, the address of the member's HTTP server for operators.
 void read_control(const flag_value& given, [[maybe_unused]] member_settings& settings) {
 #if !defined(LIFERING_WITHOUT_CONTROL)
   settings.options.control = given.text;
@@ -61,7 +63,8 @@ void read_token_file(const flag_value& given, member_settings& settings) {
   if (!secret) throw usage_error(given.source + ": " + secret.message);
   settings.options.*Field = secret.value;
 #else
-  read_control(given, settings);  // Throws usage_error.
+  // In a build without lifering::control, this throws a usage_error that says so.
+  read_control(given, settings);
 #endif
 }
 
@@ -87,12 +90,14 @@ void read_weight(const flag_value& given, member_settings& settings) {
   settings.options.weight = *weight;
 }
 
+/// Handles --named-service NAME=ADDRESS, by which this member offers a service.
 void read_named_service(const flag_value& given, member_settings& settings) {
   const auto equals = given.text.find('=');
   if (equals == std::string::npos) given.reject("NAME=ADDRESS");
   settings.options.services[given.text.substr(0, equals)] = given.text.substr(equals + 1);
 }
 
+/// Handles --named-pin NAME=KEY, which pins a key to this member on the ring of the service NAME.
 void read_named_pin(const flag_value& given, member_settings& settings) {
   const auto equals = given.text.find('=');
   if (equals == std::string::npos) given.reject("NAME=KEY");
@@ -158,9 +163,9 @@ log_sink json_log(std::string member_name) {
   };
 }
 
-/// The environment variables that hold bearer tokens. `lifering` and the proxies send their values,
-/// so whoever sets one for a whole pod expects the member to require it. They have no flags, since
-/// every user can read a command line.
+/// The environment variables that hold bearer tokens. Clients such as `lifering` read the same
+/// variables, so a user who sets one for a whole pod expects the member to require that bearer
+/// token. There are no flags for the values, since every user of the host can read a command line.
 constexpr std::array bearer_token_variables{
     std::pair("LIFERING_CONTROL_TOKEN", &options::control_token),
     std::pair("LIFERING_READ_TOKEN", &options::control_read_token)};
@@ -264,6 +269,7 @@ std::vector<flag> member_flags(member_settings& settings, foreign_placement_read
   return flags;
 }
 
+/// Derives the settings that depend on several flags, and validates the options.
 void complete(member_settings& settings) {
   if (settings.encryption && settings.missing_secret.empty()) {
     try {

@@ -77,6 +77,7 @@ json peer_json(const lifering::peer_status& peer) {
           {"agrees", peer.agrees ? json(*peer.agrees) : json()}};
 }
 
+/// Describes which peers have the same ring as this member, and which don't.
 json agreement_json(const auto& agreement) {
   auto peers = json::array();
   for (const auto& peer : agreement.peers)
@@ -108,6 +109,7 @@ json stats_json(const lifering::cluster& cluster) {
   return stats;
 }
 
+/// Runs the command `agreed TIMEOUT`, which waits until all members have the same ring.
 json agreed_answer(lifering::cluster& cluster, std::string_view text) {
   unsigned timeout = 0;
   if (!parse_whole_number(text, timeout))
@@ -119,7 +121,8 @@ json agreed_answer(lifering::cluster& cluster, std::string_view text) {
 json owner_answer(const lifering::cluster& cluster, std::string_view key) {
   const auto ring = cluster.ring();
   const auto* owner = ring.owner(key);
-  // Scripts look up many thousands of keys, and an initializer list would be much slower.
+  // The fields are assigned one by one, because building the object from an initializer list is
+  // much slower, and scripts look up many thousands of keys.
   json answer;
   answer["key"] = key;
   answer["owner"] = owner != nullptr ? json(owner->name) : json();

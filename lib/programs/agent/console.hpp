@@ -24,12 +24,13 @@ class console {
   /// Makes the console ignore all further commands.
   void close() noexcept;
 
-  /// The `@ID` that came with the `leave` or `quit` command, or "". Call this only after `on_end`
-  /// has been called.
+  /// A command may begin with `@ID`, which its answer repeats. Returns the ID of the final `leave`
+  /// or `quit` command, or "". Call this only after `on_end` has been called.
   const std::string& last_id() const noexcept { return last_id_; }
 
  private:
   next_step read_input();
+  /// Runs the command in each complete line of `input_`.
   next_step run_lines();
 
   lifering::cluster& cluster_;

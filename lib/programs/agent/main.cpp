@@ -64,14 +64,15 @@ extern "C" void on_signal(int signal) {
 }
 
 bool prepare_process() {
-  // If stdin, stdout or stderr is closed, /dev/null takes its descriptor before a socket can. For
-  // stdout it is opened read-only, so that writes still fail.
+  // If stdin, stdout or stderr is closed, we open /dev/null in its place, so that no socket gets
+  // that descriptor. For stdout it is opened read-only, so that writes still fail.
   for (const int descriptor : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
     const int mode = descriptor == STDERR_FILENO ? O_WRONLY : O_RDONLY;
     if (fcntl(descriptor, F_GETFD) < 0 && open("/dev/null", mode) < 0) return false;
   }
   if (pipe2(wake_pipe.data(), O_NONBLOCK) != 0) return false;
-  // The limit of descriptors decides how many clients may follow the ring table.
+  // Each client that waits for a new ring table keeps a connection open, so we need many
+  // descriptors.
   raise_descriptor_limit();
   std::signal(SIGPIPE, SIG_IGN);
   std::signal(SIGTERM, on_signal);
@@ -124,7 +125,8 @@ class agent {
     lifering::extension(cluster_).log(level, line);
   }
   const arguments& arguments_;
-  /// The warnings about the previous ring. Only the thread that calls the listeners uses them.
+  /// The warnings that applied to the previous ring, kept so that they aren't logged again. Only
+  /// the thread that calls the listeners uses them.
   std::vector<std::string> placement_warnings_;
   output out_;
   std::atomic<bool> name_taken_ = false;
@@ -139,9 +141,9 @@ void agent::on_event(const lifering::event& event) {
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
   }
-  // If this member is the only one, and is in the ring, it has bootstrapped a cluster, perhaps long
-  // after its join. The ring may also consist of one other member, while our first probe of that
-  // member is under way; then we are not ready yet.
+  // Tell systemd that we are ready if we have bootstrapped a cluster on our own, which may happen
+  // long after join(). We have done so if we are the only member and are in the ring. A ring that
+  // holds only another member doesn't count: we are still joining that member.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
     if (!member.settings().serve_alone && ring->members == 1 &&
@@ -219,7 +221,8 @@ int agent::run() {
     cluster_.start(arguments_.seeds.empty() ? "" : arguments_.seeds.front());
   } catch (const std::system_error& error) {
     ready_printed_.count_down();
-    // The options are valid, so an address that doesn't work may do so once the network is up.
+    // Any error but an invalid option is worth another try: an address that doesn't work now may
+    // work once the network is up.
     return fail(error.code() == lifering::errc::invalid_option ? exit_usage : exit_try_again,
                 error.what(), lifering::monitor(cluster_).settings().log);
   }

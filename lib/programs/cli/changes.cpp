@@ -11,9 +11,9 @@ json post_with_timeout(const invocation& call, const std::string& path, client::
   return call.member.post(path, query);
 }
 
-/// Says what the named member's change of phase is still waiting for, or returns an empty string if
-/// it is complete. Other faults of the cluster are ignored, since members are often drained because
-/// of a fault.
+/// Says why the named member has not yet finished draining or returning to serving, or returns an
+/// empty string if it has. Other faults of the cluster are ignored, since members are often drained
+/// because of a fault.
 std::string reason_to_wait(const invocation& call, const std::string& name,
                            const std::string& phase) {
   const json status = call.member.get("/status");
@@ -27,7 +27,8 @@ std::string reason_to_wait(const invocation& call, const std::string& name,
   return await_confirmation(call, name, phase);
 }
 
-/// Changes the phase of the named member, through the member that we ask.
+/// Drains the member named on the command line, or lets it serve again. The member to which we are
+/// connected passes the request on.
 int change_phase_of_named(const invocation& call, const std::string& phase) {
   const auto& name = call.words[0];
   const auto deadline = std::chrono::steady_clock::now() + call.timeout;
@@ -44,7 +45,8 @@ int change_phase_of_named(const invocation& call, const std::string& phase) {
   }
 }
 
-/// Changes the phase of the member that the command names, or else of the member that we ask.
+/// Drains a member, or lets it serve again: the one named on the command line, or else the one to
+/// which we are connected.
 int change_phase(const invocation& call, const std::string& path, const std::string& phase) {
   if (!call.words.empty()) return change_phase_of_named(call, phase);
   const bool wait = call.switches.contains("--wait");
@@ -65,6 +67,7 @@ int run_drain(const invocation& call) {
   return change_phase(call, "/drain", "draining");
 }
 
+/// `lifering ready`: lets a drained member take its keys back.
 int run_ready(const invocation& call) {
   return change_phase(call, "/ready", "serving");
 }
@@ -89,6 +92,7 @@ int run_unpin(const invocation& call) {
       answer.value("was_pinned", true) ? " is no longer pinned" : " was not pinned on this ring");
 }
 
+/// `lifering dedicate`: lets a member take only the keys that are pinned to it.
 int run_dedicate(const invocation& call) {
   const bool off = call.switches.contains("--off");
   const auto answer =
@@ -98,6 +102,7 @@ int run_dedicate(const invocation& call) {
                                     : " takes only the keys that are pinned to it."));
 }
 
+/// `lifering balancer`: pauses or resumes the load balancing on all members.
 int run_balancer(const invocation& call) {
   const auto& action = call.words[0];
   if (action != "pause" && action != "resume")
@@ -122,11 +127,13 @@ int run_join(const invocation& call) {
   return print(call, answer, "Joined a cluster of " + answer.at("members").dump() + " members.");
 }
 
+/// `lifering forget`: declares that a failed member won't return.
 int run_forget(const invocation& call) {
   const auto& name = call.words[0];
   return print(call, call.member.post("/forget", {{"name", name}}), name + " now counts as left.");
 }
 
+/// `lifering log`: sets the member's log level.
 int run_log(const invocation& call) {
   const auto& level = call.words[0];
   return print(call, call.member.post("/log", {{"level", level}}),

@@ -61,8 +61,8 @@ class client {
   std::chrono::milliseconds timeout_;
 };
 
-/// The control address if --at is not given: $LIFERING_CONTROL, or else the only socket in the
-/// runtime folders.
+/// The control address to use if --at is not given: $LIFERING_CONTROL, or else the only socket in
+/// /run/lifering and $XDG_RUNTIME_DIR/lifering.
 std::string default_address();
 
 /// The parsed command line, and the HTTP client for the member that the command is sent to.
@@ -75,6 +75,7 @@ struct invocation {
   std::string ring;                ///< The service that --ring names, or empty.
   bool as_json = false;
   std::chrono::milliseconds timeout{};
+  /// Sends the HTTP requests to the member that the command is meant for.
   client member{"", "", {}};
 };
 
@@ -109,22 +110,32 @@ std::string await_confirmation(const invocation& call, const std::string& name,
 // The commands. Each returns the exit code.
 int run_members(const invocation& call);
 int run_status(const invocation& call);
+/// `lifering why`: says why a process is not a healthy member.
 int run_why(const invocation& call);
+/// `lifering keys`: lists or rotates the encryption keys.
 int run_keys(const invocation& call);
+/// `lifering rolling`: restarts the members one by one.
 int run_rolling(const invocation& call);
 int run_owner(const invocation& call);
 int run_pins(const invocation& call);
+/// `lifering held`: lists the keys that the member holds by a lease.
 int run_held(const invocation& call);
 int run_pin(const invocation& call);
 int run_unpin(const invocation& call);
+/// `lifering dedicate`: lets a member take only the keys that are pinned to it.
 int run_dedicate(const invocation& call);
+/// `lifering balancer`: pauses or resumes the load balancing on all members.
 int run_balancer(const invocation& call);
+/// `lifering watch`: prints the member's events as they happen.
 int run_watch(const invocation& call);
 int run_drain(const invocation& call);
+/// `lifering ready`: lets a drained member take its keys back.
 int run_ready(const invocation& call);
 int run_leave(const invocation& call);
 int run_join(const invocation& call);
+/// `lifering forget`: declares that a failed member won't return.
 int run_forget(const invocation& call);
+/// `lifering log`: sets the member's log level.
 int run_log(const invocation& call);
 
 }  // namespace cli

@@ -114,6 +114,7 @@ struct extra_flags {
   std::vector<std::string> typed_switches;
 };
 
+/// Defines the flags of `lifering`. Parsing stores their values in `call` and `extra`.
 programs::syntax syntax_for(invocation& call, extra_flags& extra) {
   using programs::flag_value;
   programs::syntax syntax{
@@ -202,6 +203,7 @@ int run(std::span<const char* const> arguments, invocation& call) {
   return exit_code;
 }
 
+/// Prints the error, also as JSON if --json was given, and returns its exit code.
 int report(const invocation& call, failure error) {
   error.details["error"] = error.what();
   if (call.as_json) std::cout << programs::json_line(error.details);

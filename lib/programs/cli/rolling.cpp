@@ -18,11 +18,12 @@ namespace {
 
 using string_list = std::vector<std::string>;
 
-/// Whether the cluster is healthy enough for the next step. Views differ for as long as a cluster
-/// keeps changing, as it does under a balancer or while members warm up. That must not delay a
-/// restart, so differing views are tolerated then, and each step waits only for its own change.
+/// Whether the cluster is healthy enough to drain or restart the next member. While a cluster keeps
+/// changing, for example under a balancer, some members' rings always differ for a moment. That
+/// alone is tolerated, since it would otherwise delay the restart indefinitely.
 bool is_healthy(const json& status) {
-  // /status reports all members with a differing view together, as one problem.
+  // /status lists a single problem for all members whose ring or member list differs, so tolerating
+  // them means tolerating exactly one problem.
   const bool tolerates_differing_views =
       status.value("changing", false) && !status.at("differing").empty();
   return status.at("problems").size() == (tolerates_differing_views ? 1 : 0);
@@ -50,6 +51,7 @@ bool is_safe_in_command(const std::string& text) {
   });
 }
 
+/// The restart command, with {name} and {host} replaced by those of the member.
 string_list command_for(const json& member, string_list command) {
   const std::pair<std::string, std::string> placeholders[] = {{"{name}", member.value("name", "")},
                                                               {"{host}", host_of(member)}};
@@ -198,7 +200,8 @@ class rolling_restart {
       } catch (const failure& error) {
         reason = error.what();  // The member that we query may itself be restarting.
       }
-      // Members that were restarted earlier may crash later.
+      // Stop if another member has restarted by itself, which shows as a new epoch. A member that
+      // we restarted earlier may have crashed since.
       for (const auto& current : latest_status_.at("members")) {
         const auto earlier = member_in(before, current.value("name", ""));
         if (current.at("name") != target.at("name") && !earlier.is_null() &&
@@ -248,6 +251,7 @@ class rolling_restart {
 
 }  // namespace
 
+/// `lifering rolling`: restarts the members one by one.
 int run_rolling(const invocation& call) {
   if (call.after_dashes.empty())
     throw failure(exit_usage,

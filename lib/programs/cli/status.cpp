@@ -73,6 +73,7 @@ int run_status(const invocation& call) {
   return status.at("well") ? 0 : exit_try_again;
 }
 
+/// `lifering why`: says why a process is not a healthy member.
 int run_why(const invocation& call) {
   const auto answer = call.member.get("/why", {{"target", call.words[0]}});
   if (call.as_json) {
@@ -84,6 +85,7 @@ int run_why(const invocation& call) {
   return answer.value("well", false) ? 0 : exit_failed;
 }
 
+/// `lifering keys`: lists or rotates the encryption keys.
 int run_keys(const invocation& call) {
   if (call.words.empty() || call.words[0] == "list") return list_keys(call);
   if (call.words[0] == "rotate") return rotate_keys(call);

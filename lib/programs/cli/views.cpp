@@ -9,6 +9,7 @@
 namespace cli {
 namespace {
 
+/// Formats a number with that many decimal places, followed by its unit.
 std::string decimal(double value, int places, std::string_view unit) {
   std::ostringstream text;
   text << std::fixed << std::setprecision(places) << value << unit;
@@ -77,6 +78,7 @@ int run_owner(const invocation& call) {
   return print(call, answer, answer.at("owner"));
 }
 
+/// `lifering held`: lists the keys that the member holds by a lease.
 int run_held(const invocation& call) {
   const auto answer =
       call.member.get("/held", {{"limit", call.switches.contains("--all") ? "1000000" : "100"}});

@@ -27,8 +27,8 @@ struct syntax {
   std::string_view program;  ///< The program's name in error messages and in --version.
   std::string help{};        ///< What --help prints.
 
-  /// The actions run in the order of this table, whatever the order on the command line. The flags
-  /// --config, --help and --version need no rows.
+  /// The program's flags. Their actions run in the order of this list, whatever the order on the
+  /// command line. --config, --help and --version are built in, and need not be listed.
   std::vector<flag> flags{};
 
   std::vector<std::string_view> required{};  ///< The names of flags that must be given.

@@ -30,6 +30,7 @@ std::vector<std::string> read_lines(const std::string& file);
 
 // The commands. They throw usage_error if the arguments are wrong.
 void run_owner(arguments args);
+/// `lifering ring slot`: prints each key's slot in another system's placement, such as Redis's.
 void run_slot(arguments args);
 void run_report(arguments args);
 void run_diff(arguments args);

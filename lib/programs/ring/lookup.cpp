@@ -50,7 +50,8 @@ struct key_list {
   bool has_file = false;
 };
 
-/// Prints each key and its slot. The placement must be a foreign one that has slots.
+/// Prints each key and its slot. The placement must be that of another system which hashes keys
+/// into numbered slots, such as Redis Cluster.
 void print_slots([[maybe_unused]] const lifering::placement_options& placement,
                  [[maybe_unused]] const key_list& list) {
 #if defined(LIFERING_COMPAT)
@@ -100,6 +101,7 @@ void run_owner(arguments args) {
   }
 }
 
+/// `lifering ring slot`: prints each key's slot in another system's placement, such as Redis's.
 void run_slot([[maybe_unused]] arguments args) {
 #if defined(LIFERING_COMPAT)
   auto placement = lifering::compat::redis_slots{}.placement();

@@ -92,6 +92,7 @@ node_list read_nodes(const std::string& file) {
   return list;
 }
 
+/// Returns a copy of `placement` that has been given the order and the ids of the nodes in `list`.
 lifering::placement_options with_servers_of(const lifering::placement_options& placement,
                                             [[maybe_unused]] const node_list& list) {
 #if defined(LIFERING_COMPAT)

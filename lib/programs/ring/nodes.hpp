@@ -23,7 +23,8 @@ node_list split_nodes(const std::string& list);
 /// usage_error.
 node_list read_nodes(const std::string& file);
 
-/// A copy of the placement that knows the list's order and ids, if the placement uses them.
+/// Some placements of other systems depend on the order or the ids of the servers. Returns a copy
+/// of `placement` that has been given those of `list`.
 lifering::placement_options with_servers_of(const lifering::placement_options& placement,
                                             const node_list& list);
 

@@ -15,6 +15,7 @@ namespace ring_tool {
 
 namespace {
 
+/// The ring is drawn as this many equal slices, each in the colour of the owner of its middle.
 constexpr int sectors = 1440;
 constexpr double width = 1000;
 constexpr double height = 520;

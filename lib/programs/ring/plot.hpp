@@ -14,8 +14,9 @@ struct share_statistics {
   double expected_deviation = 0;  ///< The standard deviation that theory predicts.
 };
 
-/// Writes an SVG: the circle with the busiest node's arcs highlighted, and all shares as bars
-/// against the fair one. Throws usage_error if the file can't be written.
+/// Writes an SVG file with two charts: the ring as a circle, with the busiest node's arcs
+/// highlighted, and a bar for each node's share of the keys, compared with the fair share. Throws
+/// usage_error if the file can't be written.
 void plot(const std::string& file, const share_statistics& report,
           const lifering::ring_table& ring);
 

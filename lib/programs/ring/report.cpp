@@ -18,6 +18,7 @@ namespace {
 
 using clock = std::chrono::steady_clock;
 
+/// 2^32, the number of different hash values.
 constexpr double all_hashes = 4294967296.0;
 
 std::string random_text(std::mt19937& random, std::size_t length, std::string_view alphabet) {
@@ -28,7 +29,8 @@ std::string random_text(std::mt19937& random, std::size_t length, std::string_vi
   return text;
 }
 
-/// Returns the i-th name of a family, as real clusters have them. Another `set` gives other names.
+/// Makes up the name of the i-th node, in a style that real clusters use. `family` selects the
+/// style: "ip", "padded", "pod", or else a UUID. Another value of `set` gives other names.
 std::string make_name(const std::string& family, std::uint32_t i, std::uint32_t set,
                       std::mt19937& random) {
   using std::to_string;
@@ -67,9 +69,9 @@ double build_milliseconds(const lifering::placement_options& placement,
 
 /// The standard deviation of a node's share, relative to its fair share, that theory predicts.
 ///
-/// With `slots`, S segments and N nodes, the number of a node's segments has the variance
-/// S (N - 1) / (N (2 N - 1)). For all other placements we assume random points, as Karger et al.
-/// and Lamping and Veach do.
+/// With the placement `slots`, S segments and N nodes, the number of segments that a node owns has
+/// the variance S(N-1) / (N(2N-1)). For all other placements we assume that the nodes' points on
+/// the ring are random, as the papers on consistent hashing (Karger et al., Lamping and Veach) do.
 double expected_deviation(const lifering::ring_table& ring) {
   const auto nodes = static_cast<double>(ring.size());
   const auto points = static_cast<double>(ring.points());
@@ -83,13 +85,14 @@ double expected_deviation(const lifering::ring_table& ring) {
 struct movement {
   double on_add = 0;
   double on_remove = 0;
-  double of_others = 0;  ///< The part of `on_remove` that the removed node didn't own.
+  /// The part of `on_remove` that moved needlessly: keys that the removed node didn't own.
+  double of_others = 0;
   /// The largest fraction of the removed node's own keys that went to a single other node.
   double largest_successor = 0;
 };
 
-/// Measures the addition of `newcomer`, and the mean over the removals of about twenty nodes, one
-/// at a time.
+/// Measures how many keys move when `newcomer` is added, and when a node is removed. The latter is
+/// the mean over about twenty nodes, which are removed one at a time.
 movement measure_movement(lifering::hash_ring& ring, const std::vector<lifering::ring_node>& nodes,
                           const lifering::ring_node& newcomer) {
   movement result;
