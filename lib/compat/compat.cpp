@@ -25,6 +25,7 @@ std::optional<placement_options> default_placement_of(std::string_view text) {
 
 }  // namespace
 
+/// Whether the text, up to its first colon, names one of the systems that we can imitate.
 bool is_name(std::string_view text) noexcept {
   return default_placement_of(text).has_value();
 }

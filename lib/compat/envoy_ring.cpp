@@ -13,6 +13,7 @@ namespace lifering::compat {
 
 namespace {
 
+/// The seed that Envoy gives MurmurHash2, the same as in libstdc++'s std::hash.
 constexpr std::uint64_t envoy_seed = 0xc70f'6907;
 
 std::uint64_t envoy_hash(envoy_ring::hashes hash, std::string_view text) noexcept {

@@ -18,12 +18,13 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::uint32_t points_per_weight = 16;
+constexpr std::uint32_t points_per_weight = 16;  ///< HAProxy's points per unit of weight.
 constexpr std::uint32_t haproxy_weight_max = 256;
+/// The largest numeric id (`server ... id N`) that HAProxy accepts.
 constexpr std::uint32_t number_max = 0x7fff'ffff;
 
-/// Only the low 20 bits of a server's number affect its points. This is the mask for those bits,
-/// and also how many different non-zero values they can have.
+/// HAProxy computes a server's points from its numeric id, of which only the low 20 bits matter.
+/// This is the mask for those bits, and also how many different non-zero values they can have.
 constexpr std::uint32_t number_mask = 0x000f'ffff;
 
 class haproxy_table final : public foreign_table {
@@ -64,7 +65,7 @@ class haproxy_table final : public foreign_table {
  private:
   struct server_weight {
     std::uint64_t weight;
-    std::uint64_t before;  ///< The sum over the servers that precede it in the configuration.
+    std::uint64_t before;  ///< The total weight of the servers configured before this one.
   };
 
   haproxy::hashes hash_;
@@ -80,9 +81,9 @@ std::optional<std::uint32_t> read_number(std::string_view text) {
   return number;
 }
 
-/// Returns each server's number. Numbers that are given in `ids` are reserved first, and the other
-/// servers then get free ones. If `ids` gives two servers the same number, both keep it here, and
-/// validate_nodes() reports that.
+/// Returns the numeric id of each server, from which HAProxy computes its points. Ids that the
+/// option `ids` gives are reserved first, and the other servers then get free ones. If `ids` gives
+/// two servers the same id, both keep it here, and validate_nodes() reports that.
 std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<server>& servers) {
   const bool by_name = options.number == haproxy::numbers::name;
   std::vector<std::uint32_t> numbers(servers.size());

@@ -12,7 +12,7 @@ namespace lifering::compat {
 namespace {
 
 constexpr std::uint32_t partitions_max = 1'000'000;
-constexpr std::uint32_t kafka_seed = 0x9747'b28c;
+constexpr std::uint32_t kafka_seed = 0x9747'b28c;  ///< The MurmurHash2 seed of Kafka's Java client.
 
 /// FNV-1a as in librdkafka's rd_fnv1a(), which treats the hash as a signed number and returns its
 /// absolute value.

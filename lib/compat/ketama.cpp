@@ -17,14 +17,15 @@ namespace {
 
 using hashes = ketama::hashes;
 
+/// How many points each server gets if weights are off. Each is the hash of one label, "server-i".
 constexpr std::uint32_t unweighted_labels = 100;
 constexpr std::uint32_t ketama_weight_max = 100'000;
 constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer labels.
 
-/// The number of labels of a server in the weighted form; each label yields four points. To get
-/// exactly the clients' results, we compute in single precision as they do, and add the same 1e-10
-/// before rounding down. Each operation is a statement of its own, so that its result is rounded to
-/// float.
+/// Returns how many labels ("server-0", "server-1", ...) are hashed for a server if weights are on.
+/// Each label's MD5 yields four points. To get exactly the clients' results, we compute in single
+/// precision as they do, and add the same 1e-10 before rounding down. Each operation is a statement
+/// of its own, so that its result is rounded to float.
 std::uint32_t label_count(std::uint32_t weight, std::uint64_t weights, std::size_t servers,
                           bool twemproxy) {
   const float part = static_cast<float>(weight) / static_cast<float>(weights);
@@ -36,7 +37,8 @@ std::uint32_t label_count(std::uint32_t weight, std::uint64_t weights, std::size
   return static_cast<std::uint32_t>(nudged);  // floor(), as the value isn't negative.
 }
 
-/// The text that identifies a server in its labels. Label number i is this text followed by "-i".
+/// A server's points are the hashes of the labels "PREFIX-0", "PREFIX-1", and so on. Returns the
+/// PREFIX that the client would use for this server.
 std::string label_prefix(const ketama& options, const server& each) {
   std::string_view host = each.id;
   std::string_view port = "11211";
@@ -136,7 +138,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     if (is_modula()) {
       return is_twemproxy() ? total_weight(all) : all.size();
     }
-    // The weighted form has 160 points for each server on average, plus a margin for rounding.
+    // With weights, a server has 160 points on average. We count 164 to allow for rounding.
     return all.size() * std::uint64_t{options().weighted ? 164 : unweighted_labels};
   }
 

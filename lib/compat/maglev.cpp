@@ -11,7 +11,7 @@ namespace lifering::compat {
 
 namespace {
 
-constexpr std::uint32_t table_size_max = 5'000'011;
+constexpr std::uint32_t table_size_max = 5'000'011;  ///< The largest table that Envoy accepts.
 
 std::uint32_t maglev_slot(std::string_view key, std::uint32_t size) noexcept {
   return static_cast<std::uint32_t>(xxhash64(key, 0) % size);
@@ -28,7 +28,8 @@ bool is_prime(std::uint32_t number) {
 }
 
 /// A server's state while the table is filled. It tries the slots `slot`, `slot + skip`, and so on,
-/// modulo the table's size. `target` decides in which round it may take its next slot.
+/// modulo the table's size. It takes its next slot once the round's number times its share of the
+/// total weight has reached `target`.
 struct fill_state {
   std::uint64_t slot;
   std::uint64_t skip;

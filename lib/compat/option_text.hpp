@@ -64,6 +64,7 @@ class option_reader {
   }
   void flag(std::string_view name, bool& to);
   void text(std::string_view name, std::string& to);
+  /// These read the list options: the order of the servers, their ids, and Redis's slot ranges.
   void order(std::vector<std::string>& to);
   void ids(std::vector<server_id>& to);
   void ranges(std::vector<redis_slots::range>& to);
@@ -76,10 +77,12 @@ class option_reader {
   std::optional<std::string_view> take(std::string_view name);
   /// Like take(), but splits the value at its semicolons. The result is empty without that option.
   std::vector<std::string_view> take_list(std::string_view name);
+  /// Decodes the \xHH escapes in the value of the option `name`. Throws if one is malformed.
   std::string unescaped(std::string_view name, std::string_view value) const;
+  /// Throws errc::invalid_placement, saying that the option `name` can't have this value.
   void reject(std::string_view name, std::string_view value, const std::string& advice) const;
 
-  std::string system_;
+  std::string system_;  ///< The name of the imitated system, for error messages.
   std::vector<std::pair<std::string_view, std::string_view>> unread_;  ///< Pairs of name and value.
   std::string known_options_;  ///< The names of the options asked for so far, for an error message.
 };
@@ -94,6 +97,7 @@ class option_writer {
   }
   void flag(std::string_view name, bool from) { write(name, from ? "on" : "off"); }
   void text(std::string_view name, const std::string& from) { write(name, escape(from)); }
+  /// These write the list options: the order of the servers, their ids, and Redis's slot ranges.
   void order(const std::vector<std::string>& from) { write_list("order", from); }
   void ids(const std::vector<server_id>& from) { write_list("ids", from); }
   void ranges(const std::vector<redis_slots::range>& from) { write_list("ranges", from); }
@@ -137,6 +141,7 @@ class option_checker {
   }
   void flag(std::string_view /*name*/, bool /*value*/) {}
   void text(std::string_view /*name*/, const std::string& /*value*/) {}
+  /// These check the list options: the order of the servers, their ids, and Redis's slot ranges.
   void order(const std::vector<std::string>& value);
   void ids(const std::vector<server_id>& value);
   void ranges(const std::vector<redis_slots::range>& value);
@@ -144,9 +149,11 @@ class option_checker {
   std::optional<problem> first_problem;
 
  private:
+  /// Records that the option `name` has a value that breaks `rule`, unless there is a problem
+  /// already.
   void report(std::string_view name, std::string_view value, const std::string& rule);
 
-  std::string_view system_;
+  std::string_view system_;  ///< The name of the imitated system, for error messages.
 };
 
 }  // namespace lifering::compat

@@ -13,6 +13,7 @@ namespace lifering::compat {
 
 namespace {
 
+/// Maps Redis's 16384 hash slots onto our circle.
 constexpr even_slots slots{redis_slots::count};
 
 std::uint32_t slot_of(std::string_view key, bool tags) noexcept {

@@ -17,10 +17,12 @@ namespace lifering::compat {
 /// A ring node as the other system sees it.
 struct server {
   const ring_node* node;
-  ring_detail::node_number owner;  ///< The node's number, which its points carry.
-  std::uint32_t weight;            ///< The node's weight times `unit`, rounded.
-  std::string_view id;             ///< The node's entry in the option `ids`, or else its name.
-  bool has_id;                     ///< Whether `id` comes from the option `ids`.
+  ring_detail::node_number owner;  ///< The node's number, used as `point::owner`.
+  std::uint32_t weight;            ///< The node's weight, scaled to the system's whole numbers.
+  /// The string by which the other system knows the server: from the option `ids`, or else the
+  /// node's name.
+  std::string_view id;
+  bool has_id;  ///< Whether `id` comes from the option `ids`.
 };
 
 /// Returns a server for every node: first those that `order` names, in that order, and then the
@@ -34,11 +36,13 @@ std::vector<server> with_positive_weight(std::vector<server> servers);
 
 std::uint64_t total_weight(const std::vector<server>& servers);
 
-/// Returns a problem if some node's weight times `unit` is not a whole number, or exceeds `max`.
+/// The other system's weights are whole numbers: a node's weight times the scale factor `unit`.
+/// Returns a problem if that product is not whole for some node, or exceeds `max`.
 std::optional<problem> validate_weights(std::string_view system, ring_detail::node_span nodes,
                                         std::uint32_t unit, std::uint32_t max);
 
-/// Returns a problem if two servers have the same text, from which they would get the same points.
+/// Returns a problem if `text_of` gives two servers the same string. The other system hashes that
+/// string to place a server, so the two would get the same points.
 std::optional<problem> validate_distinct(std::string_view system,
                                          const std::vector<server>& servers,
                                          const std::function<std::string(const server&)>& text_of);

@@ -18,7 +18,8 @@ using ring_detail::foreign_table;
 using ring_detail::node_span;
 using ring_detail::point;
 
-/// The table of a system that needs nothing but a function from a key to its 32-bit hash.
+/// Wraps a function from a key to its 32-bit hash in a foreign_table. That suffices for systems
+/// that have no other state, such as load limits.
 template <class HashFunction>
 std::unique_ptr<const foreign_table> make_table(HashFunction function) {
   struct table final : foreign_table {
@@ -29,14 +30,16 @@ std::unique_ptr<const foreign_table> make_table(HashFunction function) {
   return std::make_unique<table>(std::move(function));
 }
 
-/// The base of every foreign_rule, with the operations that only this library uses.
+/// The base class of the rules that imitate other systems (nginx, HAProxy, ...). To the interface
+/// that the ring needs, it adds the operations behind <lifering/compat.hpp>.
 class compat_rule : public ring_detail::foreign_rule {
  public:
   /// Returns a rule of the same system with the options from the reader. Throws if one is
   /// malformed.
   virtual std::shared_ptr<const compat_rule> read(option_reader reader) const = 0;
 
-  /// A copy of this rule with another order and other ids; see compat::with_servers().
+  /// Returns a copy of this rule with a new order of the servers and new server ids, as the other
+  /// system is configured with them; see compat::with_servers().
   virtual std::shared_ptr<const compat_rule> with_servers(std::vector<std::string> order,
                                                           std::vector<server_id> ids) const = 0;
 

@@ -18,7 +18,8 @@ wide_circle::wide_circle(std::vector<wide_point> wide, std::vector<ring_detail::
     narrowed.push_back(std::max(each.hash >> 32, free));
     wide_hashes_.push_back(each.hash);
   }
-  // Points that were pushed past 2^32 move back, displacing their predecessors if necessary.
+  // Making the hashes distinct may have pushed the last points to 2^32 or beyond. Move them back
+  // into range, and their predecessors too where they would collide.
   std::uint64_t end = std::uint64_t{1} << 32;
   for (std::size_t i = narrowed.size(); i-- > 0 && narrowed[i] >= end; end = narrowed[i]) {
     narrowed[i] = end - 1;

@@ -1,5 +1,5 @@
-// Maps a circle of 64-bit hashes, as Envoy has it, onto our circle of 32-bit hashes without
-// changing the owner of any key.
+// Maps a circle of 64-bit ("wide") hashes, as Envoy has it, onto our circle of 32-bit ("narrow")
+// hashes without changing the owner of any key.
 //
 // A point's narrow hash is the upper half of its wide one. If an earlier point already has that
 // value, it takes the next free one, so the points keep their order and stay distinct.
@@ -23,6 +23,8 @@ struct wide_point {
   std::uint32_t owner;
 };
 
+/// Converts a circle of 64-bit hashes into one of 32-bit hashes on which every key has the same
+/// owner.
 class wide_circle {
  public:
   /// Takes the 64-bit points in any order, and appends their 32-bit counterparts to `points`,
@@ -38,10 +40,10 @@ class wide_circle {
   std::vector<std::uint64_t> wide_hashes_;    ///< The 64-bit hashes of the points, sorted.
   std::vector<std::uint32_t> narrow_hashes_;  ///< The 32-bit hash of each point.
 
-  /// For each value of the top bits, the index of the first hash that has these bits or higher
-  /// ones.
+  /// An index that speeds up searches in `wide_hashes_`. Entry b is the position of the first hash
+  /// whose top bits are b or more.
   std::vector<std::uint32_t> buckets_;
-  unsigned shift_ = 63;
+  unsigned shift_ = 63;  ///< A 64-bit hash shifted right by this is its index in `buckets_`.
 };
 
 }  // namespace lifering::compat

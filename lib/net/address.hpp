@@ -30,8 +30,8 @@ inline endpoint host_of(endpoint address) {
   return address;
 }
 
-/// With `v6_socket`, an IPv4 address is written as `::ffff:a.b.c.d`, as a dual-stack socket needs
-/// it.
+/// Converts an endpoint to Asio's type. If `v6_socket` is true, an IPv4 address becomes
+/// `::ffff:a.b.c.d`, the form that a dual-stack socket needs.
 template <class Protocol>
 asio::ip::basic_endpoint<Protocol> to_asio(const endpoint& from, bool v6_socket) {
   const asio::ip::address_v6 address(from.bytes, from.scope);

@@ -40,7 +40,8 @@ class datagram_handler {
   /// buffers. This is called from within send() or flush(), so it must not call them.
   virtual void datagram_failed(const endpoint& to, std::error_code error) = 0;
 
-  /// Called after each batch of the callbacks above. The handler should flush() its replies now.
+  /// Called when the carrier has reported all datagrams and errors that it has for now. The handler
+  /// should then flush() the replies that it has queued.
   virtual void batch_ended() = 0;
 
  protected:
@@ -58,7 +59,8 @@ class datagram_port {
   /// iteration of the event loop.
   virtual void receive_pending() = 0;
 
-  /// Whether the send buffer is filling up. The driver then sends only to members.
+  /// Whether the send buffer is filling up. The driver then stops answering unknown senders, to
+  /// keep room for the traffic between members.
   virtual bool is_congested() { return false; }
 
   /// The bytes of queued datagrams that the system has not accepted yet.
@@ -75,7 +77,7 @@ class carrier {
   struct settings {
     io::executor executor;
     pending_operations& pending;
-    counters& count;
+    counters& count;              ///< The statistics that the carrier updates.
     datagram_handler* datagrams;  ///< Null for a carrier of streams only.
     /// Receives each incoming connection.
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;

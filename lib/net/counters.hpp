@@ -8,7 +8,8 @@
 
 namespace lifering::net {
 
-/// Every field must be a base::counter. The protocol has counters of its own, in swim::stats.
+/// The network statistics of one member. Every field must be a base::counter. The gossip protocol
+/// has counters of its own, in swim::stats.
 struct counters {
   base::counter datagrams_sent{"datagrams_sent", "Datagrams sent."};
   base::counter datagrams_received{"datagrams_received", "Datagrams received."};
@@ -25,18 +26,20 @@ struct counters {
   base::counter accept_errors{"accept_errors", "Accepts that lacked descriptors or memory."};
 
   // Datagrams and frames that were dropped. <lifering/cluster/metrics.hpp> explains the reasons.
-  base::counter dropped_not_ours = base::dropped("not_ours");
+  base::counter dropped_not_ours = base::dropped("not_ours");  ///< Packets of another protocol.
   base::counter dropped_malformed = base::dropped("malformed");
-  base::counter dropped_over_limit = base::dropped("over_limit");
+  base::counter dropped_over_limit = base::dropped("over_limit");  ///< A field was too long.
   base::counter dropped_wrong_cluster = base::dropped("wrong_cluster");
   base::counter dropped_wrong_version = base::dropped("wrong_version");
   base::counter dropped_too_large = base::dropped("too_large");
-  base::counter dropped_no_room = base::dropped("no_room");
+  base::counter dropped_no_room = base::dropped("no_room");  ///< The queue of arrivals was full.
   base::counter dropped_not_allowed = base::dropped("not_allowed");
   base::counter dropped_not_encrypted = base::dropped("not_encrypted");
   base::counter dropped_cannot_decrypt = base::dropped("cannot_decrypt");
-  base::counter dropped_repeated = base::dropped("repeated");
+  base::counter dropped_repeated = base::dropped("repeated");  ///< Duplicated or replayed packets.
+  /// ICMP errors that we can't match to a datagram that we sent, and that may be forged.
   base::counter dropped_unknown_icmp = base::dropped("unknown_icmp");
+  /// Packets from a sender that has not completed the handshake.
   base::counter dropped_unverified = base::dropped("unverified");
 
   base::counter challenges_sent{"challenges_sent", "Handshake challenges sent."};

@@ -18,19 +18,22 @@ namespace {
 /// operator can raise that limit on one member after the other.
 constexpr std::size_t receive_size_min = 9216;
 
-/// If the timer fires at least this late, our thread was probably not running for a while.
+/// If the timer fires at least this late, our thread was probably stalled. We then read the waiting
+/// datagrams before we handle timeouts, so that we don't suspect a member that has answered.
 constexpr base::duration noticeable_delay = std::chrono::milliseconds(2);
 
 /// If the next deadline moves back by less than this, the timer stays as it is. Waking up early
 /// once is cheaper than setting the timer after every packet.
 constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
 
-/// A deferred input can cause further ones. After this many rounds we return to the event loop, so
-/// that other handlers get to run.
+/// Inputs that arise while the protocol is busy are queued, and handling them can queue more. We
+/// empty that queue at most this many times in a row, so that the event loop's other handlers get
+/// to run.
 constexpr int deferred_rounds_max = 8;
 
-/// The name of the pseudo-seed that resolves to `driver_options::peers`. It can't collide with a
-/// real seed, because it contains blanks.
+/// To try the peers from before a restart (`driver_options::peers`), we add this name to the seeds
+/// of every join, and "resolve" it to their addresses. No real seed can have it, because it
+/// contains blanks.
 constexpr const char* last_run_seed = "peers of the last run";
 
 /// The address family that a socket with this local address can reach; AF_UNSPEC means both.
@@ -46,6 +49,8 @@ constexpr bool is_for_network =
     std::is_same_v<Effect, swim::send_frame> || std::is_same_v<Effect, swim::close_stream> ||
     std::is_same_v<Effect, swim::resolve_seed>;
 
+/// Whether the effect reports that another process has taken over this member's name, after which
+/// the driver must stop.
 bool is_superseded_event(const swim::effect& each) {
   const auto* changed = std::get_if<swim::member_changed>(&each);
   return changed != nullptr && changed->kind == event_kind::superseded;
@@ -199,8 +204,8 @@ void driver::carry_out_effects() {
   effects_.reset();
 }
 
-/// Called after each batch of inputs. Sends the queued datagrams, applies the deferred inputs, and
-/// sets the timer.
+/// Called when the network has no more input for now. Sends the queued datagrams, passes the queued
+/// inputs (`deferred_`) to the protocol, and sets the timer.
 void driver::batch_ended() {
   for (int round = 0; !effects_ && state_ == state::running; ++round) {
     carrier_->datagrams().flush();
@@ -325,9 +330,10 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
   if (is_dropped) ++count_.dropped_unverified;
   const bool is_member = !reply.empty() && protocol_->is_member_at(packet->from.name, from);
-  if (is_member || (!reply.empty() && has_room_for_unknown_sender(from))) {
+  if (is_member || (!reply.empty() && may_send_to_non_member(from))) {
     const base::scratch<base::byte_buffer> out;
-    // Compare the epoch too, because a process of another cluster could have the same name and
+    // To be sure that the sender is the member that we know, also compare its epoch, which
+    // identifies one run of a process. A process of another cluster could have the same name and
     // address.
     swim::view_row known;
     const bool is_known = is_member && protocol_->find_member(packet->from.name, known) &&
@@ -386,7 +392,7 @@ void driver::datagram_failed(const endpoint& to, std::error_code error) {
 void driver::carry_out(const swim::send_datagram& effect) {
   using kind = swim::recipient;
   if (!check_allowed(effect.to)) return;
-  if (effect.recipient != kind::member && !has_room_for_unknown_sender(effect.to)) return;
+  if (effect.recipient != kind::member && !may_send_to_non_member(effect.to)) return;
   const auto& packet = (*effects_)->packet_at(effect.packet);
   if (effect.recipient == kind::unknown_sender_reply) return send_reply(effect.to, packet);
 
@@ -395,8 +401,9 @@ void driver::carry_out(const swim::send_datagram& effect) {
   const base::scratch<base::byte_buffer> out;
   codec_.encode(packet, out->bytes, numbers);
   if (effect.recipient == kind::unknown_sender && options_.keys && !codec_.encrypts()) {
-    // The peer may already encrypt while we don't, which makes its reply larger. It doesn't know
-    // us, so it will send no reply that is larger than our request. Pad the request to make room.
+    // While encryption is being rolled out, the peer may encrypt although we don't yet, which makes
+    // its reply larger. But a peer never sends a stranger more bytes than it has received. So we
+    // pad our request to leave room for an encrypted reply.
     const std::size_t padded =
         out->bytes.size() + wire::encryption_overhead + wire::codec::padding_slack;
     out->clear();
@@ -420,7 +427,7 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
 /// Whether we may send a datagram to an address that is not a member's. While the send buffer is
 /// filling up we don't, unless that host has a TCP connection to us, which proves that its address
 /// is not forged.
-bool driver::has_room_for_unknown_sender(const endpoint& to) {
+bool driver::may_send_to_non_member(const endpoint& to) {
   const bool has_room =
       !carrier_->datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
   if (!has_room) ++count_.replies_withheld;
@@ -472,12 +479,13 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       ++count_.challenges_sent;
       return send_handshake(from, from.handshake().challenge());
     case step::established:
-      // The peer accepts large frames only after it has our echo, so send the echo first, in an
-      // empty frame.
+      // The peer accepts large frames only after we have proved that we have the key, by echoing
+      // its challenge. So we send that echo in a small frame of its own before the waiting packets.
       send_handshake(from, from.handshake().echo());
       return from.send_held(
           [&](const auto& held) { send_frame(from, held, from.handshake().echo()); });
-    case step::retry:  // If a stream ends early without an error, the protocol tries again.
+    // Report the stream as ended without an error, which makes the protocol open a new one.
+    case step::retry:
       apply(swim::stream_ended{from.id(), {}});
       break;
     case step::refuse:
@@ -525,7 +533,8 @@ void driver::carry_out(const swim::close_stream& effect) {
   if (const auto peer_stream = streams_->find(effect.stream)) peer_stream->close();
 }
 
-/// Sends a frame that carries nothing but handshake numbers.
+/// Sends a frame without a message, which carries only the handshake's challenge or the echo of the
+/// peer's challenge.
 void driver::send_handshake(stream& to, const wire::handshake_numbers& numbers) {
   send_frame(to, wire::empty_packet(*protocol_->self()), numbers);
 }

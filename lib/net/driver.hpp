@@ -53,7 +53,8 @@ struct driver_options {
   /// seeds.
   std::vector<endpoint> peers;
 
-  /// The driver fills in `datagram_budget`, `vouching_room` and `allows`.
+  /// The settings of the gossip protocol. Leave its fields `datagram_budget`, `vouching_room` and
+  /// `allows` unset: the driver derives them from `keys` and `allow`.
   swim::config protocol;
 
   std::shared_ptr<const keyring> keys;  ///< If null, nothing is encrypted or decrypted.
@@ -72,9 +73,10 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
  public:
   using strand = io::executor;
 
-  /// Is called on the strand with all effects of one input, if at least one of them is for the
-  /// application, such as a change of a member. The packets among the effects have been sent by
-  /// then. The handler may call any function of the driver.
+  /// The callback that tells the application what the protocol has decided, such as that a member
+  /// has changed. It is called on the strand with all effects of one input, unless they only
+  /// concern the network. Their packets have been sent by then. It may call any function of the
+  /// driver.
   using batch_handler = std::function<void(std::span<const swim::effect>)>;
 
   driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch);
@@ -88,21 +90,23 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// Begins to receive, probe and gossip. open() must have succeeded.
   void start();
 
-  /// Passes a command to the protocol. If this is called from the batch handler, the command waits
-  /// until the handler has returned. A command that is still running at stop(), or is given after
-  /// it, never reports a result.
+  /// Passes a command, such as join or leave, to the protocol. If this is called from within the
+  /// `on_batch` callback, the command waits until that has returned. A command that is still
+  /// running at stop(), or is given after it, never reports a result.
   void command(swim::any_input input);
 
-  /// Closes everything; the batch handler is not called again. Posts `done` to the strand when the
-  /// last pending operation has ended. May be called in any state, and more than once.
+  /// Closes everything; the `on_batch` callback is not called again. Posts `done` to the strand
+  /// when the last pending operation has ended. May be called in any state, and more than once.
   void stop(std::function<void()> done);
 
   // The next two functions may be called after open(), and also after stop().
   endpoint local_address() const { return carrier_->local(); }
   swim::protocol& protocol() { return protocol_.value(); }
 
+  /// The network statistics, such as datagrams sent and dropped.
   const counters& count() const noexcept { return count_; }
   net::gauges gauges() const;
+  /// The latest senders that we rejected because their configuration differs from ours.
   rejection_log& rejections() noexcept { return rejections_; }
 
  private:
@@ -131,11 +135,15 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
 
   // Passing inputs to the protocol, and carrying out its effects.
   static base::time_point now();
+  /// Prepares `effects_` to collect the protocol's response to an input. Returns false if the
+  /// driver isn't running.
   bool begin_input();
   void carry_out_effects();
   void batch_ended() override;
   void arm_timer();
   void timer_expired();
+  /// Checks whether our advertised address is still right, and tells the protocol if it has
+  /// changed.
   void refresh_address();
   void carry_out(const swim::resolve_seed& effect);
   void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
@@ -148,10 +156,11 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void datagram_refused(const endpoint& peer, std::optional<wire::bytes_view> quote) override;
   void datagram_failed(const endpoint& to, std::error_code error) override;
   void carry_out(const swim::send_datagram& effect);
+  /// Probes the member at `peer` after an ICMP error that we can't prove to be genuine.
   void probe_after_unchecked_icmp(const endpoint& peer);
   void send_datagram(const endpoint& to, wire::bytes_view bytes);
   void send_reply(const endpoint& to, const swim::packet& reply);
-  bool has_room_for_unknown_sender(const endpoint& to);
+  bool may_send_to_non_member(const endpoint& to);
 
   // Streams.
   void stream_opened(swim::stream_id id) override;
@@ -171,7 +180,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   pending_operations pending_;
   driver_options options_;
   batch_handler on_batch_;
-  base::limited_log<log_topic> limited_log_;
+  base::limited_log<log_topic> limited_log_;  ///< A logger with a rate limit for each topic.
   counters count_;
   rejection_log rejections_;
   state state_ = state::closed;
@@ -179,7 +188,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   wire::codec codec_;
   wire::datagram_handshake handshake_;
   sent_datagrams sent_datagrams_{wire::envelope_prefix_size + options_.cluster.size()};
-  base::time_point next_icmp_probe_{};  // Until then, probe_after_unchecked_icmp() does nothing.
+  /// The earliest time at which an unverifiable ICMP error may trigger another probe.
+  base::time_point next_icmp_probe_{};
   // How many more bytes we may send in reply to the datagram that is being handled; see
   // send_reply().
   std::size_t reply_budget_ = 0;

@@ -12,8 +12,11 @@
 
 namespace lifering::net {
 
-/// Make this object a data member of the owner, and use it only on the owner's strand.
+/// Counts the asynchronous operations of an object (the owner), and keeps that object alive until
+/// the last one has ended. Make this a data member of the owner, and use it only on the owner's
+/// strand.
 class pending_operations {
+  /// The deleter of work_guard, which counts the operation as ended.
   struct end_operation {
     void operator()(pending_operations* operations) const { operations->end(); }
   };

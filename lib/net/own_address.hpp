@@ -25,9 +25,10 @@ bool host_has_only_ipv6();
 /// no packets. Not thread-safe.
 class own_address {
  public:
-  /// `given` is the address from `options::advertise`, where port 0 means the bound port.
-  /// `is_host_name` says that it was resolved from a host name. If such an address belongs to this
-  /// host, it is replaced when the host loses it.
+  /// `bound` is the socket's address. `given` is the address from `options::advertise`, if any,
+  /// where port 0 means the bound port. `is_host_name` says that `given` was resolved from a host
+  /// name. In that case, if it is one of this host's addresses and the host later loses it, we
+  /// choose a new one.
   own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_host_name);
 
   const endpoint& get() const noexcept { return address_; }
@@ -35,37 +36,43 @@ class own_address {
   /// Where the address comes from, for the log.
   std::string_view origin() const noexcept { return origin_; }
 
-  /// Remembers an address of a seed that we are about to contact, for the next refresh(). If
-  /// several seeds come within a second, the first one to which there is a route is used.
-  /// `is_from_last_run` marks addresses from the peers file; they are used only if no seed has been
-  /// noted.
+  /// Remembers a seed that we are about to contact, so that refresh() can advertise the local
+  /// address from which we reach it. Of several seeds within a second, the first one with a route
+  /// is kept. `is_from_last_run` marks the addresses of peers from before a restart, which are used
+  /// only if no seed is known.
   void remember_seed(std::span<const endpoint> addresses, base::time_point now,
                      bool is_from_last_run = false);
 
-  /// Checks whether the address is still the right one, and returns true if it has changed. Does
-  /// nothing if the last check was less than a second ago and no seed was noted since. `protocol`
-  /// is null before the protocol has started.
+  /// Checks whether the advertised address is still the right one, and returns true if it has
+  /// changed. It checks at most once a second, unless remember_seed() has stored a new seed.
+  /// `protocol` is null before the protocol has started.
   bool refresh(const swim::protocol* protocol, base::time_point now);
 
  private:
   /// How the current address was chosen. A `fixed` address never changes.
   enum class chosen_by { fixed, host_name, route, guess };
 
+  /// The local address from which this host would send to `target`, if it has a route.
   std::optional<endpoint> source_towards(const endpoint& target) const;
   bool is_on_this_host() const { return source_towards(address_) == address_; }
+  /// Makes `found` our advertised address. Returns false if it is empty.
   bool adopt(const std::optional<endpoint>& found, chosen_by method, std::string_view origin);
+  /// Advertises the local address from which we would reach `target`. Returns false without a
+  /// route.
   bool adopt_route_to(const endpoint& target, std::string_view origin);
+  /// The same, for the first member in that state to which we have a route.
   bool adopt_route_to_members(const swim::protocol& protocol, member_state in_state);
+  /// Advertises the address of the default route or of the first interface, as a last resort.
   void guess();
 
   const bool is_v4_only_;
   endpoint address_;
   chosen_by chosen_by_ = chosen_by::fixed;
-  std::string_view origin_;
+  std::string_view origin_;  ///< Where the address comes from, for the log.
   // The destination whose route gave us the address, if `chosen_by_` is `route`.
   endpoint route_destination_;
-  std::optional<endpoint> seed_;
-  base::time_point next_seed_change_{};
+  std::optional<endpoint> seed_;         ///< The seed address that remember_seed() has stored.
+  base::time_point next_seed_change_{};  ///< Until then, remember_seed() keeps `seed_`.
   base::time_point next_refresh_{};
 };
 

@@ -22,7 +22,8 @@ class sent_datagrams {
   /// ignored, and the crash is noticed by the next probe.
   static constexpr std::size_t capacity = 128;
 
-  /// `header_size`: the bytes before the payload, which are the same in all our datagrams.
+  /// `header_size` is the length of the header that all our datagrams share. We skip it, because it
+  /// doesn't tell one datagram from another.
   explicit sent_datagrams(std::size_t header_size) : header_size_(header_size) {}
 
   /// Whether the part of our datagram that an ICMP error quotes is long enough to be checked. RFC
@@ -35,7 +36,8 @@ class sent_datagrams {
     if (can_check(datagram)) entries_[next_++ % capacity] = entry_for(to, datagram);
   }
 
-  /// Whether we have recently sent a datagram to `to` that begins like the quote.
+  /// Whether we have recently sent `to` a datagram that begins like `quote`, the bytes that an ICMP
+  /// error has returned to us.
   bool contains(const endpoint& to, std::span<const std::uint8_t> quote) const {
     return can_check(quote) && std::ranges::count(entries_, entry_for(to, quote)) > 0;
   }
@@ -43,7 +45,7 @@ class sent_datagrams {
  private:
   struct entry {
     endpoint to;
-    std::array<std::uint8_t, 8> start{};
+    std::array<std::uint8_t, 8> start{};  ///< The first bytes after the header.
     bool operator==(const entry&) const = default;
   };
 
@@ -55,7 +57,7 @@ class sent_datagrams {
 
   const std::size_t header_size_;
   std::array<entry, capacity> entries_{};
-  std::size_t next_ = 0;
+  std::size_t next_ = 0;  ///< Modulo `capacity`, the entry that add() overwrites next.
 };
 
 }  // namespace lifering::net

@@ -17,7 +17,8 @@ std::error_code to_protocol_error(std::error_code error) {
       error == std::errc::network_down) {
     return std::make_error_code(std::errc::host_unreachable);
   }
-  // Linux reports EINVAL when a socket bound to loopback connects to another host.
+  // EINVAL also means that the peer is unreachable: Linux reports it when a socket that is bound to
+  // loopback connects to another host.
   if (error == std::errc::invalid_argument || error == std::errc::connection_refused ||
       error == std::errc::address_family_not_supported) {
     return errc::unreachable;
@@ -190,7 +191,7 @@ void stream::end() {
   deadline_.cancel();
   if (connection_) connection_->close();
   set_.queued_ -= queued_.size() + in_flight_.size() + std::exchange(held_bytes_, 0);
-  if (swim::is_accepted(id_)) set_.accepted_ended(peer_);
+  if (swim::is_accepted(id_)) set_.incoming_stream_ended(peer_);
   set_.streams_.erase(id_);
 }
 

@@ -23,8 +23,9 @@ namespace lifering::net {
 
 class stream_set;
 
-/// Owned jointly by its stream_set and by its pending operations. Use it only on the set's strand.
-/// "The handler" below is the set's stream_handler.
+/// One connection to a peer, over which we send and receive frames. It is owned jointly by its
+/// stream_set and by its pending operations. Use it only on the set's strand. "The handler" below
+/// is the set's stream_handler.
 class stream final : public connection_user, public std::enable_shared_from_this<stream> {
  public:
   stream(stream_set& set, swim::stream_id id, std::unique_ptr<connection> underlying,
@@ -51,19 +52,21 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   wire::stream_handshake& handshake() noexcept { return handshake_; }
 
-  /// Keeps a packet until the handshake is done, because its frame must contain the peer's
-  /// challenge. The packet counts against the limit of queued bytes.
+  /// Keeps a packet back until the handshake is done. It can't be encoded earlier, because its
+  /// frame must echo the random challenge that the peer has yet to send. It counts against the
+  /// limit of queued bytes.
   void hold(const swim::packet& packet);
 
-  /// Passes the held packets to `encode_and_send`, in order.
+  /// Passes the packets that hold() has kept back during the handshake to `encode_and_send`, in
+  /// order.
   void send_held(const std::function<void(const swim::packet&)>& encode_and_send);
 
-  /// Closes the stream after all queued and held frames have been sent. The handler is not called
-  /// again.
+  /// Closes the stream gracefully, after all frames have been sent, including those that wait for
+  /// the handshake. The handler is not called again.
   void close();
 
-  /// Closes the stream immediately, unless close() has been called. The handler is not called
-  /// again.
+  /// Like abort(), but does nothing if close() has already begun a graceful close, so that the last
+  /// frames are still sent.
   void drop();
 
   /// Closes the stream immediately, even if frames are still queued. The handler is not called
@@ -79,8 +82,10 @@ class stream final : public connection_user, public std::enable_shared_from_this
   void write_completed(std::error_code error, std::size_t size) override;
   bool reserve_queue_space(std::size_t bytes);
   void send_queued();
+  /// If close() was called, shuts down our direction of the connection. The queue must be empty.
   void finish_sending();
   void fail(std::error_code error);
+  /// Closes the connection and removes the stream from its set, without calling the handler.
   void end();
 
   stream_set& set_;
@@ -89,10 +94,13 @@ class stream final : public connection_user, public std::enable_shared_from_this
   const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   phase phase_ = phase::connecting;
-  bool is_released_ = false;       // Set by close() and abort(). The handler isn't called any more.
+  /// Whether our user is done with the stream, by close() or abort(). We then make no more
+  /// callbacks.
+  bool is_released_ = false;
   bool has_sent_eof_ = false;      // We have shut down our direction of the connection.
   bool has_received_eof_ = false;  // The peer has shut down its direction.
-  // The queue was full for one frame, so later frames must not be sent either.
+  // Whether a frame was dropped because too many bytes were queued. The stream is then about to
+  // fail, and must send no later frames, which would leave a gap.
   bool has_overflowed_ = false;
   bool has_received_data_ = false;  // The peer has sent at least one byte.
   // Frames wait in `queued_` while the connection is writing those in `in_flight_`.
@@ -104,6 +112,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;
   std::size_t held_bytes_ = 0;
+  /// Whether close() was called while packets were waiting in `held_`. send_held() then closes.
   bool closes_after_held_ = false;
 };
 

@@ -67,7 +67,7 @@ std::shared_ptr<stream> stream_set::find(swim::stream_id id) const {
   return found == streams_.end() ? nullptr : found->second;
 }
 
-void stream_set::accepted_ended(const endpoint& from) {
+void stream_set::incoming_stream_ended(const endpoint& from) {
   --accepted_count_;
   const auto known = accepted_from_.find(host_of(from));
   LIFERING_CHECK(known != accepted_from_.end());

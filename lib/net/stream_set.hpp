@@ -31,10 +31,11 @@ class stream_handler {
   /// The stream has ended. The error is errc::unreachable if the connection was refused, and
   /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
-  /// Whether any member runs on this host, which is given as the result of host_of(). The set calls
-  /// this only when it is nearly full.
+  /// Whether a cluster member runs on the host `source` (an address reduced by host_of()). When few
+  /// streams are left, the set accepts connections only from such hosts.
   virtual bool has_member_at(const endpoint& source) = 0;
-  /// Called after each batch of the callbacks above.
+  /// Called after one or more of the callbacks above, when there is nothing more to report for now.
+  /// The handler can then do the work that it has put off, such as flushing datagrams.
   virtual void batch_ended() = 0;
 
  protected:
@@ -61,7 +62,8 @@ class stream_set {
 
   /// Takes an incoming connection, or closes it if a limit is reached. Incoming streams may use
   /// only 3/4 of `streams_max`, so that we can still open streams during a flood of connections.
-  /// Hosts on which no member runs are refused from 5/8 on, so that members can still reach us.
+  /// Once they use 5/8 of it, we accept only hosts on which a member runs, so that members can
+  /// still reach us.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
   /// The stream, or null if it has ended.
@@ -70,7 +72,7 @@ class stream_set {
   /// Aborts all streams.
   void stop();
 
-  /// Whether this host, given as the result of host_of(), has an open stream to us.
+  /// Whether the host `source` (an address reduced by host_of()) has an open stream to us.
   bool has_accepted_from(const endpoint& source) const { return accepted_from_.contains(source); }
 
   /// The number of streams, including those that we have closed but the peer has not.
@@ -82,7 +84,8 @@ class stream_set {
  private:
   friend class stream;
 
-  void accepted_ended(const endpoint& from);
+  /// Removes an incoming stream that has ended from the counts of open incoming streams.
+  void incoming_stream_ended(const endpoint& from);
 
   io::executor executor_;
   const settings settings_;

@@ -22,8 +22,8 @@ constexpr std::size_t arrival_batch_size = 64;
 constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
 constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
 
-/// One call of the transport's listener. It is an accepted stream if `stream` is set, a refusal if
-/// `is_refusal` is set, and otherwise a datagram.
+/// One event that the application's transport has reported: an incoming stream if `stream` is set,
+/// a report that nothing listens at `peer` if `is_refusal` is set, and otherwise a datagram.
 struct arrival {
   endpoint peer;
   std::vector<std::uint8_t> bytes{};
@@ -35,8 +35,9 @@ struct arrival {
 class transport_inbox final : public transport::listener,
                               public std::enable_shared_from_this<transport_inbox> {
  public:
-  /// `drain` should call take() until that returns nothing. It is called on the strand after
-  /// wake(), and whenever something arrives after take() has returned nothing.
+  /// `drain` is the callback that empties the inbox; it should call take() until that returns
+  /// nothing. It runs on the strand, after wake() and whenever something arrives in the emptied
+  /// inbox.
   transport_inbox(io::executor executor, std::function<void()> drain)
       : drain_(std::move(drain)), executor_(std::move(executor)) {}
 
@@ -71,7 +72,8 @@ class transport_inbox final : public transport::listener,
     return first;
   }
 
-  /// Ignores all later calls, and returns what was still waiting.
+  /// Closes the inbox, so that later arrivals are ignored. Returns the arrivals that were still
+  /// queued.
   std::deque<arrival> close() {
     const base::unique_lock lock(mutex_);
     executor_.reset();
@@ -79,8 +81,8 @@ class transport_inbox final : public transport::listener,
   }
 
  private:
-  /// The inbox has two limits: one for the number of streams, and one for the bytes of all other
-  /// arrivals.
+  /// Returns the counter that `item` is charged to. The inbox limits streams by their number, and
+  /// all other arrivals by their bytes.
   std::size_t& used_quota_for(const arrival& item) LIFERING_REQUIRES(mutex_) {
     return item.stream ? queued_streams_ : queued_bytes_;
   }
@@ -145,7 +147,7 @@ class transport_connection final : public connection {
       if (is_done->exchange(true)) return;
       if (!error && !made) error = asio::error::connection_refused;
       inbox->post([this, weak, error, made = std::move(made)] {
-        // The user owns this connection, so `this` is valid if the user is.
+        // The connection_user owns this connection. So if it is still alive, `this` is valid too.
         const auto live_user = weak.lock();
         if (live_user && !is_closed_) {
           stream_ = made;

@@ -104,9 +104,10 @@ std::uint64_t digest_of_claims(const ring_node& node) noexcept {
 
 claim_list::claim_list(node_span nodes, const owner_table& placement_table,
                        std::uint32_t segment_bits) {
-  // Each tuple is one pin or claim. Sorting them puts the pins of a segment before its claims: the
-  // latest pin first, and the claims in the order of a hash. The pointer breaks ties by name,
-  // because the nodes lie sorted in one array.
+  // Each tuple is one pin or claim: {segment, is a claim, sort key, node}. After sorting, the
+  // winner of a segment comes first. Pins beat claims, a later pin beats an earlier one, and a hash
+  // decides between claims. Ties go to the smaller name, because the node pointers are in name
+  // order.
   std::vector<std::tuple<std::uint32_t, bool, std::uint64_t, const ring_node*>> overrides;
   for (const ring_node* node : nodes) {
     if (node->weight.owns_nothing()) continue;
@@ -119,7 +120,8 @@ claim_list::claim_list(node_span nodes, const owner_table& placement_table,
       overrides.emplace_back(segment, true, hash64{7}.add(node->name).add(segment).value(), node);
   }
   std::ranges::sort(overrides);
-  claimants_.reserve(overrides.size());  // No reallocation may invalidate the spans into it.
+  // Reserve all space now: `segments_` holds spans into this vector, so it must never reallocate.
+  claimants_.reserve(overrides.size());
   for (const auto& [segment, is_claim, order, node] : overrides) {
     if (segments_.empty() || segments_.back().segment != segment) {
       segments_.push_back({segment, !is_claim, {}});

@@ -1,4 +1,5 @@
-// Overrides of the placement: pins and claims. Their rules are in <lifering/ring/claims.hpp>.
+// Overrides of the placement: a pin gives a key to a node by hand, and a claim gives it a segment
+// by the balancer's decision. Their rules are in <lifering/ring/claims.hpp>.
 //
 // The placement builds its table from names and weights alone, and knows nothing of claims. A
 // snapshot that has claims looks keys up in a copy of that table, in which the claimed segments are
@@ -16,27 +17,30 @@
 
 namespace lifering::ring_detail {
 
-/// The placement `slots` builds no table with fewer than 2^10 segments. In a ring with fewer, each
-/// segment has the preference list that its first hash has in a ring with 2^10.
+/// The placement `slots` always builds a table of at least 2^10 segments. If a ring is configured
+/// with fewer, each of its segments spans several of the table's, and takes the owner and the
+/// replicas of the first of them.
 inline constexpr std::uint32_t table_bits_min = 10;
 
 /// Returns a problem if the node's pins or claims are invalid under this placement.
 std::optional<problem> check_claims(const placement_options& placement, const ring_node& node);
 
-/// A hash of all of a node's claims that can decide an owner, or 0 if it has none.
+/// A hash of the node's pins and claims, which goes into the ring's checksum. It is 0 if the node
+/// overrides the placement in no way.
 std::uint64_t digest_of_claims(const ring_node& node) noexcept;
 
-/// Whether the node wants only the segments of its pins and claims, and none from the placement.
+/// Whether the node wants only the segments that are explicitly pinned to it or claimed by it, and
+/// no share of the others.
 inline bool takes_only_overrides(const ring_node& node) noexcept {
   return node.claims.dedicated || node.claims.claims_only;
 }
 
-/// The claimed segments of one snapshot, with their claimants.
+/// The segments that are pinned or claimed in one snapshot, each with the nodes that ask for it.
 class claim_list {
  public:
   claim_list() = default;
-  /// `placement_table` is the placement's table for these nodes, and gives the hashes of pinned
-  /// keys.
+  /// Collects the pins and claims of `nodes`. `placement_table` is needed only to hash the pinned
+  /// keys, which tells us their segments.
   claim_list(node_span nodes, const owner_table& placement_table, std::uint32_t segment_bits);
   claim_list(claim_list&&) = default;
   claim_list& operator=(claim_list&&) = default;
@@ -50,9 +54,9 @@ class claim_list {
   std::vector<claimed_segment> segments_;  ///< Sorted. Their spans point into `claimants_`.
 };
 
-/// Makes the table of a `slots` ring from the placement's table and the claims of `nodes`, which
-/// must lie in one array. Its preference_list() is that of `placement_table`, without regard to the
-/// claims.
+/// Returns a copy of `placement_table` in which each pinned or claimed segment belongs to the node
+/// that asks for it. Only the owners change: preference_list() still ignores pins and claims. The
+/// elements of `nodes` must point into one array.
 std::shared_ptr<const owner_table> table_with_overrides(
     const placement_options& placement, std::shared_ptr<const owner_table> placement_table,
     node_span nodes, const claim_list& claims);

@@ -26,8 +26,8 @@ inline std::uint32_t count_below(const std::uint32_t* entries, std::uint32_t cou
   const __m128i high = _mm_cmplt_epi32(_mm_xor_si128(_mm_loadu_si128(lanes + 1), flip), limit);
   const __m128i bytes = _mm_packs_epi16(_mm_packs_epi32(low, high), _mm_setzero_si128());
   const auto below = static_cast<std::uint32_t>(_mm_movemask_epi8(bytes));
-  // `below` has one bit for each entry that is smaller. We mask out the bits from `count` on, whose
-  // entries belong to other buckets, and count the rest.
+  // `below` has one bit for each of the eight entries, which is set if the entry is below `sought`.
+  // Only the first `count` bits are valid, so we mask out the others before counting.
   return static_cast<std::uint32_t>(std::countr_one(below & ((1U << count) - 1)));
 #else
   std::uint32_t below = 0;

@@ -11,12 +11,13 @@ namespace {
 // We use the compiler's generic vector types instead of intrinsics, so that the same code compiles
 // to whatever vector instructions the target processor has.
 constexpr std::size_t lanes = 8;
+/// The vectors needed to hold one batch.
 constexpr std::size_t vectors = equal_ranks_batch / lanes;
 using words = std::uint32_t __attribute__((vector_size(lanes * 4)));
 using signed_words = std::int32_t __attribute__((vector_size(lanes * 4)));
 
-/// Greater than every rank. Ranks are below 2^22, so they can be compared as signed numbers, for
-/// which processors have a cheaper vector instruction.
+/// The start value of a search for the smallest rank. It is the largest signed number, because we
+/// compare ranks (all below 2^22) as signed, for which the vector instruction is cheaper.
 constexpr std::uint32_t beyond_all_ranks = 0x7fff'ffff;
 
 __attribute__((always_inline)) inline void rank_batch(std::span<const permutation> permutations,

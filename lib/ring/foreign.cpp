@@ -10,6 +10,7 @@
 namespace lifering::ring_detail {
 namespace {
 
+/// Lets table_with_lookups hash keys with the other system's hash function.
 struct foreign_hasher {
   const foreign_table* table;
 

@@ -30,8 +30,9 @@ class foreign_table {
   /// The position of a key on the circle. The key may be empty.
   virtual std::uint32_t hash_of(std::string_view key) const noexcept = 0;
 
-  /// The load from which a node takes no more requests, if the system has bounded loads. `total`
-  /// and `factor` are those of ring_table::pick().
+  /// If the other system limits each node's load, returns the load at which this node counts as
+  /// full. `total` is the load of all nodes, and `factor` is the allowed multiple of a node's fair
+  /// share, in thousandths.
   virtual std::optional<std::uint64_t> load_limit(node_number /*node*/, std::uint64_t /*total*/,
                                                   std::uint32_t /*factor*/) const noexcept {
     return std::nullopt;

@@ -17,6 +17,7 @@ namespace lifering {
 
 namespace ring_detail {
 
+/// The implementation of hash_ring: it serializes changes, and publishes each new snapshot.
 class ring_writer {
  public:
   explicit ring_writer(placement_options options)
@@ -27,8 +28,9 @@ class ring_writer {
   ring_writer(const ring_writer&) = delete;
   ring_writer& operator=(const ring_writer&) = delete;
 
-  /// Calls `edit(current snapshot)` for the new list of nodes, and publishes their ring unless they
-  /// are the same as before. If anything throws, the ring is unchanged.
+  /// Applies one change to the ring. `edit(current snapshot)` returns the new list of nodes. If
+  /// that differs from the old list, we build and publish a new snapshot. If anything throws, the
+  /// ring is unchanged.
   template <class Edit>
   ring_change change(Edit edit) {
     const base::unique_lock lock(mutex_);
@@ -59,9 +61,9 @@ class ring_writer {
   const placement_options& placement() const noexcept { return placement_; }
 
  private:
-  /// Whether a view of this ring still exists, which is an error when the ring is destroyed.
-  /// publication::is_pinned() can be true for a moment without any view, so we report only a pin
-  /// that lasts for a whole second.
+  /// Whether a ring_view of this ring still exists, which is an error when the ring is destroyed.
+  /// publication::is_pinned() can briefly be true without any view, so we poll it, and return true
+  /// only if it stays true for a second.
   bool has_remaining_view() noexcept {
     for (int attempt = 0; attempt < 1000; ++attempt) {
       if (!published_.is_pinned()) return false;
@@ -71,7 +73,8 @@ class ring_writer {
   }
 
   placement_options placement_;
-  base::mutex mutex_;  // Lets one writer at a time use `published_`, which readers use without it.
+  /// Serializes the writers of `published_`. Readers take no lock.
+  base::mutex mutex_;
   publication<snapshot> published_;
   // The process that made the ring. The destructor skips its check in a child made by fork(), where
   // the hazard pointers of the parent's other threads are never cleared.

@@ -16,6 +16,7 @@ const placement_rule& foreign_adapter_rule() noexcept;
 
 namespace {
 
+/// An entry of the table that maps each kind of placement to its name and its implementation.
 struct known_placement {
   placement_kind kind;
   std::string_view name;

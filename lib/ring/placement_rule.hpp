@@ -38,17 +38,19 @@ class owner_table {
   virtual void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                        const ring_node** owners) const noexcept = 0;
 
-  /// Whether a node of positive weight is a candidate, which means that it appears in preference
-  /// lists. That is false only for a node to which a foreign placement gives no point.
+  /// Whether this node, of positive weight, can be an owner or a replica of keys at all. That is
+  /// false only if the placement imitates another system, which gives the node no point.
   virtual bool is_candidate(node_number /*node*/) const noexcept { return true; }
 
-  /// Fills `list` with the first nodes of a hash's preference list, without regard to zones. The
-  /// hash must have an owner, and `list` must not be longer than the number of candidates.
-  /// Allocates only if `list` is longer than `short_list_max`.
+  /// Fills `list` with the start of a hash's preference list: its owner, and then the nodes that
+  /// would take over, in order. Zones are ignored. The hash must have an owner, and `list` must not
+  /// be longer than the number of nodes that can own keys. Allocates only if `list` is longer than
+  /// `short_list_max`.
   virtual void preference_list(std::uint32_t hash, std::span<node_number> list) const = 0;
   static constexpr std::size_t short_list_max = 16;
 
-  /// The load from which a node takes no more requests, if the placement has a bound of its own.
+  /// If the placement has its own rule for bounded loads (as HAProxy does), returns the load at
+  /// which this node counts as full. See ring_table::pick() for `total` and `factor`.
   virtual std::optional<std::uint64_t> load_limit(node_number /*node*/, std::uint64_t /*total*/,
                                                   std::uint32_t /*factor*/) const noexcept {
     return std::nullopt;
@@ -65,6 +67,7 @@ class owner_table {
 /// How the nodes of a new table correspond to those of the previous table. A node's number is its
 /// position in the list sorted by name, so every join or leave renumbers the nodes that follow it.
 struct node_changes {
+  /// Marks, in `same_name`, a node that is no longer in the ring.
   static constexpr node_number removed = ~node_number{0};
 
   /// Maps each old number to the new number of the node with the same name, or to `removed`.
@@ -121,7 +124,8 @@ const placement_rule& rule_of(const placement_options& options) noexcept;
 /// The hashes of the keys that a batch lookup processes together.
 using hash_batch = std::array<std::uint32_t, 64>;
 
-/// Hashes keys with CRC-32 or the custom function, followed by mix32() if `Mixes`.
+/// Hashes keys with CRC-32, or with the application's own hash function. If `Mixes` is true, the
+/// result is also scrambled by mix32(), which spreads similar keys more evenly.
 template <bool Mixes>
 class key_hasher {
  public:

@@ -13,8 +13,10 @@ constexpr std::uint32_t last_hash = ~std::uint32_t{0};
 
 /// Chooses the base-2 logarithm of the number of buckets, so that a bucket holds 2.7 to 5.3 points
 /// on average. With fewer points the index would be needlessly large. With more, a bucket would too
-/// often exceed the eight entries that count_below() compares at once. An entry has this same
-/// number of bits for its owner, so the result is raised if the node numbers need more.
+/// often exceed the eight entries that count_below() compares at once.
+///
+/// The result is also the number of bits in which an entry stores its node number, so it is raised
+/// if there are too many nodes for that.
 unsigned bucket_bits(std::size_t points, std::size_t nodes) noexcept {
   LIFERING_CHECK(points <= points_max && nodes <= points_max);
   return static_cast<unsigned>(std::bit_width(std::max(points * 3 / 16 + 1, nodes)));
@@ -111,8 +113,10 @@ class point_table::merger {
   const bool same_buckets_;
   std::size_t read_index_ = 0;
   std::size_t write_index_ = 0;
-  std::uint32_t bucket_ = 0;       ///< The bucket in which from_.hash_at() resumes its search.
-  std::uint64_t range_start_ = 0;  ///< The hash after the last point seen in either table.
+  /// How far from_.hash_at() has got in the old table's buckets; its next search resumes here.
+  std::uint32_t bucket_ = 0;
+  /// Where the next range of hashes begins: just after the last old or new point that we processed.
+  std::uint64_t range_start_ = 0;
   std::vector<hash_range> changed_ranges_;
 };
 
@@ -153,7 +157,8 @@ void point_table::preference_list(std::uint32_t hash, std::span<node_number> lis
   std::vector<bool> listed(list.size() > short_list_max ? std::size_t{owner_mask_} + 1 : 0);
   auto end = list.begin();
   for (std::size_t index = find(hash), passed = 0; end != list.end(); ++index, ++passed) {
-    LIFERING_CHECK(passed < size());  // Every candidate has a point.
+    // One lap around the circle must fill the list, since every node that we may list has a point.
+    LIFERING_CHECK(passed < size());
     if (index == size()) index = 0;
     const node_number owner = entries_[index] & owner_mask_;
     if (owner == no_node) continue;

@@ -54,6 +54,7 @@ class point_table : public owner_table {
     const std::uint32_t bucket = hash >> (32 - bits_);
     const std::uint32_t first = index_[bucket];
     const std::uint32_t count = index_[bucket + 1] - first;
+    // Entries omit the bucket's bits of a hash, so shift them out of the hash that we search for.
     const std::uint32_t sought = hash << bits_;
     if (count <= lanes) [[likely]] {
       return first + count_below(entries_.data() + first, count, sought);
@@ -63,18 +64,18 @@ class point_table : public owner_table {
   std::size_t find_in_large_bucket(std::uint32_t first, std::uint32_t count,
                                    std::uint32_t sought) const noexcept;
 
-  /// Reconstructs the hash of the point at `index`, for which it must find the point's bucket.
-  /// `bucket` remembers where the previous call found it: pass 0 at first, and never call with a
-  /// smaller `index` than before.
+  /// Returns the full hash of the point at `index`. An entry lacks the top bits of its hash, which
+  /// are its bucket's number, so this searches for the bucket. The search resumes at `bucket` and
+  /// updates it: pass 0 at first, and call with ascending indexes.
   std::uint32_t hash_at(std::size_t index, std::uint32_t& bucket) const noexcept;
 
   class merger;
 
   unsigned bits_;  ///< The base-2 logarithm of the number of buckets.
   std::uint32_t owner_mask_;
-  std::vector<std::uint32_t> index_;
-  std::vector<std::uint32_t> entries_;
-  std::uint64_t moved_ = 0;
+  std::vector<std::uint32_t> index_;    ///< For each bucket, where its entries begin.
+  std::vector<std::uint32_t> entries_;  ///< For each point, its low hash bits and its owner.
+  std::uint64_t moved_ = 0;             ///< How many hashes have changed their owner.
 };
 
 }  // namespace lifering::ring_detail

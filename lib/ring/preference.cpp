@@ -12,13 +12,13 @@ namespace lifering {
 namespace ring_detail {
 namespace {
 
-/// Goes through the preference list of one hash. It fetches only as much of the list from the
-/// table as the caller needs.
+/// Goes through the preference list of one hash: its owner, and then the nodes that would take
+/// over, in order. It fetches only as much of the list from the table as the caller needs.
 ///
 /// To spread replicas over zones, the nodes are visited in rounds. Round 0 has the first node of
 /// each zone, round 1 the second node of each zone, and so on. Within a round, the nodes keep the
-/// table's order. The claimants of the hash's segment come before all rounds, and count for their
-/// zones.
+/// table's order. Nodes that have pinned or claimed the hash's segment (its claimants) come before
+/// all rounds, and count for their zones.
 class preference_reader {
  public:
   /// `expected_count` is the number of nodes that the caller expects to look at.
@@ -44,13 +44,14 @@ class preference_reader {
     }
   }
 
-  /// Calls `visit(number)` for the nodes round by round, until it returns true. Wherever it stops,
-  /// the visited nodes are spread over the zones as evenly as possible.
+  /// Calls `visit(number)` for the first node of each zone, then for the second node of each zone,
+  /// and so on, until it returns true. Wherever it stops, the visited nodes are spread over the
+  /// zones as evenly as possible.
   template <class Visit>
   void visit_in_rounds(Visit visit) {
     if (state_.zones_larger_than(0) <= 1) return visit_ignoring_zones(visit);
-    // Fetch more nodes than usual, because a round passes over those whose zone it has already
-    // used.
+    // Fetch up to twice as many nodes as the caller wants, because we will skip those whose zone
+    // has been visited already.
     expected_count_ = std::max(expected_count_, std::min(2 * expected_count_, short_size));
     std::size_t known_rounds = 0;
     for (; known_rounds < claimants_.size(); ++known_rounds) {
@@ -58,8 +59,9 @@ class preference_reader {
       rounds_[known_rounds] = round_of(known_rounds);
       if (rounds_[known_rounds] != never_visited && visit(numbers_[known_rounds])) return;
     }
-    // The snapshot's zones don't include claimants that take only their overrides. Each of those
-    // can add one round, and one node to a round.
+    // Round r exists if some zone has more than r nodes. But the snapshot's zone sizes omit nodes
+    // that are in this list only because they claim the segment. So we allow for each such node to
+    // make any zone larger by one.
     const auto has_round = [this](std::uint32_t round) {
       return state_.zones_larger_than(round - std::min(round, unplaced_claimants_)) > 0;
     };
@@ -77,13 +79,14 @@ class preference_reader {
 
  private:
   static constexpr std::size_t short_size = owner_table::short_list_max;
-  /// The round of a node that the caller's filter skips.
+  /// Stored in `rounds_` for a node that the caller's filter excludes, so that no round visits it.
   static constexpr std::uint32_t never_visited = ~std::uint32_t{0};
 
   const ring_node& node(std::size_t i) const { return *state_.by_number()[numbers_[i]]; }
   bool is_skipped(std::size_t i) const { return skip_ != nullptr && (*skip_)(node(i)); }
 
-  /// The round of the i-th node, which is the number of earlier nodes of its zone.
+  /// The pass over the zones in which the i-th node of the list is visited: 0 for the first node of
+  /// its zone, 1 for the second, and so on.
   std::uint32_t round_of(std::size_t i) const {
     if (is_skipped(i)) return never_visited;
     for (std::size_t earlier = i; earlier-- > 0;) {
@@ -116,8 +119,8 @@ class preference_reader {
     LIFERING_CHECK(numbers_[known - 1] == last_known);
   }
 
-  /// `numbers_` holds a prefix of the placement's list. Moves the claimants to the front, and drops
-  /// the nodes that no longer fit.
+  /// Puts the nodes that have pinned or claimed this segment at the front of `numbers_`, ahead of
+  /// the nodes that the placement chose. The list keeps its length, so its last nodes may drop out.
   void put_claimants_first() {
     const auto is_claimant = [this](node_number number) {
       return std::ranges::find(claimants_, state_.by_number()[number]) != claimants_.end();
@@ -136,7 +139,9 @@ class preference_reader {
   const node_filter* skip_;
   std::size_t size_;  ///< The length of the whole list.
   std::span<const ring_node* const> claimants_;
-  std::uint32_t unplaced_claimants_ = 0;  ///< How many claimants the placement's list lacks.
+  /// How many nodes claim this segment but get no keys from the placement. They are missing from
+  /// the placement's preference list, so they make ours longer.
+  std::uint32_t unplaced_claimants_ = 0;
 
   // `numbers_` and `rounds_` point to the first and the second half of one of these two buffers.
   // The vector is used only for lists that don't fit in the array.
@@ -146,6 +151,8 @@ class preference_reader {
   std::uint32_t* rounds_ = short_storage_.data() + short_size;
 };
 
+/// Fills `out` with the owner and the replicas of a hash, spread over zones and without the nodes
+/// that `skip` rejects. Returns how many it wrote.
 std::size_t write_owners(const snapshot& state, std::uint32_t hash, std::span<const ring_node*> out,
                          const node_filter* skip) {
   if (out.empty()) return 0;
@@ -215,7 +222,7 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
   };
   constexpr std::size_t expected_count = 4;
   ring_detail::preference_reader reader{*state_, hash, expected_count, nullptr};
-  // A foreign placement with load limits of its own (HAProxy) doesn't know zones.
+  // If the placement imitates HAProxy's bounded loads, we ignore zones, because HAProxy does.
   if (table.load_limit(chosen, total, factor)) {
     reader.visit_ignoring_zones(choose_if_below_bound);
   } else {

@@ -23,22 +23,22 @@ namespace {
 using group_words = std::uint32_t __attribute__((vector_size(lane_group::lanes * 4)));
 using group_pairs = std::uint64_t __attribute__((vector_size(lane_group::lanes * 4)));
 
-/// Searches the groups from `first` up to `end` for the first one in which some node's bound is
-/// at most `limit`. Writes that group's eight bounds to `bounds` and returns its index, or
-/// returns `end` if there is no such group.
+/// Skips the groups of eight nodes that can't contain a winner. It computes a cheap lower bound of
+/// each node's score, and returns the index of the first group in [`first`, `end`) with a bound of
+/// at most `limit`, or else `end`. That group's eight bounds are written to `bounds`.
 __attribute__((always_inline)) inline std::size_t find_promising_group(
     const lane_group* groups, std::size_t first, std::size_t end, std::uint32_t segment,
     unsigned bits, std::uint32_t limit, std::uint32_t* bounds) noexcept {
   const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-  const unsigned half = (bits + 1) / 2;
+  const unsigned half_bits = (bits + 1) / 2;
   for (std::size_t g = first; g < end; ++g) {
     // The six arrays of the group, in the order in which lane_group declares them.
     const auto* fields = reinterpret_cast<const group_words*>(groups + g);
     group_words x = (fields[0] ^ segment) & mask;
     x = (x * fields[1]) & mask;
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = (x * fields[2]) & mask;
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = ((x * fields[3] + fields[4]) & mask) * fields[5];
     const auto any = reinterpret_cast<group_pairs>(x <= limit);
     if ((any[0] | any[1] | any[2] | any[3]) != 0) {
@@ -69,7 +69,8 @@ rendezvous::rendezvous(node_span nodes, unsigned bits) : bits_(bits), indexes_(n
   for (std::size_t i = 0; i < groups_.size() * lane_group::lanes; ++i) {
     lane_group& group = groups_[i / lane_group::lanes];
     const std::size_t lane = i % lane_group::lanes;
-    // Lanes past the last node repeat the first node; lowest_scores() ignores them.
+    // If the last group has fewer than eight nodes, we pad it with copies of node 0, which
+    // lowest_scores() ignores.
     const std::size_t node = i < nodes_.size() ? i : 0;
     const permutation& order = permutations_[node];
     group.flips[lane] = order.flips;
@@ -98,13 +99,15 @@ std::uint32_t rendezvous::rank_beyond(std::uint32_t node, std::uint64_t limit) c
 }
 
 std::uint32_t rendezvous::bound_for_score(std::uint64_t score) const noexcept {
-  // A node's bound is `rank * inverse_weight`. Since -log2(1 - u) >= 1.4426 * u, and rounding loses
-  // less than 2:
+  // The cheap estimate of a node's score is `bound = rank * inverse_weight`. We want the largest
+  // bound that a node with this score can have. For a draw u, -log2(1 - u) >= 1.4426 * u, and
+  // rounding lowers a score by less than 2. So:
   //
   //     score + 2 >= 1.4426 * 2^(57 - bits) * rank / weight >= 1.4426 * 2^25 * bound / lightest
   //
-  // We solve this for the bound, and round up at each step. `log_of_2` is slightly more than 1 /
-  // 1.4426. Nothing overflows, because a score times the lightest weight is below 2^63.
+  // We solve this for the bound, and round up at each step. `log_of_2` is slightly more than the
+  // reciprocal of 1.4426. Nothing overflows, because a score times the lightest weight is below
+  // 2^63.
   constexpr std::uint64_t log_of_2 = 0xb176'0000'0000'0000U;  // 0.69321 times 2^64.
   const std::uint64_t scaled = (((score + 2) * lightest_) >> 25) + 1;
   const auto bound = base::multiply(scaled, log_of_2).high + 1;

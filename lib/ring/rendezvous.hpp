@@ -20,7 +20,7 @@ namespace lifering::ring_detail {
 /// Two different nodes never compare equal.
 struct node_score {
   std::uint64_t score;
-  std::uint64_t draw;
+  std::uint64_t draw;  ///< The pseudo-random number behind the score; see draw_of().
   std::uint32_t node;  ///< The node's index among the nodes of positive weight, sorted by name.
 
   friend auto operator<=>(const node_score&, const node_score&) = default;
@@ -37,7 +37,8 @@ struct alignas(32) lane_group {
   std::uint32_t third[lanes];
   std::uint32_t offset[lanes];
 
-  /// The smallest weight divided by this node's weight, times 2^(32 - bits), rounded down.
+  /// For each node, a fixed-point number proportional to 1 / weight, so that we can multiply
+  /// instead of dividing: smallest weight / weight * 2^(32 - bits), rounded down.
   std::uint32_t inverse_weight[lanes];
 };
 
@@ -49,8 +50,10 @@ class rendezvous {
   rendezvous(node_span nodes, unsigned bits);
 
   std::size_t size() const noexcept { return nodes_.size(); }
+  /// The base-2 logarithm of the number of segments.
   unsigned bits() const noexcept { return bits_; }
   std::uint32_t segments() const noexcept { return std::uint32_t{1} << bits_; }
+  /// The sum of all weights, in thousandths.
   std::uint64_t weights() const noexcept { return weights_; }
 
   node_number number(std::uint32_t node) const noexcept { return nodes_[node].number; }
@@ -82,20 +85,21 @@ class rendezvous {
                                      : score(a, segment) < score(b, segment);
   }
 
-  /// The lowest score that a node can have for the segment of that rank: the score with fraction 0.
+  /// A lower bound of a node's score for the segment at position `rank` of its shuffled order. It
+  /// takes the score's pseudo-random tie-breaker (see draw_of()) to be 0.
   std::uint64_t least_score(std::uint32_t node, std::uint32_t rank) const noexcept {
     return score_of(std::uint64_t{rank} << fraction_bits, bits_, nodes_[node].reciprocal);
   }
 
-  /// The highest score that a node can have for the segment of that rank: the score with the
-  /// largest fraction.
+  /// An upper bound of a node's score for the segment at position `rank` of its shuffled order. It
+  /// takes the score's pseudo-random tie-breaker (see draw_of()) to be as large as possible.
   std::uint64_t greatest_score(std::uint32_t node, std::uint32_t rank) const noexcept {
     const std::uint64_t draw = ((std::uint64_t{rank} + 1) << fraction_bits) - 1;
     return score_of(draw, bits_, nodes_[node].reciprocal);
   }
 
-  /// The first rank from which a node's scores are certain to exceed `limit`, or segments() if
-  /// there is no such rank.
+  /// A node's scores rise along its shuffled order of the segments. Returns the first position in
+  /// that order from which they are certain to exceed `limit`, or segments() if there is none.
   std::uint32_t rank_beyond(std::uint32_t node, std::uint64_t limit) const noexcept;
 
   /// Writes the nodes with the lowest scores for a segment to `best`, the winner first. Returns how
@@ -139,22 +143,24 @@ class rendezvous {
 
  private:
   struct scored_node {
-    std::uint64_t reciprocal;
+    std::uint64_t reciprocal;  ///< 2^64 / weight; see reciprocal_of().
     node_number number;
-    std::uint32_t thousandths;
+    std::uint32_t thousandths;  ///< The node's weight, in thousandths.
   };
 
-  /// Converts a score into a limit for the cheap bound `rank * inverse_weight`. A node whose bound
-  /// exceeds this limit can't have that score or a lower one.
+  /// To avoid computing exact scores, we first estimate them as `rank * inverse_weight`. This
+  /// converts `score` to the scale of those estimates: a node whose estimate exceeds the result is
+  /// certain to score worse than `score`, and can be skipped.
   std::uint32_t bound_for_score(std::uint64_t score) const noexcept;
 
-  unsigned bits_ = 0;
+  unsigned bits_ = 0;                                 ///< The ring has 2^bits_ segments.
   std::uint32_t lightest_ = weight::thousandths_max;  ///< The smallest weight, in thousandths.
   std::uint64_t weights_ = 0;                         ///< The sum of all weights, in thousandths.
   bool equal_weights_ = false;  ///< Whether there are nodes, and all have the same weight.
   std::vector<permutation> permutations_;
   std::vector<scored_node> nodes_;
-  std::vector<lane_group> groups_;
+  std::vector<lane_group> groups_;  ///< The permutations again, in groups of eight for SIMD.
+  /// For each node number minus one, the node's index in `nodes_`; nothing if its weight is 0.
   std::vector<std::optional<std::uint32_t>> indexes_;
 };
 

@@ -110,7 +110,7 @@ auto replace_node(const ring_detail::snapshot& state, std::string_view name,
   return state.successor(std::move(nodes), state.version());
 }
 
-/// The ranges in which the old or the new owner, as `side` selects, has that name.
+/// Keeps only the ranges whose owner is called `name`. `side` selects the old or the new owner.
 std::vector<moved_range> ranges_of(std::vector<moved_range> ranges,
                                    const ring_node* moved_range::*side, std::string_view name) {
   std::erase_if(ranges, [&](const moved_range& range) {
@@ -120,7 +120,8 @@ std::vector<moved_range> ranges_of(std::vector<moved_range> ranges,
 }
 
 const std::shared_ptr<const ring_detail::snapshot>& empty_snapshot() {
-  // Never destroyed, as threads may still make events while the process exits.
+  // This is leaked on purpose: other threads may still create events that refer to it while the
+  // process exits.
   static const auto* const empty =
       new auto(ring_detail::snapshot::make_empty(placement_options::classic()));
   return *empty;

@@ -52,7 +52,8 @@ class permutation {
     return result;
   }
 
-  /// The rank of a segment. The permutation must be the result of with_bits() with the same `bits`.
+  /// Returns a segment's rank, which is its position in this shuffled order. The permutation must
+  /// be the result of with_bits() with the same `bits`.
   constexpr std::uint32_t rank(std::uint32_t segment, unsigned bits) const noexcept {
     apply(segment, bits);
     return segment;
@@ -61,18 +62,18 @@ class permutation {
   /// Replaces the segment `x` by its rank. `x` may also be a vector of segments.
   __attribute__((always_inline)) constexpr void apply(auto& x, unsigned bits) const noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-    const unsigned half = (bits + 1) / 2;
+    const unsigned half_bits = (bits + 1) / 2;
     x = ((x ^ flips) * multipliers[0]) & mask;
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = (x * multipliers[1]) & mask;
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = (x * multipliers[2] + offset) & mask;
   }
 
   std::uint32_t flips = 0;  ///< The bits of a segment's number that the first step inverts.
   std::array<std::uint32_t, 3> multipliers{};
-  std::uint32_t offset = 0;
-  std::uint32_t salt = 0;  ///< Used by draw_of() for the fraction that it adds to a rank.
+  std::uint32_t offset = 0;  ///< What the permutation's last step adds.
+  std::uint32_t salt = 0;    ///< Seeds the tie-breaker that draw_of() appends to a rank.
 };
 
 /// The inverse of a permutation, which gives the segment that has a given rank.
@@ -94,12 +95,12 @@ class inverse_permutation {
   /// Replaces the rank `x` by the segment that has this rank. `x` may also be a vector of ranks.
   __attribute__((always_inline)) constexpr void apply(auto& x, unsigned bits) const noexcept {
     const std::uint32_t mask = (std::uint32_t{1} << bits) - 1;
-    const unsigned half = (bits + 1) / 2;
+    const unsigned half_bits = (bits + 1) / 2;
     x = ((x - forward_.offset) * inverses_[2]) & mask;
     // This step is its own inverse, because it shifts by at least half of the bits.
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = (x * inverses_[1]) & mask;
-    x ^= x >> half;
+    x ^= x >> half_bits;
     x = ((x * inverses_[0]) ^ forward_.flips) & mask;
   }
 
@@ -113,6 +114,7 @@ inline constexpr unsigned log_fraction_bits = 40;
 
 namespace log_detail {
 
+/// The logarithm table has 2^index_bits intervals.
 inline constexpr unsigned index_bits = 10;
 
 // log2(1 + i / 1024) for i from 0 to 1024, rounded down. Each squaring of the argument yields one
@@ -120,7 +122,7 @@ inline constexpr unsigned index_bits = 10;
 inline constexpr auto table = [] {
   std::array<std::uint64_t, (1U << index_bits) + 1> result{};
   for (std::uint64_t i = 0; i < (1U << index_bits); ++i) {
-    // The argument, from 1 to below 2, with 31 bits after the binary point.
+    // The number whose logarithm we want, 1 + i / 1024, in fixed point with 31 fraction bits.
     std::uint64_t x = ((1U << index_bits) + i) << (31 - index_bits);
     std::uint64_t log = 0;
     for (unsigned done = 0; done < log_fraction_bits; ++done) {
@@ -137,29 +139,31 @@ inline constexpr auto table = [] {
 
 }  // namespace log_detail
 
-/// Computes -log2(1 - draw / 2^bits) as a fixed-point number, by linear interpolation in the table
-/// above. `draw` must be below 2^bits, and `bits` at most 58. A larger draw never gives a smaller
-/// result.
+/// Turns a uniformly distributed number into an exponentially distributed one. It computes
+/// -log2(1 - draw / 2^bits) in fixed point, by linear interpolation in the table above. `draw` must
+/// be below 2^bits, and `bits` at most 58. A larger draw never gives a smaller result.
 constexpr std::uint64_t exponential(std::uint64_t draw, unsigned bits) noexcept {
   using log_detail::index_bits;
   using log_detail::table;
-  const std::uint64_t rest = (std::uint64_t{1} << bits) - draw;
-  const auto whole = static_cast<unsigned>(std::bit_width(rest)) - 1;
-  // The bits of `rest` that follow its leading one, aligned to the left.
-  const std::uint64_t mantissa = whole == 0 ? 0 : rest << (64 - whole);
+  const std::uint64_t complement = (std::uint64_t{1} << bits) - draw;
+  const auto exponent = static_cast<unsigned>(std::bit_width(complement)) - 1;
+  // The bits of `complement` that follow its leading one, aligned to the left.
+  const std::uint64_t mantissa = exponent == 0 ? 0 : complement << (64 - exponent);
   const std::uint64_t index = mantissa >> (64 - index_bits);
-  const std::uint64_t between = (mantissa << index_bits) >> 32;
+  // How far the argument lies between table[index] and the next entry, as a 32-bit fraction.
+  const std::uint64_t interpolant = (mantissa << index_bits) >> 32;
   const std::uint64_t step = table[index + 1] - table[index];
   const std::uint64_t log =
-      (std::uint64_t{whole} << log_fraction_bits) + table[index] + ((step * between) >> 32);
+      (std::uint64_t{exponent} << log_fraction_bits) + table[index] + ((step * interpolant) >> 32);
   return (std::uint64_t{bits} << log_fraction_bits) - log;
 }
 
-/// A draw has this many bits of pseudo-random fraction below its rank.
+/// The number of pseudo-random bits that draw_of() appends to a rank, to break ties between nodes.
 inline constexpr unsigned fraction_bits = 32;
 
-/// A node's draw for a segment: the segment's rank in the upper bits, and a pseudo-random fraction
-/// in the lower 32 bits.
+/// Returns the pseudo-random number (the "draw") from which a node's score for a segment is
+/// computed. Its upper bits are the segment's position in the node's shuffled order, and its lower
+/// 32 bits are a hash that breaks ties.
 constexpr std::uint64_t draw_of(const permutation& order, std::uint32_t segment,
                                 unsigned bits) noexcept {
   std::uint32_t x = (segment ^ order.salt) * 0x9e37'79b1U;
@@ -173,8 +177,9 @@ constexpr std::uint64_t reciprocal_of(std::uint32_t thousandths) noexcept {
   return ~std::uint64_t{0} / thousandths;
 }
 
-/// The score of a draw, for a node whose weight has that reciprocal. The lowest score wins. A
-/// larger draw never gives a lower score.
+/// Computes a node's score, -log2(1 - u) / weight, where u is `draw` scaled to [0, 1) and
+/// `reciprocal` is reciprocal_of(weight). The lowest score wins. A larger draw never gives a lower
+/// score.
 constexpr std::uint64_t score_of(std::uint64_t draw, unsigned bits,
                                  std::uint64_t reciprocal) noexcept {
   // The logarithm has 6 bits before the binary point and 40 after it. Shifting it left by 17 bits

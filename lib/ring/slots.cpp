@@ -26,8 +26,8 @@ namespace {
 
 constexpr std::uint32_t segment_bits_max = 22;
 
-/// With fewer nodes than this, all of equal weight, it is faster to skip the bids and to score
-/// every node for every segment.
+/// With fewer nodes than this, all of equal weight, a build skips its first phase (see the top of
+/// this file), because scoring every node for every segment is then faster.
 constexpr std::size_t few_nodes = 16;
 
 /// Whether the numbers of so many nodes fit in 16 bits.
@@ -107,18 +107,20 @@ class segment_table : public owner_table {
     owners_[segment] = static_cast<Number>(scores_.number(node));
   }
 
-  /// assign() as a callback for bid() and assign_unowned().
+  /// Returns a callback that makes a node the owner of a segment, for bid() and assign_unowned().
   auto assigner() noexcept {
     return [this](std::uint32_t segment, std::uint32_t node) { assign(segment, node); };
   }
 
-  /// The first phase of a build if all nodes have the same weight. The smallest rank then wins, so
-  /// no logarithm is needed.
+  /// The first phase of a build (see the top of this file) if all nodes have the same weight. Each
+  /// node bids for the first segments of its shuffled order. The bid with the earliest position
+  /// (rank) wins, so no scores are needed.
   void bid_by_rank() {
     if (scores_.size() < few_nodes) return;
-    // Each node bids for its first `ranks` segments. That number is chosen so that about one
-    // segment in 2^halvings gets no bid (7/10 stands for ln 2). The more nodes there are, the more
-    // such a segment costs in the second phase, so the fewer of them we want.
+    // Each node bids for the first `ranks` segments of its shuffled order. We choose that number so
+    // that only about one segment in 2^halvings gets no bid (7/10 approximates ln 2). Such a
+    // segment must later be scored for every node, so the more nodes there are, the rarer it should
+    // be.
     const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 8));
     const auto ranks = static_cast<std::uint32_t>(halvings * size() * 7 / 10 / scores_.size());
     // A bid is one word that holds the rank in its upper bits and the node in its lower bits. All
@@ -148,8 +150,9 @@ class segment_table : public owner_table {
     worst_score_ = scores_.greatest_score(0, ranks);
   }
 
-  /// The first phase of a build if the weights differ. Each node bids for the segments for which
-  /// its score is at most `worst_score_`.
+  /// The first phase of a build (see the top of this file) if the weights differ. It chooses the
+  /// threshold `worst_score_`, and gives each segment to its best node among those that score at
+  /// most that.
   void bid_by_score() {
     // The chance that no node scores below t for a segment is 2^(-t * sum of weights). We choose
     // the threshold t so that this chance is 2^-halvings.
@@ -168,7 +171,8 @@ class segment_table : public owner_table {
     for (std::uint32_t rank = 0; rank < ranks; ++rank) {
       std::uint32_t segment = rank;
       order.apply(segment, scores_.bits());
-      // Depending on its fraction, the last of these ranks may already exceed the threshold.
+      // A score includes a pseudo-random tie-breaker, which can push the last of these segments
+      // over the threshold. So check that one exactly.
       if (rank + 1 == ranks && scores_.score(node, segment).score > worst_score_) break;
       const node_number owner = owners_[segment];
       if (owner == no_node || scores_.beats(segment, node, *scores_.index_of(owner))) {
@@ -196,15 +200,17 @@ class segment_table : public owner_table {
 
   /// Whether build_incrementally() is likely to be faster than a build from scratch.
   bool is_small_change(const segment_table& old, const node_changes& changes) const {
-    // The segments of a node that leaves must be scored for all nodes. So each leave costs about as
-    // many steps as the ring has segments.
+    // When a node leaves, each of its segments must be scored for all other nodes, which takes
+    // about as many steps as the ring has segments. Beyond this many leaves, a full build is
+    // cheaper.
     constexpr std::size_t many_leaves = 128;
     const auto leaves = static_cast<std::size_t>(
         std::count(changes.unchanged.begin() + 1, changes.unchanged.end(), no_node));
     const bool is_cheap_anyway = scores_.has_equal_weights() && scores_.size() <= few_nodes;
-    // As nodes join, the winning scores fall, but build_incrementally() keeps the old
-    // `worst_score_`. New nodes then bid for more segments than necessary. So we build from
-    // scratch, which lowers the bound, once the sum of the weights has grown by a quarter.
+    // A new node examines all segments for which it scores at most `worst_score_`. That threshold
+    // could fall as nodes join, but only a full build lowers it, so incremental builds do more and
+    // more needless work. We therefore do a full build once the total weight has grown by a
+    // quarter.
     const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weight_sum_;
     return leaves <= many_leaves && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
            has_tight_bound && (changes.added.empty() || !is_cheap_anyway);
@@ -246,7 +252,8 @@ class segment_table : public owner_table {
   base::pages<Number> owners_;
   rendezvous scores_;
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
-  /// The smallest sum of weights since worst_score_ was last computed from scratch.
+  /// The smallest total weight since the last full build. is_small_change() compares the present
+  /// total with it, to notice when `worst_score_` has become needlessly high.
   std::uint64_t least_weight_sum_ = scores_.weights();
   std::uint64_t moved_ = 0;
 };
@@ -276,8 +283,8 @@ class slots_placement final : public placement_rule {
   /// Warns about the nodes that win no segment.
   std::vector<std::string> warnings(const placement_options& options,
                                     node_span nodes) const override {
-    // A node whose share amounts to 64 segments or more gets none with a probability of only e^-64.
-    // If that holds for all nodes, we need not build the table to find out.
+    // We can skip building the table if each node's expected share is at least 64 segments, because
+    // the chance that such a node gets none is only e^-64.
     std::uint64_t total = 0;
     for (const auto& node : nodes)
       total += node->weight.thousandths();
@@ -319,8 +326,8 @@ class slots_placement final : public placement_rule {
                                          : build_with(std::uint32_t{});
   }
 
-  /// In the estimate, the 1 stands for the cost of getting the new table's memory from the system,
-  /// which is about one step for each segment.
+  /// For each segment, we estimate 1 ns to allocate the table, plus 1 ns per node in a small ring
+  /// or 2 ns per changed node in a large one.
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {

@@ -80,8 +80,9 @@ snapshot::snapshot(placement_options placement, std::vector<ring_node> nodes, st
   fingerprint_ = hash64{4}.add(placement_.id()).add(digests).add(nodes_.size()).value();
 }
 
-/// The nodes as the placement is to see them. A node that takes only its overrides is replaced by a
-/// copy of weight 0, which is stored in `copies`.
+/// Returns the list of nodes to pass to the placement. A node that wants only its pinned and
+/// claimed segments must get no others, so it is replaced by a copy of weight 0, which is stored in
+/// `copies`.
 std::vector<const ring_node*> snapshot::placed_nodes(std::deque<ring_node>& copies) const {
   std::vector<const ring_node*> placed;
   for (const ring_node& node : nodes_) {
@@ -91,7 +92,8 @@ std::vector<const ring_node*> snapshot::placed_nodes(std::deque<ring_node>& copi
   return placed;
 }
 
-/// Corrects `moved_` for pins and claims, which the placement ignored when it counted the moves.
+/// Corrects `moved_`, the number of hashes that have changed their owner. The placement counted
+/// them without knowing of pins and claims.
 void snapshot::count_moves_of_overrides(const snapshot& previous, const node_changes& changes) {
   const unsigned shift = 32 - placement_.segments;
   const auto moved = [&](const owner_table& before, const owner_table& after,
@@ -100,7 +102,8 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
     const bool is_same = changes.same_name[before.owner_at(hash)] == after.owner_at(hash);
     return is_same ? 0 : std::uint64_t{1} << shift;
   };
-  // In a ring with so few segments, the placement's table has finer ones, so we count anew.
+  // With so few segments, the placement's table is finer than the ring, and its count of moved
+  // hashes doesn't apply. So we compare the old and the new owner of every segment.
   if (placement_.segments < table_bits_min) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
@@ -151,7 +154,8 @@ std::shared_ptr<const snapshot> snapshot::successor(std::vector<ring_node> nodes
   std::deque<ring_node> copies;
   const auto placed = next->placed_nodes(copies);
   const node_changes changes = changes_between(placed_nodes(copies), placed);
-  // The table can be shared if only zones, epochs or claims differ.
+  // If no name or weight has changed, we reuse the placement's table, which depends on nothing
+  // else.
   built_table built{placement_table_};
   if (next->nodes_.size() > points_max) {
     built = {};

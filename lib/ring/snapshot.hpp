@@ -29,7 +29,8 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   snapshot(const snapshot&) = delete;
   snapshot& operator=(const snapshot&) = delete;
 
-  /// These wrap a snapshot in the public classes. The view clears `hazard` when it is destroyed.
+  /// These wrap a snapshot in the public classes. A ring_snapshot shares ownership of it. A
+  /// ring_view relies on the hazard pointer `hazard`, and clears that when it is destroyed.
   ring_snapshot keep() const { return ring_snapshot{shared_from_this()}; }
   static ring_view as_view(const snapshot* state, std::atomic<const void*>* hazard) noexcept {
     return {state, hazard};
@@ -42,9 +43,10 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
     return claims_.all().empty() ? nullptr : claims_.find(hash >> (32 - placement_.segments));
   }
 
-  /// Whether the placement may give segments to the node. If all nodes want only their overrides,
-  /// the other segments still need owners. They then go to the nodes that are not dedicated, or if
-  /// there are none, to all.
+  /// Whether the node takes part in the normal distribution of segments. A node that wants only its
+  /// pinned and claimed segments normally doesn't. But if all nodes are like that, the remaining
+  /// segments still need owners: they go to the nodes that aren't `dedicated`, or failing that, to
+  /// all.
   bool is_placed(const ring_node& node) const noexcept {
     return !takes_only_overrides(node) ||
            (all_take_only_overrides_ && (all_dedicated_ || !node.claims.dedicated));
@@ -65,12 +67,13 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The number of the node of that name, or no_node.
   node_number find(std::string_view name) const noexcept;
 
-  /// The number of candidates, which are the nodes that the placement puts into preference lists,
-  /// and the sum of their weights in thousandths.
+  /// The number of candidates, which are the nodes among which the placement distributes keys.
   std::size_t candidates() const noexcept { return candidates_; }
+  /// The sum of the weights of the nodes that candidates() counts, in thousandths.
   std::uint64_t weights() const noexcept { return weights_; }
 
-  /// How many zones have more than `count` candidates. Nodes without a zone form one zone.
+  /// How many zones have more than `count` nodes to which the placement gives keys. Nodes without a
+  /// zone form one zone.
   std::size_t zones_larger_than(std::size_t count) const noexcept {
     return count < zones_larger_than_.size() ? zones_larger_than_[count] : 0;
   }
@@ -96,15 +99,16 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The placement's table, without pins and claims. It is `table_` itself if there are none.
   std::shared_ptr<const owner_table> placement_table_;
   claim_list claims_;
-  // These two say what holds for every node of positive weight.
+  // Whether all nodes of positive weight want only pinned and claimed segments, and whether all of
+  // them want only pinned ones. is_placed() needs both.
   bool all_take_only_overrides_ = true;
   bool all_dedicated_ = true;
   std::uint64_t version_;
   std::uint64_t fingerprint_ = 0;
-  std::uint64_t moved_ = 0;
-  std::size_t candidates_ = 0;
-  std::uint64_t weights_ = 0;
-  std::vector<std::uint32_t> zones_larger_than_;
+  std::uint64_t moved_ = 0;     ///< How many hashes have changed their owner.
+  std::size_t candidates_ = 0;  ///< The number of nodes to which the placement gives keys.
+  std::uint64_t weights_ = 0;   ///< The sum of their weights, in thousandths.
+  std::vector<std::uint32_t> zones_larger_than_;  ///< [n] counts the zones with more than n nodes.
 };
 
 }  // namespace lifering::ring_detail

@@ -15,6 +15,7 @@ constexpr std::size_t label_bytes_max = 255;
 constexpr std::string_view node_placeholder = "{node}";
 constexpr std::string_view index_placeholder = "{i}";
 
+/// The number of points (virtual nodes) that a node of weight 1 gets.
 std::uint64_t vnodes_of(const placement_options& options) noexcept {
   return options.vnodes == 0 ? vnodes_default : options.vnodes;
 }
@@ -38,7 +39,8 @@ bool occurs_once(std::string_view text, std::string_view mark) {
   return text.find(mark) != text.npos && text.find(mark) == text.rfind(mark);
 }
 
-/// Calls `visit` with the label of each of a node's points.
+/// Calls `visit` with each of a node's labels, the strings whose hashes are its points on the
+/// circle. A label is `options.label` with the node's name and the point's index filled in.
 template <class Visit>
 void for_each_label(const placement_options& options, const ring_node& node, Visit visit) {
   const std::size_t index_at = options.label.find(index_placeholder);
@@ -147,7 +149,8 @@ class virtual_nodes_rule final : public placement_rule {
     return {table, table->moved()};
   }
 
-  /// A build copies the points of all nodes, and hashes and sorts those of the changed nodes.
+  /// We estimate 2 ns to copy each point of the ring, and 40 ns to hash and sort each point of a
+  /// changed node.
   std::uint64_t build_nanoseconds(const placement_options& options, std::uint64_t /*points*/,
                                   std::uint64_t nodes,
                                   std::uint64_t changes) const noexcept override {

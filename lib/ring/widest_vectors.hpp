@@ -10,8 +10,9 @@ __attribute__((target("avx2"))) auto with_avx2(auto&... arguments) noexcept {
 }
 #endif
 
-/// Calls `Kernel`, which must be `always_inline` and use the compiler's generic vector types. It is
-/// then compiled once for each set of instructions.
+/// Calls the function `Kernel` in a version compiled for AVX2 if the processor has that, and
+/// otherwise in the normal version. For the compiler to make both, `Kernel` must be `always_inline`
+/// and use generic vector types.
 template <auto Kernel>
 auto with_widest_vectors(auto&&... arguments) noexcept {
 #if defined(__x86_64__)

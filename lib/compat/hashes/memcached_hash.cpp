@@ -48,6 +48,7 @@ std::uint32_t fnv(std::string_view bytes, std::uint32_t start, std::uint32_t pri
   return hash;
 }
 
+/// The low 32 bits of the offset basis and of the prime of the 64-bit FNV.
 constexpr std::uint32_t fnv64_start = 0x8422'2325;
 constexpr std::uint32_t fnv64_prime = 0x1b3;
 constexpr std::uint32_t fnv32_start = 2'166'136'261;
@@ -136,6 +137,7 @@ std::uint32_t jenkins(std::string_view bytes) noexcept {
   return c;
 }
 
+/// The seed that memcached clients give MurmurHash, which depends on the key's length.
 std::uint32_t murmur_seed(std::string_view bytes) noexcept {
   return 0xdead'beef * static_cast<std::uint32_t>(bytes.size());
 }

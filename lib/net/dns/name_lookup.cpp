@@ -144,7 +144,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   handler on_result_ LIFERING_GUARDED_BY(mutex_);
   bool is_running_ LIFERING_GUARDED_BY(mutex_) = false;
   std::optional<lookup_result> result_ LIFERING_GUARDED_BY(mutex_);
-  /// The targets that are being looked up, and the answers that no lookup has used yet.
+  /// The hosts that SRV records have named. The value is empty while a host's query is running, and
+  /// then holds the answer until a lookup has used it.
   std::map<srv_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
   std::size_t next_host_ LIFERING_GUARDED_BY(mutex_) = 0;
   std::size_t next_address_ LIFERING_GUARDED_BY(mutex_) = 0;

@@ -25,8 +25,9 @@ class name_lookup {
   static constexpr std::size_t hosts_max = 32;
   static constexpr std::size_t addresses_max = 256;
 
-  /// When one host of an SRV name has an address, the other hosts get only this much more time. So
-  /// a slow host doesn't delay the join; its answer is used by the next lookup.
+  /// An SRV name lists several hosts, which we resolve in parallel. Once the first has an address,
+  /// we wait only this long for the others, so that a slow one doesn't delay the join. Late answers
+  /// are kept for the next lookup.
   static constexpr std::chrono::milliseconds time_for_more_hosts{300};
 
   /// Called on the lookup's thread, under a lock, and never after the destructor has returned.

@@ -29,7 +29,7 @@ class dns_channel {
     // The milliseconds until a query is first repeated. Later repeats wait longer.
     options.timeout = 1000;
     int option_mask = ARES_OPT_SOCK_STATE_CB | ARES_OPT_TIMEOUTMS;
-    char dns_only[] = "b";  // In the notation of c-ares, "f" would add /etc/hosts.
+    char dns_only[] = "b";  // For c-ares, "b" means DNS only, without /etc/hosts.
     if (settings.server) {
       options.lookups = dns_only;
       // Some versions of c-ares ignore this flag, so the list of search domains is emptied too.
@@ -49,9 +49,11 @@ class dns_channel {
   /// Null if c-ares could not be set up.
   ares_channel get() const noexcept { return channel_.get(); }
 
-  /// Handles answers until `is_done()`, the timeout or the cancellation.
+  /// Processes the answers of name servers until `is_done()` is true, the timeout has passed, or
+  /// `canceled` is set.
   void run(const std::atomic<bool>& canceled, auto is_done) {
-    constexpr int poll_milliseconds = 50;  // c-ares repeats its queries only when it is called.
+    // c-ares resends lost queries only when we call it, so we must wake up regularly.
+    constexpr int poll_milliseconds = 50;
     const auto deadline = std::chrono::steady_clock::now() + timeout_;
     while (!is_done() && !canceled && std::chrono::steady_clock::now() < deadline) {
       auto polled = sockets_;  // A copy, because c-ares opens and closes sockets during the loop.
@@ -91,6 +93,7 @@ struct dns_answer {
   }
 };
 
+/// The callback of c-ares for an address query. `to` points to the dns_answer to fill in.
 void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
   auto& answer = *static_cast<dns_answer<endpoint>*>(to);
   answer.status = status;
@@ -102,6 +105,7 @@ void on_host_reply(void* to, int status, int, ares_addrinfo* reply) {
   ares_freeaddrinfo(reply);
 }
 
+/// The callback of c-ares for an SRV query. `to` points to the dns_answer to fill in.
 void on_service_reply(void* to, int status, int, unsigned char* reply, int size) {
   auto& answer = *static_cast<dns_answer<srv_target>*>(to);
   ares_srv_reply* first = nullptr;
@@ -159,8 +163,9 @@ srv_result query_service(const std::string& name, const lookup_settings& setting
   dns_answer<srv_target> exact;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
-  // Unlike the system's resolver, c-ares ends its search at a domain whose server fails. So we also
-  // ask for the name as it is written, and use that answer if the search finds nothing.
+  // c-ares tries the name with each search domain, but unlike the system's resolver, it gives up at
+  // the first domain whose server fails. So we also ask for the name as it is written, and use that
+  // answer if the search finds nothing.
   ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &searched);
   ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &exact);
   channel.run(canceled,

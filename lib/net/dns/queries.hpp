@@ -47,7 +47,8 @@ struct srv_result {
   std::error_code error{};  ///< The reason, if there is no target.
 };
 
-// Setting `canceled` ends a query of c-ares within 50 ms, but not one of the system's resolver.
+// In the functions below, setting `canceled` ends a query within 50 ms if c-ares makes it. A query
+// of the system's resolver can't be interrupted.
 
 lookup_result query_host(const std::string& host, std::uint16_t port,
                          const lookup_settings& settings, const std::atomic<bool>& canceled);
@@ -57,6 +58,7 @@ lookup_result query_host(const std::string& host, std::uint16_t port,
 lookup_result query_target(const srv_target& target, const lookup_settings& settings,
                            const std::atomic<bool>& canceled);
 
+/// Fetches the SRV records of `name`, which list the hosts and ports of a service.
 srv_result query_service(const std::string& name, const lookup_settings& settings,
                          const std::atomic<bool>& canceled);
 

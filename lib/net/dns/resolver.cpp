@@ -11,7 +11,8 @@ resolver::resolver(io::executor executor, const lookup_settings& settings, handl
       on_resolved_(std::make_shared<handler>(std::move(resolved))) {}
 
 void resolver::close() {
-  // This ends all posting to the executor, so its context may be destroyed afterwards.
+  // Destroying the lookups stops their threads from posting results to the executor. So the
+  // executor's context may be destroyed after close().
   lookups_.clear();
   waiting_.clear();
   on_resolved_.reset();

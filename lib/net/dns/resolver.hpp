@@ -42,7 +42,7 @@ class resolver {
   const lookup_settings settings_;
   // Null after close(). Results that are posted to the executor hold a weak_ptr to this handler.
   std::shared_ptr<handler> on_resolved_;
-  std::set<std::string> waiting_;
+  std::set<std::string> waiting_;  ///< The seeds for which the handler is still to be called.
   std::map<std::string, name_lookup> lookups_;  // The key is the text of the seed.
 };
 

@@ -28,7 +28,8 @@ class socket_carrier final : public carrier {
   datagram_port& datagrams() noexcept override { return *udp_; }
 
   std::unique_ptr<connection> make_connection(const endpoint& to, std::error_code& error) override {
-    // Streams come from the same address as datagrams. Without datagrams, the system chooses.
+    // If we have a UDP socket, connect from its address, so that peers see one source address for
+    // all our traffic. Otherwise let the system choose.
     return tcp_connection::open(settings_.executor, udp_ ? local_ : endpoint{}, to,
                                 settings_.pending, error);
   }

@@ -26,9 +26,9 @@ constexpr std::size_t send_batch_size = 16;
 constexpr std::size_t receive_batch_size = 8;
 constexpr std::size_t largest_datagram = std::size_t{1} << 16;
 
-// Limits for one iteration of the event loop, so that a flood can't starve timers and streams. They
-// must not be too low: on a busy loop, a seed gets few iterations in which to answer all joining
-// members.
+// How many batches of datagrams, and how many ICMP errors, we read in one iteration of the event
+// loop. The limits keep a flood from starving timers and streams. They must not be too low, or a
+// seed with a busy event loop couldn't answer all joining members in time.
 constexpr int receive_batches_max = 32;
 constexpr int error_batch_size = 64;
 
@@ -170,7 +170,8 @@ bool udp_socket::read_error_queue() {
   for (int i = 0; i < error_batch_size && socket_.is_open(); ++i) {
     message_batch<1> one;
     alignas(cmsghdr) std::array<std::uint8_t, 512> control;
-    // This is enough for our longest packet header and the nonce after it.
+    // Receives the start of our own datagram, which the ICMP error quotes. 128 bytes hold our
+    // longest packet header and the nonce after it, by which we recognize the datagram.
     std::array<std::uint8_t, 128> quote;
     msghdr& entry = one.prepare(0, quote.data(), quote.size());
     entry.msg_control = control.data();

@@ -60,8 +60,8 @@ class udp_socket final : public datagram_port {
   io::udp_socket socket_;
   const bool is_v6_;
   const carrier::settings& settings_;
-  const int receive_buffer_;
-  const int send_buffer_;
+  const int receive_buffer_;  ///< The size of the system's receive buffer, in bytes.
+  const int send_buffer_;     ///< The size of the system's send buffer, in bytes.
   std::optional<base::scratch<outbox>> outbox_;  // Set only while datagrams are waiting.
   bool is_waiting_for_writable_ = false;
 };

@@ -12,7 +12,7 @@ namespace lifering::ring_detail {
 
 namespace {
 
-std::uint32_t sliced(std::uint32_t crc, const char* bytes, std::size_t size) {
+std::uint32_t table_crc(std::uint32_t crc, const char* bytes, std::size_t size) {
   const auto& t = crc32_tables;
   std::uint32_t state = ~crc;
   for (; size >= 8; size -= 8, bytes += 8) {
@@ -28,18 +28,18 @@ std::uint32_t sliced(std::uint32_t crc, const char* bytes, std::size_t size) {
   return ~state;
 }
 
-std::uint32_t sliced_hash(std::string_view key) {
-  return sliced(0, key.data(), key.size());
+std::uint32_t table_crc_of_key(std::string_view key) {
+  return table_crc(0, key.data(), key.size());
 }
 
-void sliced_many(const std::string_view* keys, std::size_t count, std::uint32_t* crcs) {
-  std::transform(keys, keys + count, crcs, sliced_hash);
+void table_crc_of_keys(const std::string_view* keys, std::size_t count, std::uint32_t* crcs) {
+  std::transform(keys, keys + count, crcs, table_crc_of_key);
 }
 
 }  // namespace
 
-constinit const crc32_implementation crc32_sliced{"sliced", sliced, sliced_hash, sliced_many,
-                                                  []() noexcept { return true; }};
+constinit const crc32_implementation crc32_sliced{
+    "sliced", table_crc, table_crc_of_key, table_crc_of_keys, []() noexcept { return true; }};
 
 std::span<const crc32_implementation> crc32_implementations() noexcept {
   static const std::array implementations {

@@ -13,13 +13,14 @@ namespace lifering::ring_detail {
 /// start.
 using crc32_function = std::uint32_t (*)(std::uint32_t crc, const char* bytes, std::size_t size);
 
-/// Computes the CRC of each of `count` keys. It saves the batch lookup one call for each key.
+/// Computes the CRC of each of `count` keys, so that looking up many keys needs only one indirect
+/// call.
 using crc32_many_function = void (*)(const std::string_view* keys, std::size_t count,
                                      std::uint32_t* crcs);
 
 struct crc32_implementation {
   const char* name;
-  crc32_function run;
+  crc32_function run;                           ///< Continues a CRC with more bytes.
   std::uint32_t (*hash)(std::string_view key);  ///< The CRC of one whole key.
   crc32_many_function run_many;
   bool (*supported)() noexcept;

@@ -13,8 +13,7 @@ namespace lifering::ring_detail {
 
 namespace {
 
-LIFERING_TARGET_CRC std::uint32_t instructions(std::uint32_t crc, const char* bytes,
-                                               std::size_t size) {
+LIFERING_TARGET_CRC std::uint32_t arm_crc(std::uint32_t crc, const char* bytes, std::size_t size) {
   std::uint32_t state = ~crc;
   for (; size >= 8; size -= 8, bytes += 8) {
     state = __crc32d(state, load_little_endian<std::uint64_t>(bytes));
@@ -29,26 +28,26 @@ LIFERING_TARGET_CRC std::uint32_t instructions(std::uint32_t crc, const char* by
   return ~state;
 }
 
-LIFERING_TARGET_CRC std::uint32_t instructions_hash(std::string_view key) {
-  return instructions(0, key.data(), key.size());
+LIFERING_TARGET_CRC std::uint32_t arm_crc_of_key(std::string_view key) {
+  return arm_crc(0, key.data(), key.size());
 }
 
-LIFERING_TARGET_CRC void instructions_many(const std::string_view* keys, std::size_t count,
-                                           std::uint32_t* crcs) {
+LIFERING_TARGET_CRC void arm_crc_of_keys(const std::string_view* keys, std::size_t count,
+                                         std::uint32_t* crcs) {
   for (std::size_t i = 0; i < count; ++i) {
-    crcs[i] = instructions(0, keys[i].data(), keys[i].size());
+    crcs[i] = arm_crc(0, keys[i].data(), keys[i].size());
   }
 }
 
-bool has_instructions() noexcept {
+bool has_crc_instructions() noexcept {
   constexpr unsigned long hwcap_crc32 = 1UL << 7;  // From asm/hwcap.h.
   return (getauxval(AT_HWCAP) & hwcap_crc32) != 0;
 }
 
 }  // namespace
 
-constinit const crc32_implementation crc32_arm{"armv8-crc", instructions, instructions_hash,
-                                               instructions_many, has_instructions};
+constinit const crc32_implementation crc32_arm{"armv8-crc", arm_crc, arm_crc_of_key,
+                                               arm_crc_of_keys, has_crc_instructions};
 
 }  // namespace lifering::ring_detail
 

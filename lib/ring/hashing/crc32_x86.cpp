@@ -33,8 +33,9 @@ constexpr long long power_of_x(unsigned n) {
 }
 static_assert(power_of_x(64) == 0x1'63cd'6124, "as in the paper");
 
-// The constants by which the two halves of a 16-byte block are multiplied to "fold" it. The result
-// can be added to the block that comes `bits` bits later, without changing the CRC.
+// "Folding" replaces a 16-byte block by a value that can be XORed into the block `bits` bits later
+// without changing the CRC. These two functions give the constants by which the block's first and
+// second half are multiplied for that.
 constexpr long long first_half_multiplier(unsigned bits) {
   return power_of_x(bits + 32);
 }
@@ -60,8 +61,9 @@ constexpr std::uint64_t inverse = [] {
   return result;
 }();
 
-// A correction for short keys, by length. CRC-32 starts from all ones and inverts its result. The
-// effect of both depends only on the length, so it can be added to the plain remainder afterwards.
+// For each key length up to 16, the value to XOR into the plain polynomial remainder to get the
+// CRC-32. It accounts for CRC-32 starting from all ones and inverting its result, whose combined
+// effect depends only on the length.
 constexpr auto length_corrections = [] {
   std::array<std::uint32_t, 17> result{};
   std::uint32_t state = ~std::uint32_t{0};
@@ -91,6 +93,7 @@ LIFERING_TARGET_FOLD LIFERING_INLINE __m128i shift_bytes(__m128i value, std::siz
   return _mm_shuffle_epi8(value, load(shift_masks.data() + offset));
 }
 
+// Merges the 16-byte block `value` into the later block `next`, without changing the message's CRC.
 LIFERING_TARGET_FOLD LIFERING_INLINE __m128i fold(__m128i value, __m128i multipliers,
                                                   __m128i next) {
   return _mm_xor_si128(_mm_xor_si128(_mm_clmulepi64_si128(value, multipliers, 0x00),
@@ -144,9 +147,9 @@ LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t crc_of_short_key(const char* 
   return ~state;
 }
 
-// The state of a CRC computation in progress. `value` is all bytes before `next`, folded into one
-// block. `carry` must still be added to the block at `next`. The number of remaining bytes is a
-// multiple of 16.
+// The state of a CRC computation in progress. `value` is one 16-byte block with the same CRC as all
+// bytes before `next`. `carry` is the part of the initial CRC that didn't fit in the first block,
+// and must be XORed into the block at `next`. `bytes_left` is a multiple of 16.
 struct fold_state {
   __m128i value;
   __m128i carry;
@@ -154,7 +157,8 @@ struct fold_state {
   std::size_t bytes_left;
 };
 
-// Begins a message of more than 16 bytes. It consumes 1 to 16 of them, so that whole blocks remain.
+// Starts the CRC of a message of more than 16 bytes. It consumes the first 1 to 16 bytes, so that
+// the rest is a whole number of 16-byte blocks.
 LIFERING_TARGET_FOLD LIFERING_INLINE fold_state begin_folding(std::uint32_t crc, const char* bytes,
                                                               std::size_t size) {
   const std::size_t leading = ((size - 1) & 15) + 1;
@@ -163,6 +167,7 @@ LIFERING_TARGET_FOLD LIFERING_INLINE fold_state begin_folding(std::uint32_t crc,
           bytes + leading, size - leading};
 }
 
+// Processes the remaining 16-byte blocks one by one, and returns the CRC.
 LIFERING_TARGET_FOLD LIFERING_INLINE std::uint32_t finish_folding(fold_state p) {
   const __m128i by_1 = _mm_set_epi64x(second_half_multiplier(128), first_half_multiplier(128));
   for (; p.bytes_left != 0; p.bytes_left -= 16, p.next += 16) {
@@ -196,24 +201,24 @@ LIFERING_TARGET_FOLD LIFERING_INLINE fold_state fold_four_at_a_time(fold_state p
           p.bytes_left};
 }
 
-LIFERING_TARGET_FOLD std::uint32_t folded(std::uint32_t crc, const char* bytes, std::size_t size) {
+LIFERING_TARGET_FOLD std::uint32_t crc_of(std::uint32_t crc, const char* bytes, std::size_t size) {
   if (size <= 16) {
     return crc == 0 ? crc_of_short_key(bytes, size) : crc32_sliced.run(crc, bytes, size);
   }
   return finish_folding(fold_four_at_a_time(begin_folding(crc, bytes, size)));
 }
 
-LIFERING_TARGET_FOLD void folded_many(const std::string_view* keys, std::size_t count,
-                                      std::uint32_t* crcs) {
+LIFERING_TARGET_FOLD void clmul_crc_of_keys(const std::string_view* keys, std::size_t count,
+                                            std::uint32_t* crcs) {
   for (std::size_t i = 0; i < count; ++i) {
     const std::size_t size = keys[i].size();
-    crcs[i] = size <= 16 ? crc_of_short_key(keys[i].data(), size) : folded(0, keys[i].data(), size);
+    crcs[i] = size <= 16 ? crc_of_short_key(keys[i].data(), size) : crc_of(0, keys[i].data(), size);
   }
 }
 
-LIFERING_TARGET_FOLD std::uint32_t folded_hash(std::string_view key) {
+LIFERING_TARGET_FOLD std::uint32_t clmul_crc_of_key(std::string_view key) {
   return key.size() <= 16 ? crc_of_short_key(key.data(), key.size())
-                          : folded(0, key.data(), key.size());
+                          : crc_of(0, key.data(), key.size());
 }
 
 bool has_clmul() noexcept {
@@ -224,8 +229,8 @@ bool has_clmul() noexcept {
 
 }  // namespace
 
-constinit const crc32_implementation crc32_x86{"pclmulqdq", folded, folded_hash, folded_many,
-                                               has_clmul};
+constinit const crc32_implementation crc32_x86{"pclmulqdq", crc_of, clmul_crc_of_key,
+                                               clmul_crc_of_keys, has_clmul};
 
 }  // namespace lifering::ring_detail
 

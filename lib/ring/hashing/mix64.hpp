@@ -29,13 +29,13 @@ class hash64 {
 
   constexpr hash64& add(std::string_view text) noexcept {
     std::uint64_t word = 0;
-    unsigned filled = 0;
+    unsigned bytes_in_word = 0;
     for (const char c : text) {
-      word |= std::uint64_t{static_cast<unsigned char>(c)} << (8 * filled);
-      if (++filled == 8) {
+      word |= std::uint64_t{static_cast<unsigned char>(c)} << (8 * bytes_in_word);
+      if (++bytes_in_word == 8) {
         add(word);
         word = 0;
-        filled = 0;
+        bytes_in_word = 0;
       }
     }
     return add(word).add(text.size());
@@ -44,6 +44,8 @@ class hash64 {
   constexpr std::uint64_t value() const noexcept { return state_; }
 
  private:
+  /// 2^64 divided by the golden ratio, as in SplitMix64. Adding it keeps zeros from hashing to
+  /// zero.
   static constexpr std::uint64_t increment = 0x9e37'79b9'7f4a'7c15U;
   std::uint64_t state_;
 };

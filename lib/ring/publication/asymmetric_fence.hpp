@@ -20,8 +20,8 @@ class asymmetric_fence {
   /// be called again.
   static void prepare() noexcept;
 
-  /// The reader's fence. A thread that calls heavy() sees the reader's stores before this fence
-  /// happen before the reader's loads after it.
+  /// The reader's cheap fence. From the point of view of a thread that calls heavy(), the reader's
+  /// stores before this fence take effect before its loads after it.
   static void light() noexcept {
     if (membarrier_works_.load(std::memory_order_relaxed)) [[likely]] {
       std::atomic_signal_fence(std::memory_order_seq_cst);
@@ -37,7 +37,8 @@ class asymmetric_fence {
   static void full() noexcept;
 
  private:
-  // Starts as false, which is safe: a reader that fences needlessly is only slower.
+  // Whether the system supports membarrier(2). Until prepare() has found that out, it is false,
+  // which is safe: readers then execute a full fence, which is only slower.
   static constinit std::atomic<bool> membarrier_works_;
 };
 

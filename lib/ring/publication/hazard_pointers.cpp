@@ -50,8 +50,9 @@ struct reader_registration {
 };
 
 hazard_pointer& hazard_pointers::find_unused_slowly() noexcept {
-  // The destructor of some other thread-local object may take a view after this object has been
-  // destroyed. That is safe, but the block that the thread then takes is never reused.
+  // This object's destructor releases the thread's blocks when the thread ends. If the destructor
+  // of another thread-local object reads a ring even later, the thread takes a new block that is
+  // never released. That is a harmless leak.
   thread_local const reader_registration registration;
   static_cast<void>(registration);
 

@@ -34,9 +34,10 @@ class hazard_pointers {
   /// Returns an unused hazard pointer of the calling thread. It never waits. It allocates only at
   /// the thread's first call, and when all of the thread's hazard pointers are in use.
   static hazard_pointer& find_unused() noexcept {
-    // The load must be an acquire. If a view was moved, another thread has cleared this hazard
-    // pointer. A writer that sees our next store to it may free that view's state, so that thread's
-    // reads of the state must be ordered before our store.
+    // This load must be an acquire, because another thread may have cleared this hazard pointer,
+    // after a ring_view was moved to that thread. Once we reuse the pointer, a writer may free the
+    // state that it protected. The acquire ensures that the other thread has finished reading that
+    // state by then.
     if (own_blocks_ != nullptr &&
         own_blocks_->hazards[0].load(std::memory_order_acquire) == nullptr) [[likely]] {
       return own_blocks_->hazards[0];

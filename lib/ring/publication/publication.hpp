@@ -34,18 +34,22 @@
 
 namespace lifering::ring_detail {
 
-/// The steps of the protocol. Stress tests disable one at a time, to show that each is needed.
+/// The safety measures that class publication uses. They are a template parameter so that stress
+/// tests can disable one at a time, to show that each is needed.
 struct publication_rules {
   /// Whether the reader loads the current state again after it has set its hazard pointer.
   static constexpr bool reader_rechecks = true;
   /// Whether the writer keeps the states that a hazard pointer protects.
   static constexpr bool writer_checks_hazards = true;
-  static void before_pin() noexcept {}  ///< Tests pause here to widen the race.
+  /// Called just before a reader sets its hazard pointer. Tests pause here to provoke races.
+  static void before_pin() noexcept {}
   static void prepare() noexcept { asymmetric_fence::prepare(); }
   static void reader_fence() noexcept { asymmetric_fence::light(); }
   static void writer_fence() noexcept { asymmetric_fence::heavy(); }
 };
 
+/// Holds the current version of an immutable `State`, which one writer replaces and many threads
+/// read without a lock.
 template <class State, class Rules = publication_rules>
 class publication {
  public:
@@ -63,8 +67,9 @@ class publication {
   publication(const publication&) = delete;
   publication& operator=(const publication&) = delete;
 
-  /// Pins the current state. May be called from any thread. It takes no lock, and repeats only if
-  /// the state is replaced between its two loads.
+  /// Returns the current state, protected by a hazard pointer so that it can't be freed. May be
+  /// called from any thread. It takes no lock, and retries only if the writer replaces the state
+  /// meanwhile.
   pin acquire() const noexcept {
     hazard_pointer& hazard = hazard_pointers::find_unused();
     const State* state = current_.load(std::memory_order_acquire);
@@ -72,7 +77,8 @@ class publication {
       Rules::before_pin();
       hazard.store(state, std::memory_order_release);
       Rules::reader_fence();
-      const State* again = current_.load(std::memory_order_acquire);  // (2)
+      // Step (2) at the top of the file.
+      const State* again = current_.load(std::memory_order_acquire);
       if (!Rules::reader_rechecks || again == state) [[likely]] {
         return {state, &hazard};
       }
@@ -86,24 +92,25 @@ class publication {
   void publish(std::shared_ptr<const State> next) {
     retired_.push_back(latest_);
     latest_ = std::move(next);
-    current_.store(latest_.get(), std::memory_order_release);  // (1)
+    current_.store(latest_.get(), std::memory_order_release);  // Step (1) at the top of the file.
     free_unpinned();
   }
 
   /// The current state, for the writer only.
   const std::shared_ptr<const State>& latest() const noexcept { return latest_; }
 
-  /// Whether any state of this publication is pinned, including the current one.
+  /// Whether a reader's hazard pointer still protects the current state or an earlier one.
   ///
-  /// The answer can be true for a moment although no view exists. That happens if a reader of
-  /// another publication is about to retry: its hazard pointer still holds the address of a freed
-  /// state, and one of our states has since been allocated at that address.
+  /// The answer can be true for a moment although nobody uses our states. That happens if a reader
+  /// of another publication is about to retry: its hazard pointer still holds the address of a
+  /// freed state, and one of our states has since been allocated at that address.
   bool is_pinned() noexcept {
     free_unpinned();
     return !retired_.empty() || hazard_pointers::any_points_to(latest_.get());
   }
 
-  /// Calls `visit` with the std::shared_ptr of each state that makes is_pinned() true.
+  /// Calls `visit` with the std::shared_ptr of each state, current or replaced, that a reader's
+  /// hazard pointer still protects.
   void for_each_pinned(auto visit) {
     free_unpinned();
     if (hazard_pointers::any_points_to(latest_.get())) visit(latest_);
@@ -111,8 +118,8 @@ class publication {
       if (hazard_pointers::any_points_to(state.get())) visit(state);
   }
 
-  /// The number of replaced states that are not yet freed. After a publish() it is at most the
-  /// number of views that existed, plus one for each reader that was pinning a state meanwhile.
+  /// The number of replaced states that are not yet freed, because readers were still using them at
+  /// the last publish(). Each reader holds back at most one state per view.
   std::size_t retired() const noexcept { return retired_.size(); }
 
  private:
@@ -120,7 +127,8 @@ class publication {
   void free_unpinned() noexcept {
     Rules::writer_fence();
     std::erase_if(retired_, [](const std::shared_ptr<const State>& state) {
-      return !Rules::writer_checks_hazards || !hazard_pointers::any_points_to(state.get());  // (4)
+      // any_points_to() does the acquire load (4) of the diagram at the top of this file.
+      return !Rules::writer_checks_hazards || !hazard_pointers::any_points_to(state.get());
     });
   }
 
@@ -128,7 +136,7 @@ class publication {
   // The fields below are used by the writer only. They start on a new cache line, so that writing
   // them doesn't take the line of `current_` away from the readers.
   alignas(64) std::shared_ptr<const State> latest_;
-  std::vector<std::shared_ptr<const State>> retired_;
+  std::vector<std::shared_ptr<const State>> retired_;  ///< Replaced, but perhaps still being read.
 };
 
 }  // namespace lifering::ring_detail
