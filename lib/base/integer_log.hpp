@@ -30,12 +30,12 @@ constexpr std::uint32_t log2_q16(std::uint64_t value) noexcept {
   return static_cast<std::uint32_t>(log2_q32(value) >> 16);
 }
 
-/// 1000 * log10(value), rounded down; `value` must be at least 1. A result that is extremely close
-/// below a whole number may be rounded up instead.
+/// 1000 * log10(value), rounded down; `value` must be at least 1. If the exact result is just
+/// barely less than an integer, it may be rounded up instead.
 constexpr std::uint32_t log10_thousandths(std::uint64_t value) noexcept {
   // log10(x) is log2(x) * log10(2), and 1292913986 is log10(2) with 32 fraction bits. Both factors
-  // are rounded down, so log10(1000) would come out as 2.999. Adding `rounding_correction` corrects
-  // that for the powers of ten up to 10^11; above, the result may be too small by 1.
+  // are rounded down, so log10(1000) would come out as 2.999. Adding this small correction makes
+  // the powers of ten up to 10^11 exact. For larger values, the result may be too small by 1.
   constexpr std::uint64_t rounding_correction = 64;
   return static_cast<std::uint32_t>(
       multiply(log2_q32(value) + rounding_correction, std::uint64_t{1000} * 1292913986u).high);

@@ -17,8 +17,8 @@ void write_to_stderr(std::chrono::system_clock::time_point time, log_level level
   spdlog::memory_buf_t text;
   format.format({time, {}, {name.data(), name.size()}, named_level, {line.data(), line.size()}},
                 text);
-  // spdlog's own sinks write through stdio. A thread that is blocked there holds the lock of the
-  // stream, and exit() would wait for that lock.
+  // Call write(2) directly instead of using spdlog's sinks, which go through stdio. A thread that
+  // blocks in stdio holds the lock of stderr, and exit() would hang waiting for that lock.
   for (std::string_view rest(text.data(), text.size()); !rest.empty();) {
     const auto written = ::write(STDERR_FILENO, rest.data(), rest.size());
     if (written <= 0) return;

@@ -30,9 +30,9 @@ class datagram_handler {
  public:
   virtual void datagram_received(const endpoint& from, std::span<const std::uint8_t> bytes) = 0;
 
-  /// The network reports that nothing listens at `peer`. If the report is an ICMP error, which may
-  /// be forged, `quote` is the start of the datagram that caused it. The application's transport
-  /// gives no quote.
+  /// The network reports that nothing listens at `peer`. For an ICMP error, `quote` is the start of
+  /// our datagram as the error returned it; the handler uses it to detect forged errors. `quote` is
+  /// absent if the report comes from the application's transport.
   virtual void datagram_refused(const endpoint& peer,
                                 std::optional<std::span<const std::uint8_t>> quote) = 0;
 
@@ -76,17 +76,20 @@ class carrier {
   /// The objects that these fields refer to must outlive the carrier.
   struct settings {
     io::executor executor;
+    /// Counts the carrier's asynchronous operations, to keep its owner alive until they have ended.
     pending_operations& pending;
-    counters& count;              ///< The statistics that the carrier updates.
-    datagram_handler* datagrams;  ///< Null for a carrier of streams only.
+    counters& count;  ///< The statistics that the carrier updates.
+    /// Receives the incoming datagrams. Null if the carrier is used only for streams.
+    datagram_handler* datagrams;
     /// Receives each incoming connection.
     std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
     /// Reports an error of accept(). The carrier tries again after a pause.
     std::function<void(std::error_code)> accept_failed;
     std::size_t datagram_max;  ///< Larger datagrams are dropped and counted.
 
-    /// Counts a datagram that could not be sent. The handler is told only of errors that show a
-    /// problem of our own host; the others concern just that datagram or its destination.
+    /// Counts a datagram that could not be sent. If the error shows a problem of our own host, also
+    /// calls the handler's datagram_failed(). Errors that concern only this datagram or its
+    /// destination are just counted.
     void report_send_error(const endpoint& to, std::error_code error) const {
       using enum std::errc;
       ++count.send_errors;
@@ -118,9 +121,10 @@ class carrier {
   virtual std::string describe() const = 0;
 };
 
-/// Creates the carrier that uses TCP and, unless `with.datagrams` is null, UDP on the same port.
-/// Port 0 chooses a port that is free for both. `option` names the setting that `bind` comes from,
-/// for error messages. After an error nothing is left open.
+/// Creates a carrier (the network interface above) on a TCP socket, plus a UDP socket on the same
+/// port unless `with.datagrams` is null. Port 0 chooses a port that is free for both. `option` is
+/// the name of the setting that `bind` comes from, for error messages. After an error nothing is
+/// left open.
 std::optional<problem> open_sockets(const endpoint& bind, std::string_view option,
                                     const carrier::settings& with, std::unique_ptr<carrier>& out);
 

@@ -32,8 +32,8 @@ class connection {
   /// on an accepted one.
   virtual void connect(std::shared_ptr<connection_user> user) = 0;
 
-  /// The memory of the span must belong to `user`, which is kept alive until the operation has
-  /// ended.
+  /// Start an asynchronous read or write. The buffer must be owned by `user`: the connection keeps
+  /// `user` alive until the operation has ended, and so the buffer stays valid.
   virtual void read_some(std::span<std::uint8_t> into, std::shared_ptr<connection_user> user) = 0;
   virtual void write(std::span<const std::uint8_t> bytes,
                      std::shared_ptr<connection_user> user) = 0;

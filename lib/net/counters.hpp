@@ -32,14 +32,15 @@ struct counters {
   base::counter dropped_wrong_cluster = base::dropped("wrong_cluster");
   base::counter dropped_wrong_version = base::dropped("wrong_version");
   base::counter dropped_too_large = base::dropped("too_large");
-  base::counter dropped_no_room = base::dropped("no_room");  ///< The queue of arrivals was full.
+  /// Input from the application's transport that was dropped because our queue for it was full.
+  base::counter dropped_no_room = base::dropped("no_room");
   base::counter dropped_not_allowed = base::dropped("not_allowed");
   base::counter dropped_not_encrypted = base::dropped("not_encrypted");
   base::counter dropped_cannot_decrypt = base::dropped("cannot_decrypt");
   base::counter dropped_repeated = base::dropped("repeated");  ///< Duplicated or replayed packets.
   /// ICMP errors that we can't match to a datagram that we sent, and that may be forged.
   base::counter dropped_unknown_icmp = base::dropped("unknown_icmp");
-  /// Packets from a sender that has not completed the handshake.
+  /// Encrypted packets whose sender has not yet proved, by a handshake, that they are no replays.
   base::counter dropped_unverified = base::dropped("unverified");
 
   base::counter challenges_sent{"challenges_sent", "Handshake challenges sent."};

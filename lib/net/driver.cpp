@@ -14,16 +14,17 @@
 namespace lifering::net {
 namespace {
 
-/// We read datagrams up to the size of a jumbo frame even if `limits.datagram` is lower. So an
-/// operator can raise that limit on one member after the other.
+/// We accept datagrams up to this size (a jumbo frame) even if the option `limits.datagram` is
+/// lower. This lets an operator raise that option on one member at a time: the members that still
+/// have the old value can read the larger datagrams.
 constexpr std::size_t receive_size_min = 9216;
 
 /// If the timer fires at least this late, our thread was probably stalled. We then read the waiting
 /// datagrams before we handle timeouts, so that we don't suspect a member that has answered.
-constexpr base::duration noticeable_delay = std::chrono::milliseconds(2);
+constexpr base::duration stall_threshold = std::chrono::milliseconds(2);
 
-/// If the next deadline moves back by less than this, the timer stays as it is. Waking up early
-/// once is cheaper than setting the timer after every packet.
+/// If the protocol's next deadline becomes later by less than this, we don't reset the timer.
+/// Waking up too early once is cheaper than resetting the timer after every packet.
 constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
 
 /// Inputs that arise while the protocol is busy are queued, and handling them can queue more. We
@@ -31,9 +32,9 @@ constexpr base::duration timer_postponement_min = std::chrono::milliseconds(10);
 /// to run.
 constexpr int deferred_rounds_max = 8;
 
-/// To try the peers from before a restart (`driver_options::peers`), we add this name to the seeds
-/// of every join, and "resolve" it to their addresses. No real seed can have it, because it
-/// contains blanks.
+/// A placeholder seed that stands for the peers that we knew before a restart
+/// (`driver_options::peers`). We add it to the seeds of every join, and "resolve" it to the
+/// addresses of those peers. It contains blanks, so it can't collide with a real host name.
 constexpr const char* last_run_seed = "peers of the last run";
 
 /// The address family that a socket with this local address can reach; AF_UNSPEC means both.
@@ -42,7 +43,8 @@ int family_of(const endpoint& local) {
   return local.is_unspecified() ? AF_UNSPEC : AF_INET6;
 }
 
-/// The effects that the driver carries out; all others are for the application.
+/// Whether an effect (an action that the protocol requests) is network I/O, which the driver
+/// performs. All other effects are passed to the application.
 template <class Effect>
 constexpr bool is_for_network =
     std::is_same_v<Effect, swim::send_datagram> || std::is_same_v<Effect, swim::open_stream> ||
@@ -228,7 +230,7 @@ void driver::timer_expired() {
   if (state_ != state::running) return;
   // If we are late, acks that arrived in time may still be waiting in the socket. Read them before
   // handling timeouts, so that we don't suspect a healthy member.
-  if (now() - std::exchange(timer_deadline_, base::never) >= noticeable_delay) {
+  if (now() - std::exchange(timer_deadline_, base::never) >= stall_threshold) {
     carrier_->datagrams().receive_pending();
   }
   if (const auto time = now(); time >= protocol_->next_deadline() && begin_input()) {
@@ -280,9 +282,9 @@ bool driver::check_allowed(const endpoint& peer) {
   return false;
 }
 
-/// Counts a packet that the codec has refused. If the reason is that the sender is configured
-/// differently, also logs it. Returns the error to report if the packet came on a stream.
-/// `is_listening_port` is true if the port of `from` is the one at which the sender listens.
+/// Counts a packet that the codec has refused, and logs it if the sender's cluster id, version or
+/// key differs from ours. Returns the error for the stream, in case the packet came on one.
+/// `is_listening_port` is false if `from` has the ephemeral source port of a TCP connection.
 std::error_code driver::report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                        const endpoint& from, bool is_listening_port) {
   const auto mismatch = [&](base::counter& counter, log_topic kind, errc code) {
@@ -330,11 +332,11 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   const auto [deliver, is_dropped, reply] = handshake_.receive(*packet, from, now());
   if (is_dropped) ++count_.dropped_unverified;
   const bool is_member = !reply.empty() && protocol_->is_member_at(packet->from.name, from);
-  if (is_member || (!reply.empty() && may_send_to_non_member(from))) {
+  if (is_member || (!reply.empty() && check_send_to_non_member(from))) {
     const base::scratch<base::byte_buffer> out;
-    // To be sure that the sender is the member that we know, also compare its epoch, which
-    // identifies one run of a process. A process of another cluster could have the same name and
-    // address.
+    // Check that the sender is really the member in our table, by comparing the epochs (an epoch
+    // identifies one run of a process). Name and address are not enough, because a process of
+    // another cluster could have the same ones.
     swim::view_row known;
     const bool is_known = is_member && protocol_->find_member(packet->from.name, known) &&
                           swim::salt_of(known.subject->epoch) == swim::salt_of(packet->from.epoch);
@@ -361,9 +363,9 @@ void driver::datagram_refused(const endpoint& peer, std::optional<wire::bytes_vi
   if (!sent_datagrams_.can_check(*quote)) probe_after_unchecked_icmp(peer);
 }
 
-/// Handles an ICMP error that quotes too few bytes to be checked. It is not taken as evidence of a
-/// crash; we only probe the member at that address now. We do so once per probe interval, so that
-/// forged errors can at most double the number of probes.
+/// Handles an ICMP error that contains too little of our datagram to prove that it is genuine.
+/// Instead of suspecting the member at `peer`, we probe it now. We do this at most once per probe
+/// interval, so that forged errors can at most double the number of probes.
 void driver::probe_after_unchecked_icmp(const endpoint& peer) {
   if (now() < next_icmp_probe_) return;
   next_icmp_probe_ = now() + options_.protocol.timing.probe_interval;
@@ -381,8 +383,8 @@ void driver::send_datagram(const endpoint& to, wire::bytes_view bytes) {
 void driver::datagram_failed(const endpoint& to, std::error_code error) {
   limited_log_(log_topic::send, log_level::warning, now(),
                [&] { return "Can't send to " + to.to_string() + ": " + error.message(); });
-  // A missing route normally shows that our own host has a problem. That is not so if the
-  // destination is of the other IP version, which this host may simply not have.
+  // Tell the protocol that our own host can't send. The exception is a missing route to an address
+  // of the other IP version: a host that has only IPv4 or only IPv6 is not faulty.
   const bool lacks_route =
       error == std::errc::network_unreachable || error == std::errc::host_unreachable;
   if (lacks_route && to.is_v4() != own_address_->get().is_v4()) return;
@@ -392,7 +394,7 @@ void driver::datagram_failed(const endpoint& to, std::error_code error) {
 void driver::carry_out(const swim::send_datagram& effect) {
   using kind = swim::recipient;
   if (!check_allowed(effect.to)) return;
-  if (effect.recipient != kind::member && !may_send_to_non_member(effect.to)) return;
+  if (effect.recipient != kind::member && !check_send_to_non_member(effect.to)) return;
   const auto& packet = (*effects_)->packet_at(effect.packet);
   if (effect.recipient == kind::unknown_sender_reply) return send_reply(effect.to, packet);
 
@@ -401,9 +403,9 @@ void driver::carry_out(const swim::send_datagram& effect) {
   const base::scratch<base::byte_buffer> out;
   codec_.encode(packet, out->bytes, numbers);
   if (effect.recipient == kind::unknown_sender && options_.keys && !codec_.encrypts()) {
-    // While encryption is being rolled out, the peer may encrypt although we don't yet, which makes
-    // its reply larger. But a peer never sends a stranger more bytes than it has received. So we
-    // pad our request to leave room for an encrypted reply.
+    // Pad the request to leave room for an encrypted reply. A peer that doesn't know us replies
+    // with at most as many bytes as we have sent. While encryption is being rolled out, that peer
+    // may already encrypt although we don't, which makes its reply larger.
     const std::size_t padded =
         out->bytes.size() + wire::encryption_overhead + wire::codec::padding_slack;
     out->clear();
@@ -424,10 +426,10 @@ void driver::send_reply(const endpoint& to, const swim::packet& reply) {
   send_datagram(to, out->bytes);
 }
 
-/// Whether we may send a datagram to an address that is not a member's. While the send buffer is
-/// filling up we don't, unless that host has a TCP connection to us, which proves that its address
-/// is not forged.
-bool driver::may_send_to_non_member(const endpoint& to) {
+/// Decides whether we may send a datagram to an address at which no member runs, and counts a
+/// refusal. Such an address may be forged, so we refuse while the send buffer is filling up. A host
+/// that has a TCP connection to us is exempt, because the connection proves that it exists.
+bool driver::check_send_to_non_member(const endpoint& to) {
   const bool has_room =
       !carrier_->datagrams().is_congested() || streams_->has_accepted_from(host_of(to));
   if (!has_room) ++count_.replies_withheld;
@@ -479,8 +481,9 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       ++count_.challenges_sent;
       return send_handshake(from, from.handshake().challenge());
     case step::established:
-      // The peer accepts large frames only after we have proved that we have the key, by echoing
-      // its challenge. So we send that echo in a small frame of its own before the waiting packets.
+      // First echo the peer's challenge in a small frame, and then send the packets that were
+      // waiting. The peer accepts large frames only after that echo has proved that we have the
+      // key.
       send_handshake(from, from.handshake().echo());
       return from.send_held(
           [&](const auto& held) { send_frame(from, held, from.handshake().echo()); });
@@ -506,8 +509,8 @@ void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_v
     send_handshake(from, wire::stream_handshake::key_mismatch());
     from.close();
   }
-  // The protocol may react by sending a refusal and closing the stream. drop() then does nothing,
-  // so that the refusal is still sent.
+  // Report the end of the stream first, and then drop the stream. If the protocol reacts by sending
+  // a last frame and closing the stream, drop() does nothing, so that frame is still sent.
   apply(swim::stream_ended{from.id(), code, codec_.explain(error, bytes)});
   from.drop();
 }

@@ -34,6 +34,7 @@
 namespace lifering::net {
 
 struct driver_options {
+  /// The cluster id. Packets with another id are dropped.
   std::string cluster;
   endpoint bind;  ///< The address for UDP and TCP. With port 0, the system chooses a port.
   std::shared_ptr<transport> custom_transport;  ///< If set, it is used instead of sockets.
@@ -45,8 +46,9 @@ struct driver_options {
   std::optional<endpoint> advertise;
   bool advertise_is_host_name = false;  ///< `advertise` was looked up from a host name.
 
-  /// The first seed, if it is known at the start. If it is an IP address, we advertise the address
-  /// from which this host would reach it.
+  /// The first seed (address through which we join), if it is known at the start. If it is an IP
+  /// address, it helps to choose our advertised address: we take the local address that has a route
+  /// to the seed.
   std::string first_seed;
 
   /// The addresses of peers from before the last restart. Every join tries them as well as its
@@ -73,10 +75,10 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
  public:
   using strand = io::executor;
 
-  /// The callback that tells the application what the protocol has decided, such as that a member
-  /// has changed. It is called on the strand with all effects of one input, unless they only
-  /// concern the network. Their packets have been sent by then. It may call any function of the
-  /// driver.
+  /// The callback by which the application learns of the protocol's decisions ("effects"), such as
+  /// that a member has changed. One call delivers all effects of one input, after the packets among
+  /// them have been sent. It is skipped if the effects are only network I/O. It runs on the strand,
+  /// and may call any function of the driver.
   using batch_handler = std::function<void(std::span<const swim::effect>)>;
 
   driver(asio::any_io_executor executor, driver_options options, batch_handler on_batch);
@@ -91,8 +93,8 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void start();
 
   /// Passes a command, such as join or leave, to the protocol. If this is called from within the
-  /// `on_batch` callback, the command waits until that has returned. A command that is still
-  /// running at stop(), or is given after it, never reports a result.
+  /// `on_batch` callback, the command is queued until the callback has returned. After stop(),
+  /// commands are ignored, and unfinished ones never report a result.
   void command(swim::any_input input);
 
   /// Closes everything; the `on_batch` callback is not called again. Posts `done` to the strand
@@ -133,21 +135,28 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
     carry_out_effects();
   }
 
-  // Passing inputs to the protocol, and carrying out its effects.
+  // The current time of the steady clock, as the protocol's time type.
   static base::time_point now();
   /// Prepares `effects_` to collect the protocol's response to an input. Returns false if the
   /// driver isn't running.
   bool begin_input();
+  /// Performs the network I/O that the protocol has requested in `effects_`, and reports the other
+  /// effects to the application.
   void carry_out_effects();
+  /// Sends the queued datagrams and handles the queued inputs, once the network has no more input.
   void batch_ended() override;
+  /// Sets `timer_` to the protocol's next deadline.
   void arm_timer();
   void timer_expired();
   /// Checks whether our advertised address is still right, and tells the protocol if it has
   /// changed.
   void refresh_address();
+  /// The carry_out() overloads each perform one kind of I/O that the protocol has requested.
   void carry_out(const swim::resolve_seed& effect);
   void seed_resolved(const std::string& seed, std::vector<endpoint> found, std::error_code error);
+  /// Whether the allow list permits traffic with `peer`. If not, counts and logs the refusal.
   bool check_allowed(const endpoint& peer);
+  /// Counts a packet that could not be decoded, and logs it if it shows a configuration mismatch.
   std::error_code report_dropped(wire::decode_error error, wire::bytes_view bytes,
                                  const endpoint& from, bool is_listening_port);
 
@@ -159,8 +168,10 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// Probes the member at `peer` after an ICMP error that we can't prove to be genuine.
   void probe_after_unchecked_icmp(const endpoint& peer);
   void send_datagram(const endpoint& to, wire::bytes_view bytes);
+  /// Answers an unknown sender with at most `reply_budget_` bytes.
   void send_reply(const endpoint& to, const swim::packet& reply);
-  bool may_send_to_non_member(const endpoint& to);
+  /// Returns false, and counts a withheld reply, if the send buffer must be kept free for members.
+  bool check_send_to_non_member(const endpoint& to);
 
   // Streams.
   void stream_opened(swim::stream_id id) override;
@@ -169,6 +180,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void frame_received(stream& from, wire::bytes_view frame) override;
   void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
   void stream_ended(swim::stream_id id, std::error_code error) override;
+  /// Whether an alive or suspected member runs on the host `source`.
   bool has_member_at(const endpoint& source) override;
   void carry_out(const swim::open_stream& effect);
   void carry_out(const swim::send_frame& effect);
@@ -177,33 +189,41 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void send_frame(stream& to, const swim::packet& frame, const wire::handshake_numbers& numbers);
 
   strand strand_;
+  /// Counts our asynchronous operations, and keeps this driver alive until the last has ended.
   pending_operations pending_;
   driver_options options_;
+  /// Receives the protocol's effects that concern the application.
   batch_handler on_batch_;
   base::limited_log<log_topic> limited_log_;  ///< A logger with a rate limit for each topic.
   counters count_;
+  /// The latest senders that we rejected because their configuration differs from ours.
   rejection_log rejections_;
   state state_ = state::closed;
 
   wire::codec codec_;
+  /// Verifies that the senders of encrypted datagrams are not replaying old ones.
   wire::datagram_handshake handshake_;
+  /// The datagrams that we sent last, by which we tell genuine ICMP errors from forged ones.
   sent_datagrams sent_datagrams_{wire::envelope_prefix_size + options_.cluster.size()};
   /// The earliest time at which an unverifiable ICMP error may trigger another probe.
   base::time_point next_icmp_probe_{};
-  // How many more bytes we may send in reply to the datagram that is being handled; see
-  // send_reply().
+  // How many more bytes we may send in reply to the current datagram. Replies to an unknown sender
+  // must not exceed its request, or an attacker could use us to amplify a flood.
   std::size_t reply_budget_ = 0;
 
   std::optional<swim::protocol> protocol_;
   std::optional<base::scratch<swim::effects>> effects_;  // Set while an input is being handled.
+  /// Inputs for the protocol that arose while it was handling another input.
   std::vector<swim::any_input> deferred_;
 
   io::timer timer_;
   base::time_point timer_deadline_ = base::never;
 
+  /// The sockets, or the application's transport.
   std::unique_ptr<carrier> carrier_;
   std::optional<stream_set> streams_;
   std::optional<resolver> resolver_;
+  /// Chooses the address that we advertise to other members.
   std::optional<own_address> own_address_;
   // Seeds whose lookup has failed. We log that only once, until the lookup succeeds again.
   std::set<std::string> unresolved_seeds_;

@@ -49,10 +49,12 @@ class pending_operations {
   void when_idle(std::function<void()> done);
 
  private:
+  /// Counts one operation as ended. After the last one, releases the owner.
   void end();
 
   io::executor executor_;
   std::weak_ptr<void> owner_;
+  /// A strong reference to the owner, which is set only while operations are pending.
   std::shared_ptr<void> owner_kept_alive_;
   std::size_t count_ = 0;
   std::vector<std::function<void()>> idle_callbacks_;

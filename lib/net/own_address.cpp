@@ -19,8 +19,8 @@ namespace {
 
 constexpr std::chrono::seconds refresh_interval{1};
 
-/// We look for a route to at most this many members. If the network is down, trying all of them
-/// would only waste time.
+/// When we choose our advertised address, we ask the routing table for a route to at most this many
+/// members. If the network is down, trying all members would only waste time.
 constexpr int routes_tried_max = 4;
 
 /// Whether other hosts could use this address. Loopback and link-local addresses mean something
@@ -56,7 +56,8 @@ own_address::own_address(const endpoint& bound, const std::optional<endpoint>& g
       origin_(given ? "given" : "the bound address") {
   if (address_.port == 0) address_.port = bound.port;
   if (!bound.is_unspecified() || (given && !is_host_name)) return;
-  // Debian resolves a host's own name to 127.0.1.1, which is of no use to other hosts.
+  // Guess an address if none was given, or if the given host name resolved to loopback, which other
+  // hosts can't reach. (Debian resolves a host's own name to 127.0.1.1.)
   if (!given || given->is_loopback()) {
     adopt(endpoint::v4({127, 0, 0, 1}, 0), chosen_by::guess,
           "loopback, since there is no other interface yet");
@@ -102,7 +103,8 @@ bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_
   int tries = 0;
   protocol.for_each_member([&](const auto& record, std::uint64_t, member_state state) {
     if (state == member_state::suspect) state = member_state::alive;
-    // A member on loopback or at our own address says nothing about how other hosts reach us.
+    // Skip members on our own host: the route to them doesn't show which of our addresses other
+    // hosts can reach.
     const bool is_on_other_host =
         !record->address.is_loopback() && record->address.bytes != address_.bytes;
     if (!found && state == in_state && is_on_other_host && tries++ < routes_tried_max) {
@@ -116,7 +118,8 @@ bool own_address::adopt_route_to_members(const swim::protocol& protocol, member_
 /// is preferred, because members that are bound to 0.0.0.0 can't reach IPv6. If the host has no
 /// address at all, our address stays unchanged.
 void own_address::guess() {
-  // These addresses are reserved for documentation, so only a default route leads there.
+  // Find the default route by asking for a route to addresses that are reserved for documentation.
+  // No more specific route exists for them.
   for (const char* outside : {"203.0.113.1:9", "[2001:db8::1]:9"}) {
     if (adopt(source_towards(*endpoint::parse(outside)), chosen_by::guess, "the default route"))
       return;

@@ -25,10 +25,10 @@ bool host_has_only_ipv6();
 /// no packets. Not thread-safe.
 class own_address {
  public:
-  /// `bound` is the socket's address. `given` is the address from `options::advertise`, if any,
-  /// where port 0 means the bound port. `is_host_name` says that `given` was resolved from a host
-  /// name. In that case, if it is one of this host's addresses and the host later loses it, we
-  /// choose a new one.
+  /// `bound` is the socket's address. `given` is the address from `options::advertise`, if any; its
+  /// port 0 means the bound port. `is_host_name` says that `given` was resolved from a host name.
+  /// Such an address is replaced if it belongs to this host at first and later disappears, as can
+  /// happen with DHCP.
   own_address(const endpoint& bound, const std::optional<endpoint>& given, bool is_host_name);
 
   const endpoint& get() const noexcept { return address_; }
@@ -36,10 +36,10 @@ class own_address {
   /// Where the address comes from, for the log.
   std::string_view origin() const noexcept { return origin_; }
 
-  /// Remembers a seed that we are about to contact, so that refresh() can advertise the local
-  /// address from which we reach it. Of several seeds within a second, the first one with a route
-  /// is kept. `is_from_last_run` marks the addresses of peers from before a restart, which are used
-  /// only if no seed is known.
+  /// Remembers the address of a seed that we are about to contact. refresh() can then advertise the
+  /// local address that has a route to this seed. Once stored, a seed is not replaced for a second.
+  /// `is_from_last_run` says that `addresses` are peers from before a restart; they never replace a
+  /// stored seed.
   void remember_seed(std::span<const endpoint> addresses, base::time_point now,
                      bool is_from_last_run = false);
 
@@ -54,13 +54,15 @@ class own_address {
 
   /// The local address from which this host would send to `target`, if it has a route.
   std::optional<endpoint> source_towards(const endpoint& target) const;
+  /// Whether our advertised address is still assigned to an interface of this host.
   bool is_on_this_host() const { return source_towards(address_) == address_; }
   /// Makes `found` our advertised address. Returns false if it is empty.
   bool adopt(const std::optional<endpoint>& found, chosen_by method, std::string_view origin);
   /// Advertises the local address from which we would reach `target`. Returns false without a
   /// route.
   bool adopt_route_to(const endpoint& target, std::string_view origin);
-  /// The same, for the first member in that state to which we have a route.
+  /// Advertises the local address that has a route to some member whose state is `in_state`.
+  /// Returns false if there is no such route.
   bool adopt_route_to_members(const swim::protocol& protocol, member_state in_state);
   /// Advertises the address of the default route or of the first interface, as a last resort.
   void guess();

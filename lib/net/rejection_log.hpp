@@ -13,9 +13,9 @@ class rejection_log {
  public:
   static constexpr std::size_t entries_max = 32;
 
-  /// Adds an entry. It replaces an earlier one with the same sender and reason, or the oldest one
-  /// if the log is full. `is_listening_port` is false if `address` is the source of a TCP
-  /// connection; its port is then arbitrary, and is not kept.
+  /// Records a rejected sender. The entry replaces an earlier one with the same sender and reason,
+  /// or else the oldest one if the log is full. Pass false for `is_listening_port` if `address` has
+  /// the ephemeral source port of a TCP connection; the port is then not stored.
   void add(std::error_code reason, endpoint address, bool is_listening_port,
            std::string name = {}) {
     if (!is_listening_port) address.port = 0;

@@ -18,8 +18,8 @@ namespace lifering::net {
 /// Remembers the destination and the first payload bytes of the datagrams that we sent last.
 class sent_datagrams {
  public:
-  /// How many datagrams are remembered. If an ICMP error refers to an older datagram, it is
-  /// ignored, and the crash is noticed by the next probe.
+  /// How many sent datagrams are remembered. An ICMP error for an older datagram is ignored as
+  /// possibly forged. If that peer has really crashed, a later probe finds out.
   static constexpr std::size_t capacity = 128;
 
   /// `header_size` is the length of the header that all our datagrams share. We skip it, because it

@@ -148,20 +148,23 @@ void stream::write_completed(std::error_code error, std::size_t size) {
 void stream::finish_sending() {
   if (!is_released_ || has_sent_eof_) return;
   has_sent_eof_ = true;
-  // We close only our direction, and discard what arrives until the peer has closed too. Closing a
-  // socket that has unread bytes would reset the connection, and the peer could lose our last
-  // frames.
+  // Shut down only our sending direction, and discard incoming bytes until the peer has closed too.
+  // A full close with unread bytes would make TCP reset the connection, and the peer could lose our
+  // last frames.
   connection_->end_sending();
   if (has_received_eof_) end();
 }
 
 void stream::fail(std::error_code error) {
   if (phase_ == phase::ended) return;
-  end();  // The set releases the stream, but the operation that has failed still owns it.
+  // end() removes this stream from its set. `this` stays valid, because the handler of the failed
+  // operation holds a shared_ptr to it.
+  end();
   if (is_released_) return;
   error = io::to_standard(error);
-  // A peer that has too many streams closes a new one without reading, which we see as a reset. We
-  // report that as a normal close, so that the protocol tries again instead of blaming the peer.
+  // If a stream that we opened is reset before any data has arrived, report a normal close. That is
+  // how a peer with too many streams turns us away, so the protocol should retry instead of
+  // suspecting the peer.
   const bool is_refusal = error == std::errc::connection_reset || error == std::errc::broken_pipe;
   if (is_refusal && !has_received_data_ && !swim::is_accepted(id_)) error = {};
   if (error) ++set_.count_.streams_failed;

@@ -52,9 +52,9 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   wire::stream_handshake& handshake() noexcept { return handshake_; }
 
-  /// Keeps a packet back until the handshake is done. It can't be encoded earlier, because its
-  /// frame must echo the random challenge that the peer has yet to send. It counts against the
-  /// limit of queued bytes.
+  /// Keeps a packet back until the encryption handshake is done. The packet can't be encoded
+  /// earlier, because its frame must contain a random number (the challenge) that the peer has yet
+  /// to send. Held packets count against the limit of queued bytes.
   void hold(const swim::packet& packet);
 
   /// Passes the packets that hold() has kept back during the handshake to `encode_and_send`, in
@@ -78,8 +78,11 @@ class stream final : public connection_user, public std::enable_shared_from_this
 
   void connected(std::error_code error) override;
   void read_completed(std::error_code error, std::size_t size) override;
+  /// Feeds `size` newly read bytes to the frame reader, and passes complete frames to the handler.
   void deliver_frames(std::size_t size);
   void write_completed(std::error_code error, std::size_t size) override;
+  /// Counts `bytes` against the limit for all streams' send queues. If that would exceed the limit,
+  /// makes the stream fail and returns false.
   bool reserve_queue_space(std::size_t bytes);
   void send_queued();
   /// If close() was called, shuts down our direction of the connection. The queue must be empty.
@@ -94,8 +97,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   const std::unique_ptr<connection> connection_;  // Null if no socket could be opened.
   io::timer deadline_;
   phase phase_ = phase::connecting;
-  /// Whether our user is done with the stream, by close() or abort(). We then make no more
-  /// callbacks.
+  /// Whether close() or abort() has been called. The handler then gets no more callbacks.
   bool is_released_ = false;
   bool has_sent_eof_ = false;      // We have shut down our direction of the connection.
   bool has_received_eof_ = false;  // The peer has shut down its direction.
@@ -112,7 +114,8 @@ class stream final : public connection_user, public std::enable_shared_from_this
   // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;
   std::size_t held_bytes_ = 0;
-  /// Whether close() was called while packets were waiting in `held_`. send_held() then closes.
+  /// Whether close() was called while packets were waiting in `held_`. The close is then postponed
+  /// until send_held() has sent them.
   bool closes_after_held_ = false;
 };
 

@@ -56,7 +56,7 @@ void stream_set::accept(std::unique_ptr<connection> made, const endpoint& from) 
   streams_.emplace(id, added);
   ++accepted_count_;
   ++count_.streams_accepted;
-  added->set_deadline(settings_.accepted_deadline);
+  added->set_deadline(settings_.incoming_timeout);
   handler_.stream_accepted(id, from);
   handler_.batch_ended();
   added->start();

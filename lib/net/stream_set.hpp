@@ -17,8 +17,9 @@
 
 namespace lifering::net {
 
-/// The callbacks of a stream_set, which are called on its strand. Of the set's functions, only
-/// accept() calls them before it returns. They may call any function of the set and its streams.
+/// The callbacks by which a stream_set reports events. They run on the set's strand, and may call
+/// any function of the set and of its streams. stream_set::accept() invokes them synchronously; the
+/// set's other functions never do.
 class stream_handler {
  public:
   virtual void stream_opened(swim::stream_id id) = 0;
@@ -31,8 +32,8 @@ class stream_handler {
   /// The stream has ended. The error is errc::unreachable if the connection was refused, and
   /// std::errc::host_unreachable if there was no route.
   virtual void stream_ended(swim::stream_id id, std::error_code error) = 0;
-  /// Whether a cluster member runs on the host `source` (an address reduced by host_of()). When few
-  /// streams are left, the set accepts connections only from such hosts.
+  /// Whether a cluster member runs on the host `source` (an address without its port; see
+  /// host_of()). Near its limit of streams, the set accepts connections only from such hosts.
   virtual bool has_member_at(const endpoint& source) = 0;
   /// Called after one or more of the callbacks above, when there is nothing more to report for now.
   /// The handler can then do the work that it has put off, such as flushing datagrams.
@@ -49,9 +50,9 @@ class stream_set {
   static constexpr std::size_t queued_max = std::size_t{64} << 20;
 
   struct settings {
-    std::size_t streams_max = 0;         ///< The most streams that may be open at once.
-    std::size_t per_source_max = 0;      ///< The most open incoming streams from one host.
-    base::duration accepted_deadline{};  ///< How long an accepted stream may stay open.
+    std::size_t streams_max = 0;        ///< The most streams that may be open at once.
+    std::size_t per_source_max = 0;     ///< The most open incoming streams from one host.
+    base::duration incoming_timeout{};  ///< How long an accepted stream may stay open.
   };
 
   stream_set(io::executor executor, settings limits, carrier& network, pending_operations& pending,
@@ -60,10 +61,11 @@ class stream_set {
   /// Opens a stream. Every failure, the stream limit included, is reported by stream_ended().
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
 
-  /// Takes an incoming connection, or closes it if a limit is reached. Incoming streams may use
-  /// only 3/4 of `streams_max`, so that we can still open streams during a flood of connections.
-  /// Once they use 5/8 of it, we accept only hosts on which a member runs, so that members can
-  /// still reach us.
+  /// Takes an incoming connection, or closes it if one of these limits is reached:
+  /// - Incoming streams may use 3/4 of `streams_max`. The rest is reserved for streams that we
+  ///   open.
+  /// - From 5/8 of `streams_max` on, only hosts on which a member runs are accepted.
+  /// - One host may have `per_source_max` streams.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
   /// The stream, or null if it has ended.
@@ -90,10 +92,12 @@ class stream_set {
   io::executor executor_;
   const settings settings_;
   carrier& carrier_;
+  /// Counts the streams' asynchronous operations, to keep our owner alive until they have ended.
   pending_operations& pending_;
   stream_handler& handler_;
   counters& count_;
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;
+  /// How many of the open streams are incoming ones.
   std::size_t accepted_count_ = 0;
   std::map<endpoint, std::size_t> accepted_from_;  // The open incoming streams of each host.
   std::size_t queued_ = 0;

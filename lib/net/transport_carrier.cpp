@@ -17,7 +17,8 @@
 namespace lifering::net {
 namespace {
 
-// We handle at most this many arrivals at once, so that a flood can't delay timers and streams.
+// We handle at most this many incoming datagrams and connections in one iteration of the event
+// loop, so that a flood can't delay timers and open streams.
 constexpr std::size_t arrival_batch_size = 64;
 constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
 constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
@@ -35,9 +36,8 @@ struct arrival {
 class transport_inbox final : public transport::listener,
                               public std::enable_shared_from_this<transport_inbox> {
  public:
-  /// `drain` is the callback that empties the inbox; it should call take() until that returns
-  /// nothing. It runs on the strand, after wake() and whenever something arrives in the emptied
-  /// inbox.
+  /// `drain` is the callback that empties the inbox, by calling take() until that returns nothing.
+  /// The inbox posts it to the strand when an item arrives in the empty inbox, and on wake().
   transport_inbox(io::executor executor, std::function<void()> drain)
       : drain_(std::move(drain)), executor_(std::move(executor)) {}
 
@@ -81,8 +81,8 @@ class transport_inbox final : public transport::listener,
   }
 
  private:
-  /// Returns the counter that `item` is charged to. The inbox limits streams by their number, and
-  /// all other arrivals by their bytes.
+  /// Returns the counter that tracks how much of its limit this kind of item uses: the number of
+  /// queued streams for a stream, and the queued bytes for anything else.
   std::size_t& used_quota_for(const arrival& item) LIFERING_REQUIRES(mutex_) {
     return item.stream ? queued_streams_ : queued_bytes_;
   }
@@ -107,7 +107,8 @@ class transport_inbox final : public transport::listener,
 
   const std::function<void()> drain_;
   base::mutex mutex_;
-  std::optional<io::executor> executor_;  // Empty once closed. Changed under the mutex.
+  // The strand, or empty after close(). It is changed only on the strand and under the mutex.
+  std::optional<io::executor> executor_;
   std::deque<arrival> waiting_ LIFERING_GUARDED_BY(mutex_);
   std::size_t queued_bytes_ LIFERING_GUARDED_BY(mutex_) = 0;
   std::size_t queued_streams_ LIFERING_GUARDED_BY(mutex_) = 0;
@@ -122,8 +123,8 @@ struct transfer_buffer {
   std::atomic<bool> is_done = false;
 };
 
-/// Whether the error is asio::error::eof. The application has its own copy of Asio, whose error
-/// categories are other objects than ours, so we compare their names.
+/// Whether the error is asio::error::eof. We compare the names of the error categories instead of
+/// their addresses, because the application may have its own copy of Asio's category objects.
 bool is_asio_eof(const std::error_code& error) {
   const std::error_code end = asio::error::eof;
   return error.value() == end.value() &&

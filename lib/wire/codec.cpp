@@ -34,8 +34,9 @@ struct reusable_message {
   }
 };
 
-/// Whether the handshake numbers are of the right kind: odd on a stream, even in a datagram. Every
-/// encrypted frame has such a number, so an attacker can't replay a recorded frame as a datagram.
+/// Whether the packet's challenge and echo are odd if it came on a stream, and even if it came as a
+/// datagram. This stops an attacker from replaying a recorded stream frame as a datagram, because
+/// every encrypted frame carries an odd challenge or echo.
 bool has_right_parity(const handshake_numbers& numbers, bool is_stream) {
   return (numbers.challenge == 0 || challenger::is_for_stream(numbers.challenge) == is_stream) &&
          (numbers.echo == 0 || challenger::is_for_stream(numbers.echo) == is_stream);
@@ -152,8 +153,8 @@ decode_error codec::read(bytes_view from, swim::packet& to) {
   receipt_.encrypted = true;
   receipt_.verified = replay_guard_.is_verified(to.from.name, to.from.epoch);
   receipt_.number = message.sender().counter();
-  // A large frame can have thousands of vouchers (encryption/vouchers.hpp). Free that memory
-  // instead of keeping it for reuse.
+  // Free the buffer for vouchers (encryption/vouchers.hpp) if an earlier packet has made it large.
+  // One frame can have thousands of them.
   constexpr std::size_t capacity_max = 32;
   if (last_vouchers_.capacity() > capacity_max) last_vouchers_ = std::vector<std::uint64_t>();
   const int count = std::min(message.vouchers_size(), static_cast<int>(items_max));

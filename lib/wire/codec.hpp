@@ -23,7 +23,8 @@ namespace lifering::wire {
 /// packets are not replayed (encryption/handshake.hpp). The value 0 means that the field is absent.
 struct handshake_numbers {
   std::uint64_t challenge = 0;  ///< An unguessable number that the receiver is to echo.
-  std::uint64_t echo = 0;       ///< A challenge of the receiver that we send back.
+  /// A challenge that the receiver sent us earlier, which we send back to prove that we are live.
+  std::uint64_t echo = 0;
 
   bool empty() const noexcept { return challenge == 0 && echo == 0; }
 };
@@ -34,8 +35,9 @@ inline constexpr std::size_t handshake_size_max = 18;
 /// The security properties of a received packet, which the codec finds while decoding it.
 struct receipt {
   bool encrypted = false;
-  /// The packet is encrypted, and we can rule out replays from its sender: the sender has passed
-  /// the handshake with us, or with a peer that told us so (encryption/vouchers.hpp).
+  /// Whether the packet is encrypted and we can detect replays from its sender. That is so once the
+  /// sender has passed the handshake with us, or another member has vouched for the sender
+  /// (encryption/vouchers.hpp).
   bool verified = false;
   std::uint64_t number = 0;  ///< The sender's sequence number of an encrypted packet.
   handshake_numbers handshake;
@@ -50,9 +52,9 @@ class codec {
   /// and encrypted packets are refused.
   explicit codec(std::string cluster_id, std::shared_ptr<const keyring> keys = nullptr);
 
-  /// How many bytes a datagram may need in addition to swim::size_bound() of its packet and the
-  /// handshake numbers. If there is a keyring, this includes the room for encryption and replay
-  /// protection even while encryption is off, because it can be switched on at any time.
+  /// The most bytes that the codec adds to a datagram, beyond its content (swim::size_bound()) and
+  /// the handshake's challenge and echo. With a keyring, this includes the room for encryption even
+  /// while encryption is off, because it can be switched on at any time.
   std::size_t overhead() const;
 
   /// Whether packets are encrypted at this moment.
@@ -66,14 +68,14 @@ class codec {
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
               const handshake_numbers& handshake = {});
 
-  /// Appends a frame for a stream. Unlike a datagram, a frame has room for a voucher for every
-  /// member record in it; vouchers spare the receiver a handshake (encryption/vouchers.hpp).
+  /// Like encode(), but appends a frame for a stream. The only difference is that a frame has no
+  /// tight limit on the data that lets the receiver skip handshakes (encryption/vouchers.hpp).
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
 
-  /// Appends a datagram that is padded to between `size - padding_slack` and `size` bytes; at most
-  /// 16 KiB of padding is added. If the packet needs more than `size` bytes, appends nothing and
-  /// returns false.
+  /// Appends a datagram that is padded to about `size` bytes. It may be up to `padding_slack` bytes
+  /// shorter, and gets at most 16 KiB of padding. If the packet needs more than `size` bytes,
+  /// appends nothing and returns false.
   bool encode_within(const swim::packet& from, const handshake_numbers& handshake, std::size_t size,
                      std::vector<std::uint8_t>& out);
   // Room for Protobuf's tag and length of the padding field. encode_within() may fall short of
@@ -81,8 +83,8 @@ class codec {
   static constexpr std::size_t padding_slack = 5;
 
   /// Appends a datagram of at most `size_max` bytes. If the packet is too large, its piggybacked
-  /// updates and broadcasts are left out. If it is still too large, or nothing remains of it,
-  /// appends nothing and returns false.
+  /// gossip (updates and broadcasts) is left out. Appends nothing and returns false if the packet
+  /// is still too large, or consisted only of gossip.
   bool encode_trimmed(const swim::packet& from, std::size_t size_max,
                       std::vector<std::uint8_t>& out);
 
@@ -102,12 +104,13 @@ class codec {
   /// on, packets that it sent before that one are refused as replays.
   void mark_verified(const swim::sender& sender);
 
-  /// Treats the members that the last decoded packet vouches for as if they had passed the
-  /// handshake with us (encryption/vouchers.hpp). The sender of that packet must itself have passed
-  /// it.
+  /// Marks as verified the members that the sender of the last decoded packet has verified, so that
+  /// we need no handshake with them (encryption/vouchers.hpp). Call this only if that sender is
+  /// verified itself.
   void accept_vouchers(const swim::packet& decoded);
 
-  /// Whether the named sender has passed the handshake against replays, or was vouched for.
+  /// Whether we can detect replays from this sender, because it has passed the handshake with us or
+  /// with a member that we trust.
   bool is_verified(std::string_view name, std::uint64_t epoch) const {
     return replay_guard_.is_verified(name, epoch);
   }
@@ -121,8 +124,11 @@ class codec {
   std::string describe_keys() const;
 
  private:
+  /// Implements the encode functions. `vouchers_max` limits the bytes for vouchers
+  /// (encryption/vouchers.hpp). Returns false if the packet exceeds `padded_size`.
   bool write(const swim::packet& from, const handshake_numbers& handshake, std::size_t vouchers_max,
              std::optional<std::size_t> padded_size, std::vector<std::uint8_t>& out);
+  /// Decrypts and parses a packet and fills `receipt_`, without checking for replays.
   decode_error read(bytes_view from, swim::packet& to);
 
   std::string cluster_id_;
@@ -130,7 +136,8 @@ class codec {
   replay_guard replay_guard_{senders_max};
   std::uint64_t packets_encrypted_ = 0;
   receipt receipt_;  ///< The security properties of the last decoded packet.
-  /// The sequence numbers by which the last decoded packet vouches for other members.
+  /// The vouchers of the last decoded packet: for each member record in it, the latest sequence
+  /// number that the packet's sender has seen from that member, or 0.
   std::vector<std::uint64_t> last_vouchers_;
 };
 

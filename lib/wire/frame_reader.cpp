@@ -6,8 +6,8 @@ namespace lifering::wire {
 
 void frame_reader::feed(bytes_view arrived) {
   if (error_ != decode_error::none) return;
-  // Drop the frames that next() has returned. At most one incomplete frame has to be moved for
-  // that.
+  // Drop the frames that next() has returned. This is cheap, because at most one incomplete frame
+  // remains and is moved to the front.
   buffer_.erase(buffer_.begin(), buffer_.begin() + static_cast<std::ptrdiff_t>(begin_));
   begin_ = 0;
   buffer_.insert(buffer_.end(), arrived.begin(), arrived.end());

@@ -43,6 +43,7 @@ class frame_reader {
   std::vector<std::uint8_t> buffer_;
   std::size_t begin_ = 0;  // next() has already returned the bytes before this offset.
   decode_error error_ = decode_error::none;
+  /// After an error, the first bytes of the invalid frame, for the error message.
   std::array<std::uint8_t, envelope_prefix_size> refused_{};
 };
 

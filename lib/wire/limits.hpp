@@ -14,8 +14,8 @@ inline constexpr std::size_t items_max = 8192;
 /// The largest packet: a user message of the greatest size, plus envelope, sender and updates.
 inline constexpr std::size_t packet_max = swim::user_payload_max + std::size_t{64} * 1024;
 
-/// The largest frame that a peer may send before it has proved that it has our encryption key, if
-/// we require encryption. A frame of the handshake fits, even with the longest name and cluster id.
+/// While we require encryption, this is the largest frame that a peer may send before it has proved
+/// that it has our key. It is enough for a handshake frame with the longest name and cluster id.
 inline constexpr std::size_t handshake_frame_max = 512;
 
 /// The most senders for which we remember which packets we have received

@@ -60,7 +60,8 @@ class body_reader {
   }
 
   void read_body_variant(const pb::Packet& from) {
-    // The memory of a ping's target name is reused, which saves an allocation per packet.
+    // Save the string buffer of the previous packet's ping target before the body is overwritten.
+    // The next ping reuses that buffer, which avoids an allocation per packet.
     swim::body& body = packet_.body;
     if (auto* ping = std::get_if<swim::ping>(&body)) packet_.spare = std::move(ping->target);
     if (auto* ping = std::get_if<swim::ping_request>(&body))
@@ -109,8 +110,9 @@ class body_reader {
     require(pb::State_IsValid(from.kind()));
     require(is_alive == from.has_record() && is_alive == from.name().empty());
     require_at_most(from.accuser().size(), swim::name_max);
-    // An "alive" update consists only of the member's record. Read its other fields from the
-    // default instance, so that whatever the sender has put there is ignored.
+    // An "alive" update carries all its data in the member's record. So for such an update, read
+    // the remaining fields from an empty message, which ignores whatever the sender has put in
+    // them.
     const pb::Update& given = is_alive ? pb::Update::default_instance() : from;
     to.kind = static_cast<swim::update_kind>(from.kind());
     to.name = text(from.name());

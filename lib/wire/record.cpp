@@ -33,9 +33,9 @@ constexpr text_accessors accessors[]{{&pb::Record::name, &pb::Record::mutable_na
                                      {&pb::Record::version, &pb::Record::mutable_version}};
 static_assert(std::size(accessors) == swim::text_descriptions.size());
 
-/// Whether it is safe to pass a record's unknown Protobuf fields on to peers. We may wrap them in
-/// more layers of messages than they arrived in. If they were already nested almost to Protobuf's
-/// depth limit of 100, no peer could parse our packets. So we allow only a small depth.
+/// Whether a record's unknown Protobuf fields are nested shallowly enough to be forwarded to peers.
+/// Protobuf refuses messages that are nested more than 100 deep. Forwarding can add levels, so
+/// deeply nested fields could make our own packets unreadable.
 bool may_relay(const std::string& unknown_fields) {
   constexpr int depth_max = 8;
   if (unknown_fields.empty()) return true;

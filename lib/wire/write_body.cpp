@@ -28,6 +28,7 @@ static_assert(static_cast<int>(swim::update_kind::left) == pb::STATE_LEFT);
 static_assert(static_cast<int>(swim::refusal_reason::wrong_cluster) == pb::REFUSAL_WRONG_CLUSTER);
 static_assert(static_cast<int>(swim::refusal_reason::not_listening) == pb::REFUSAL_NOT_LISTENING);
 
+/// Writes one entry of a member list.
 void write_row(const swim::view_row& from, pb::ViewRow& to) {
   LIFERING_CHECK(from.subject);
   write_record(*from.subject, *to.mutable_subject());

@@ -31,7 +31,7 @@ inline std::vector<std::uint8_t> frame_of(std::string_view text) {
 class stream_host final : public stream_handler, public datagram_handler {
  public:
   explicit stream_host(asio::io_context& context, std::size_t streams_max = 16,
-                       base::duration accepted_deadline = std::chrono::seconds(20),
+                       base::duration incoming_timeout = std::chrono::seconds(20),
                        std::size_t per_source_max = 1000)
       : context_(context), pending_(asio::make_strand(context)) {
     const carrier::settings with{asio::make_strand(context),
@@ -46,7 +46,7 @@ class stream_host final : public stream_handler, public datagram_handler {
     REQUIRE_FALSE(open_sockets(*endpoint::parse("127.0.0.1:0"), "bind", with, carrier_));
     address = carrier_->local();
     streams.emplace(asio::make_strand(context),
-                    stream_set::settings{streams_max, per_source_max, accepted_deadline}, *carrier_,
+                    stream_set::settings{streams_max, per_source_max, incoming_timeout}, *carrier_,
                     pending_, *this, count);
     carrier_->start();
   }

@@ -19,9 +19,9 @@ enum class page_allocation {
   on_demand,
 };
 
-/// A zero-filled array, whose memory goes back to the system when it is destroyed. malloc would
-/// keep a freed block for reuse by the same thread, so a process that rebuilds large tables on
-/// several threads would keep the memory of several tables for ever.
+/// A zero-filled array that is allocated with mmap(), so that its memory goes back to the system
+/// when it is destroyed. malloc would keep a freed block in a per-thread cache, which wastes much
+/// memory if large tables are rebuilt on several threads.
 template <class T>
 class pages {
   static_assert(std::is_trivial_v<T>, "the elements are never constructed or destroyed");

@@ -45,8 +45,8 @@ class slot_index {
     place(hash_of(slot), slot);
   }
 
-  /// Removes a slot whose element is still in the array. Later entries are shifted back into the
-  /// gap (Knuth, volume 3, algorithm 6.4R).
+  /// Removes `slot` from the index. Its element must still be in the caller's array, because it is
+  /// hashed. Later entries are shifted back into the gap (Knuth, volume 3, algorithm 6.4R).
   template <class HashOf>
   void erase(std::uint32_t slot, HashOf hash_of) {
     std::size_t gap = first_bucket(hash_of(slot));
@@ -98,8 +98,8 @@ class slot_index {
     }
   }
 
-  // Each bucket holds `tag | slot`, or `none` if it is empty. The number of buckets is a power of
-  // two.
+  // Each bucket holds 8 bits of an element's hash above the 24 bits of its array position, or
+  // `none` if it is empty. The number of buckets is a power of two.
   std::vector<std::uint32_t> buckets_;
   std::size_t size_ = 0;
 };

@@ -24,6 +24,7 @@ class fork_detector {
 /// Keeps an object alive for ever, because its destructor would hang in a forked child. The object
 /// stays reachable from a global, so that leak checkers do not report it.
 inline void leak_on_purpose(std::shared_ptr<void> object) {
+  /// A node of the linked list of all objects that were leaked on purpose.
   struct leaked {
     std::shared_ptr<void> object;
     leaked* previous = nullptr;

@@ -19,10 +19,11 @@ bool bind_and_listen(int socket, const port_request& request) {
     return ::setsockopt(socket, level, name, &value, sizeof value) == 0;
   };
   if (!at.is_v4() && !set(IPPROTO_IPV6, IPV6_V6ONLY, at.is_unspecified() ? 0 : 1)) return false;
-  // SO_REUSEADDR lets a restarted process bind while its old connections are in TIME_WAIT. For UDP
-  // it would let two processes share the port.
+  // Set SO_REUSEADDR, so that a restarted process can bind while its old connections are in
+  // TIME_WAIT. Don't set it for UDP, where it would let two processes share the port.
   if (is_tcp(request) && !set(SOL_SOCKET, SO_REUSEADDR, 1)) return false;
-  // If two processes bind to a TCP port at the same time, the second gets its error from listen().
+  // Check listen() as well as bind(): if two processes bind to a TCP port at the same time, both
+  // calls of bind() succeed, and only the second listen() fails.
   const socket_address address(at);
   return ::bind(socket, address.get(), address.size()) == 0 &&
          (request.backlog == 0 || ::listen(socket, request.backlog) == 0);

@@ -10,8 +10,8 @@ namespace lifering::base {
 
 /// The address and the kind of socket that open_port() is to open.
 struct port_request {
-  /// [::] stands for all addresses of the host: it covers IPv4 whatever the system's default is,
-  /// and becomes 0.0.0.0 if the kernel has no IPv6. With port 0 the system chooses one.
+  /// The address to bind to. [::] means all IPv6 and IPv4 addresses of the host, and falls back to
+  /// 0.0.0.0 if the kernel has no IPv6. With port 0, the system chooses a free port.
   endpoint address;
   int type;  ///< SOCK_STREAM or SOCK_DGRAM, perhaps with SOCK_NONBLOCK.
   /// The name of the setting that `address` comes from, for error messages.

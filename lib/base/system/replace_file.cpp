@@ -40,7 +40,8 @@ void write_all(const descriptor& file, std::string_view content) {
   }
 }
 
-/// The new file gets the owner and mode of `original`, unless that is null.
+/// Writes `content` to a temporary file, and renames that to `path`. The new file gets the owner
+/// and permissions of `original`, unless that is null.
 std::error_code write_and_rename(const std::string& path, std::string_view content,
                                  const struct stat* original, replacement mode) {
   std::string temporary = path + ".XXXXXX";
@@ -49,8 +50,9 @@ std::error_code write_and_rename(const std::string& path, std::string_view conte
   try {
     const descriptor file(created);
     if (original != nullptr) {
-      // Changing the group fails unless we are root or belong to it. So we keep the group only if
-      // the file's mode gives it some permission.
+      // Copy the original's group only if that group has some permission on the file. Otherwise the
+      // group doesn't matter, and setting it could fail needlessly: only root and the group's
+      // members may do so.
       const bool keeps_group = (original->st_mode & S_IRWXG) != 0;
       checked(::fchown(file.get(), original->st_uid, keeps_group ? original->st_gid : ~gid_t{0}));
       checked(::fchmod(file.get(), original->st_mode & 0770));
@@ -100,8 +102,8 @@ std::error_code rewrite_file(const std::string& path, std::string_view content, 
   struct stat original = {};
   if (::lstat(path.c_str(), &original) != 0) return {errno, std::generic_category()};
   if (S_ISLNK(original.st_mode)) return make_error_code(std::errc::too_many_symbolic_link_levels);
-  // The new file inherits the owner. If another user had planted the file, that user could then
-  // read what we write.
+  // Refuse a file that belongs to another user than us or root. The new file gets the same owner,
+  // so a user who had planted the file could read what we write.
   if (original.st_uid != ::geteuid() && original.st_uid != 0)
     return make_error_code(std::errc::operation_not_permitted);
   if (::access(path.c_str(), W_OK) != 0) return {errno, std::generic_category()};

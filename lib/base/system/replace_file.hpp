@@ -27,10 +27,11 @@ std::error_code replace_file(const std::string& path, std::string_view content);
 /// A dry run does everything except the renaming, so it tells whether the real run would succeed.
 enum class replacement : bool { dry_run, real };
 
-/// Replaces the content of an existing file that the operator manages. It keeps its owner, and the
-/// permissions of owner and group. Fails for a symbolic link (with ELOOP), for a mount point, for a
-/// file that belongs neither to our user nor to root, and for one that its owner may not write,
-/// even if we are root.
+/// Replaces the content of an existing file, keeping its owner and the permissions of owner and
+/// group. It fails if the file:
+/// - is a symbolic link (with ELOOP) or a mount point,
+/// - belongs neither to our user nor to root, or
+/// - is read-only for its owner, even if we are root.
 std::error_code rewrite_file(const std::string& path, std::string_view content, replacement mode);
 
 }  // namespace lifering::base

@@ -33,9 +33,9 @@ bool is_our_group(gid_t group) {
 std::optional<problem> check_access(const std::string& path, const struct stat& status) {
   if (!S_ISREG(status.st_mode)) return file_problem(path, "is not a regular file");
   mode_t forbidden = S_IRWXG | S_IRWXO;
-  // There are two cases in which the group may read the file. Kubernetes mounts a secret with the
-  // owner root and the pod's group. systemd passes a credential as a file of root:root with an ACL
-  // for our user, and stat() shows that ACL as read permission for the group.
+  // Let the group have read permission if the file belongs to root, because two common setups need
+  // that. Kubernetes mounts a secret with the owner root and the pod's group. systemd passes a
+  // credential as root:root with an ACL for our user, which stat() shows as group read permission.
   const bool read_only = ::geteuid() != 0 || (status.st_mode & S_IWUSR) == 0;
   if (status.st_uid == 0 && read_only && (status.st_gid == 0 || is_our_group(status.st_gid)))
     forbidden &= ~mode_t{S_IRGRP};
@@ -53,10 +53,9 @@ std::optional<problem> check_access(const std::string& path, const struct stat& 
   return std::nullopt;
 }
 
-// The C library's memcpy() and memchr() leave what they have read in vector registers. With
-// AVX-512 they use sixteen that hardly any other code overwrites. From there a secret gets into a
-// core dump, into new threads, and onto the stack whenever a signal comes or the dynamic linker
-// resolves a function.
+// The functions below zero the CPU's vector registers, in which memcpy() and memchr() leave pieces
+// of the secret that they have read. From there the secret could reach a core dump or the stack.
+// AVX-512 registers 16 to 31 matter most, because hardly any other code overwrites them.
 #if defined(__x86_64__)
 [[gnu::target("avx512f")]] void wipe_avx512_registers() noexcept {
   asm volatile(

@@ -18,7 +18,8 @@
 
 namespace lifering::base {
 
-/// Whether a control address names a Unix socket instead of a host.
+/// Whether the configured address of the control endpoint is the path of a Unix socket, rather than
+/// a host and port.
 inline bool is_socket_path(std::string_view address) noexcept {
   return (address.find('/') != address.npos || address.ends_with(".sock")) &&
          address.find("://") == address.npos;

@@ -35,7 +35,8 @@ class socket_list {
   }
 
  private:
-  // fork() takes the mutex, so that the child has no socket that is missing from its list.
+  // Registers fork handlers that hold the mutex during fork(), and close the listed sockets in the
+  // child. The mutex keeps fork() from happening between opening a socket and listing it.
   socket_list() {
     ::pthread_atfork([] { of_process().mutex_.lock(); }, [] { of_process().mutex_.unlock(); },
                      [] { of_process().close_in_child(); });

@@ -22,7 +22,8 @@ namespace lifering::base {
 /// As socket(2). Returns -1 and sets errno if it fails.
 int open_socket(int family, int type);
 
-/// As accept4(2). `listening` must be non-blocking, because fork() waits for this call.
+/// As accept4(2). `listening` must be non-blocking: this call holds a mutex that fork() also takes,
+/// so blocking here would block every fork() in the process.
 int accept_socket(int listening, sockaddr* peer, socklen_t* size, int flags = 0);
 
 /// Hands a descriptor from open_socket() or accept_socket() to a closed Asio socket or acceptor.

@@ -64,15 +64,16 @@ class callback_thread {
   /// Waits until the tasks that were posted so far have ended, and those that they have posted.
   /// In a task, or in a forked child, it returns at once.
   void flush() {
-    if (process_.is_forked_child() || is_this_thread()) return;
+    if (fork_detector_.is_forked_child() || is_this_thread()) return;
     unique_lock lock(queue_->mutex_);
     const std::uint64_t last = queue_->last_ticket_;
     while (queue_->has_ticket_up_to(last))
-      queue_->has_ended_.wait(lock);
+      queue_->task_ended_.wait(lock);
   }
 
  private:
-  /// The thread shares the ownership of the queue, because a task may destroy the callback_thread.
+  /// The task queue. The thread holds its own shared_ptr to it, because a task may destroy the
+  /// callback_thread object while the thread is still running.
   struct queue {
     explicit queue(std::function<void(std::exception_ptr)> on_throw)
         : on_throw_(std::move(on_throw)) {}
@@ -101,26 +102,28 @@ class callback_thread {
         }
         lock.lock();
         running_ticket_ = 0;
-        has_ended_.notify_all();
+        task_ended_.notify_all();
       }
     }
 
     const std::function<void(std::exception_ptr)> on_throw_;
     mutex mutex_;
     std::condition_variable has_task_;
-    std::condition_variable has_ended_;
+    /// Notified whenever a task has ended; flush() waits for it.
+    std::condition_variable task_ended_;
     std::atomic<std::thread::id> thread_id_{};
-    /// Each task has a ticket, a rising number by which flush() knows what to wait for. A task that
-    /// is posted by another task inherits that task's ticket.
+    /// The queued tasks, each with a sequence number (its "ticket"). flush() waits for all tasks up
+    /// to the latest ticket. A task that is posted by another task gets that task's ticket, so
+    /// flush() waits for it too.
     std::deque<std::pair<std::uint64_t, std::function<void()>>> tasks_ LIFERING_GUARDED_BY(mutex_);
-    /// The sequence number of the task that was posted last from outside.
+    /// The sequence number (ticket) of the latest task that another thread has posted.
     std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
     /// The sequence number (ticket) of the running task, or 0 if none is running.
     std::uint64_t running_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 
-  const fork_detector process_;
+  const fork_detector fork_detector_;
   const signal_mask mask_ = signal_mask::of_this_thread();
   const std::shared_ptr<queue> queue_;
   std::jthread thread_;  ///< Guarded by the queue's mutex.

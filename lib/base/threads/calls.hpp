@@ -26,6 +26,7 @@ struct access {
   static auto keep(callback<Result>& done) {
     return done.keep_(done.function_);
   }
+  /// Makes the handle by which the application can cancel `call`.
   static pending_call handle_of(std::weak_ptr<cancelable> call) {
     pending_call handle;
     handle.call_ = std::move(call);
@@ -39,9 +40,9 @@ namespace lifering::base {
 
 using callback_thread_ptr = std::shared_ptr<callback_thread>;
 
-/// A callback that is invoked immediately may make another call, and so on. This counts the depth
-/// of that recursion on this thread. At the limit, the next callback is posted to the callback
-/// thread, so that the stack can't overflow.
+/// How deeply the application's callbacks are nested on this thread. They nest when a callback
+/// makes another call whose callback is invoked immediately. At the limit, the next callback is
+/// posted to the callback thread instead, so that the stack can't overflow.
 inline thread_local int nested_callbacks = 0;
 inline constexpr int nested_callbacks_max = 16;
 
@@ -57,8 +58,8 @@ void post_answer(callback_thread& to, std::shared_ptr<async_detail::kept_functio
 }
 
 /// Invokes the application's callback immediately with an answer that is already available. The
-/// caller must hold no lock, and must not touch its object afterwards, since the callback may have
-/// destroyed it.
+/// caller must hold no lock. It must not use its own `this` afterwards, because the callback may
+/// have destroyed that object.
 template <class Result>
 pending_call answer_now(const callback_thread_ptr& thread, callback<Result>& done,
                         std::type_identity_t<Result>&& answer) {
@@ -102,7 +103,8 @@ class call_in_progress final : public async_detail::completion<Result>,
   std::optional<Result> take_answer_or_keep(callback<Result>& done) {
     unique_lock lock(mutex_);
     if (has_ended_) return std::move(answer_);
-    // Moving the callback runs the application's code, which must not run under our lock.
+    // Unlock before storing the callback. Its move or copy constructor is the application's code,
+    // which must not run under our lock.
     lock.unlock();
     thread_->start();
     std::shared_ptr<async_detail::kept_function<Result>> kept = async_detail::access::keep(done);
@@ -125,7 +127,10 @@ class call_in_progress final : public async_detail::completion<Result>,
 
   const callback_thread_ptr thread_;
   mutex mutex_;
+  /// The result for the callback. Until the operation completes, this is the result for a
+  /// cancellation.
   Result answer_ LIFERING_GUARDED_BY(mutex_);
+  /// The application's callback, while it waits for the answer.
   std::shared_ptr<async_detail::kept_function<Result>> function_ LIFERING_GUARDED_BY(mutex_);
   std::function<void()> cancel_ LIFERING_GUARDED_BY(mutex_);
   bool has_ended_ LIFERING_GUARDED_BY(mutex_) = false;

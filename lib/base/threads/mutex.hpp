@@ -29,8 +29,8 @@ namespace lifering::base {
 /// Lock it with base::unique_lock.
 class LIFERING_THREAD_SAFETY(capability("mutex")) mutex : public std::mutex {};
 
-/// A std::unique_lock, so that std::condition_variable can wait with it. It can't be moved, since
-/// the analysis could not follow that.
+/// A lock that is derived from std::unique_lock, so that std::condition_variable can wait with it.
+/// It can't be moved, because Clang's thread-safety analysis can't track a moved lock.
 class LIFERING_THREAD_SAFETY(scoped_lockable) unique_lock : public std::unique_lock<std::mutex> {
   using standard_lock = std::unique_lock<std::mutex>;
 

@@ -14,9 +14,10 @@ namespace lifering::base {
 /// A set of blocked signals.
 class signal_mask {
  public:
-  /// Returns the mask of the calling thread. Objects that run the application's code save this mask
-  /// in their constructor, and run that code with it. Otherwise a subprocess that the code starts
-  /// would inherit the library's mask, and SIGTERM could not end it.
+  /// Returns the signal mask of the calling thread. Our threads that run the application's
+  /// callbacks use the mask of the application thread that created them. With the library's mask, a
+  /// subprocess started by a callback would inherit a blocked SIGTERM, and could not be ended by
+  /// it.
   static signal_mask of_this_thread() noexcept {
     signal_mask mask;
     pthread_sigmask(SIG_SETMASK, nullptr, &mask.blocked_);
@@ -59,9 +60,9 @@ class scoped_signal_mask {
   const signal_mask before_;
 };
 
-/// Keeps the calling thread from raising SIGPIPE while this object exists. It is for calls into
-/// libraries that write to sockets without MSG_NOSIGNAL, on a thread that has the application's
-/// mask.
+/// Keeps the calling thread from raising SIGPIPE while this object exists. Use it on threads that
+/// may have SIGPIPE unblocked, around calls into libraries that write to sockets without
+/// MSG_NOSIGNAL.
 class sigpipe_suppressed {
  public:
   sigpipe_suppressed() {
@@ -88,8 +89,9 @@ class sigpipe_suppressed {
 template <class Work>
 [[nodiscard]] std::jthread start_thread(std::string_view name, const signal_mask& mask, Work work) {
   constexpr std::size_t name_max = 15;
-  // The new thread starts with the library's mask, and then applies `mask` itself. The calling
-  // thread can't pass `mask` on, since that could unblock signals which it must keep blocked.
+  // Block signals while creating the thread, which inherits that state and then applies `mask`
+  // itself. Applying `mask` here instead could unblock signals that the calling thread must keep
+  // blocked.
   const scoped_signal_mask inherited_by_the_thread(signal_mask::of_library());
   return std::jthread(
       [name = std::string(name.substr(0, name_max)), mask, work = std::move(work)]() mutable {

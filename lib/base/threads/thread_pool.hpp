@@ -18,10 +18,10 @@
 
 namespace lifering::base {
 
-/// Runs each task at once, on an idle thread or on a new one, so a task never waits for one that
-/// hangs. The caller limits how many tasks it has under way. Threads end when they have been idle
-/// for a while, except for the last. All have the signal mask of the thread that made the pool.
-/// Thread-safe.
+/// Runs each task at once, on an idle thread or on a new one, so a task that hangs never delays
+/// another. The pool has no size limit; the caller must limit how many tasks it posts. Idle threads
+/// end after a while, but one always remains. The threads have the signal mask of the thread that
+/// constructed the pool. Thread-safe.
 class thread_pool {
  public:
   /// Starts the first thread, and throws std::system_error if that fails.
@@ -39,16 +39,17 @@ class thread_pool {
     state_->wake_or_add_thread();
   }
 
-  /// Runs the remaining tasks, and ends the threads. It stops waiting when at most `hung_tasks` are
-  /// still running, or after `timeout`. The threads of those tasks are detached, so such tasks must
-  /// own the data that they use.
+  /// Runs the remaining tasks and ends the threads. `hung_tasks` is the number of tasks that are
+  /// known to hang: the wait ends when no more than that many are still running, or after
+  /// `timeout`. Tasks that still run then continue on detached threads, so they must own the data
+  /// that they use.
   void finish(std::size_t hung_tasks, std::chrono::milliseconds timeout) {
     state& pool = *state_;
     std::jthread last_ended;  // Declared before the lock, so that it is joined without the lock.
     unique_lock lock(pool.mutex_);
     if (std::exchange(pool.is_finishing_, true)) return;
     pool.has_task_.notify_all();
-    pool.has_ended_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(pool.mutex_) {
+    pool.thread_ended_.wait_for(lock, timeout, [&]() LIFERING_REQUIRES(pool.mutex_) {
       return pool.tasks_.empty() && pool.idle_threads_ == 0 && pool.threads_.size() <= hung_tasks;
     });
     for (std::jthread& thread : pool.threads_)
@@ -69,8 +70,8 @@ class thread_pool {
       ++idle_threads_;
     }
 
-    // Only one thread is added at a time. That thread adds the next one if it finds more tasks
-    // waiting, so a burst of quick tasks needs few threads.
+    // Wakes an idle thread for the next task, or starts a thread if none is idle. That thread does
+    // the same if it finds more tasks waiting, so a burst of quick tasks needs few threads.
     void wake_or_add_thread() LIFERING_REQUIRES(mutex_) {
       if (idle_threads_ > 0) return has_task_.notify_one();
       try {
@@ -80,6 +81,8 @@ class thread_pool {
       }
     }
 
+    /// The main loop of each thread: runs tasks until the thread has been idle for too long or the
+    /// pool finishes.
     void work() {
       unique_lock lock(mutex_);
       for (;;) {
@@ -97,7 +100,8 @@ class thread_pool {
         lock.lock();
         ++idle_threads_;
       }
-      // A thread can't join itself, so each joins the one that has ended before it.
+      // This thread ends now. It can't join itself, so it leaves its handle in `last_ended_` for
+      // the next thread that ends, and joins the thread whose handle was there before.
       --idle_threads_;
       std::jthread ended_before;
       threads_.remove_if([&](std::jthread& thread) LIFERING_REQUIRES(mutex_) {
@@ -105,7 +109,7 @@ class thread_pool {
         ended_before = std::exchange(last_ended_, std::move(thread));
         return true;
       });
-      has_ended_.notify_all();
+      thread_ended_.notify_all();
       lock.unlock();
     }
 
@@ -113,7 +117,8 @@ class thread_pool {
     const signal_mask mask_ = signal_mask::of_this_thread();
     mutex mutex_;
     std::condition_variable has_task_;
-    std::condition_variable has_ended_;
+    /// Notified whenever a thread ends; finish() waits for it.
+    std::condition_variable thread_ended_;
     std::deque<std::function<void()>> tasks_ LIFERING_GUARDED_BY(mutex_);
     std::list<std::jthread> threads_ LIFERING_GUARDED_BY(mutex_);
     /// The thread that has ended last, which still has to be joined.

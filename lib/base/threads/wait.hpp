@@ -9,8 +9,9 @@
 
 namespace lifering::base {
 
-/// Returns a completion that passes the result to `next`, which lets one operation continue after
-/// another. `next` may be called under a lock, so it must neither block nor call the application.
+/// Wraps `next` as the completion handler of an asynchronous operation, so that `next` can start a
+/// further operation with the result. `next` may be called under a lock, so it must neither block
+/// nor call the application.
 template <class Result>
 std::shared_ptr<async_detail::completion<Result>> continue_with(std::function<void(Result)> next) {
   struct continuation final : async_detail::completion<Result> {

@@ -69,7 +69,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     std::set<endpoint> seen;
     std::erase_if(found.addresses, [&](const endpoint& each) { return !seen.insert(each).second; });
     const base::unique_lock lock(mutex_);
-    select_round_robin(found.addresses, addresses_max, next_address_);
+    select_round_robin(found.addresses, addresses_max, round_robin_address_);
     finish(std::move(found));
   }
 
@@ -84,7 +84,7 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
     srv_result service = query_service(name_.host, settings_, canceled_);
     if (service.error) return {.error = service.error};
     base::unique_lock lock(mutex_);
-    select_round_robin(service.targets, hosts_max, next_host_);
+    select_round_robin(service.targets, hosts_max, round_robin_host_);
     for (const srv_target& target : service.targets)
       start_host_lookup(target);
     await_hosts(lock, service.targets);
@@ -100,7 +100,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   }
 
   void start_host_lookup(const srv_target& target) LIFERING_REQUIRES(mutex_) {
-    // Each lookup may list new hosts whose queries hang, so the number of threads needs a limit.
+    // Limit the number of lookup threads. Queries that hang keep their threads, and every SRV
+    // lookup may add new hosts.
     constexpr std::size_t threads_max = 4 * hosts_max;
     if (hosts_.size() >= threads_max || !hosts_.try_emplace(target).second) return;
     if (const auto error = run_detached([target](state& self) { self.look_up_host(target); }))
@@ -147,8 +148,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   /// The hosts that SRV records have named. The value is empty while a host's query is running, and
   /// then holds the answer until a lookup has used it.
   std::map<srv_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
-  std::size_t next_host_ LIFERING_GUARDED_BY(mutex_) = 0;
-  std::size_t next_address_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t round_robin_host_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::size_t round_robin_address_ LIFERING_GUARDED_BY(mutex_) = 0;
 };
 
 name_lookup::name_lookup(const seed& name, const lookup_settings& settings, handler on_result)

@@ -20,8 +20,8 @@ namespace lifering::net {
 /// each name, and delays neither other names nor the destructor.
 class name_lookup {
  public:
-  /// The most SRV records that one lookup uses, and the most addresses that it returns. If there
-  /// are more, the next lookup goes on with the next ones.
+  /// The most SRV records that one lookup uses, and the most addresses that it returns. If DNS
+  /// lists more, successive lookups rotate through the list.
   static constexpr std::size_t hosts_max = 32;
   static constexpr std::size_t addresses_max = 256;
 

@@ -32,7 +32,8 @@ class dns_channel {
     char dns_only[] = "b";  // For c-ares, "b" means DNS only, without /etc/hosts.
     if (settings.server) {
       options.lookups = dns_only;
-      // Some versions of c-ares ignore this flag, so the list of search domains is emptied too.
+      // Turn search domains off. Some versions of c-ares ignore this flag, so we also pass an empty
+      // list of domains (ARES_OPT_DOMAINS).
       options.flags = ARES_FLAG_NOSEARCH;
       option_mask |= ARES_OPT_LOOKUPS | ARES_OPT_FLAGS | ARES_OPT_DOMAINS;
     }
@@ -151,8 +152,8 @@ lookup_result query_target(const srv_target& target, const lookup_settings& sett
                            const std::atomic<bool>& canceled) {
   const auto absolute = query_host(target.host + '.', target.port, settings, canceled);
   if (absolute.error != asio::error::host_not_found || settings.server || canceled) return absolute;
-  // /etc/hosts lists its names without the final dot, so try that form too. If the answer is for a
-  // longer name, it came from a search domain, and is ignored.
+  // Try again without the final dot, because /etc/hosts lists its names that way. The resolver may
+  // now append a search domain, so accept the answer only if it is for exactly this name.
   const auto listed = base::resolve_host(target.host, target.port, settings.family);
   return listed.canonical_name == target.host ? result_of(listed) : absolute;
 }
@@ -163,9 +164,8 @@ srv_result query_service(const std::string& name, const lookup_settings& setting
   dns_answer<srv_target> exact;
   dns_channel channel(settings);
   if (channel.get() == nullptr) return {.error = asio::error::no_recovery};
-  // c-ares tries the name with each search domain, but unlike the system's resolver, it gives up at
-  // the first domain whose server fails. So we also ask for the name as it is written, and use that
-  // answer if the search finds nothing.
+  // Ask twice: with the search domains, and for the exact name as a fallback. The fallback is
+  // needed because c-ares abandons the search as soon as the server for one domain fails.
   ares_search(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &searched);
   ares_query(channel.get(), name.c_str(), ns_c_in, ns_t_srv, on_service_reply, &exact);
   channel.run(canceled,

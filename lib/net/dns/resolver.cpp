@@ -21,7 +21,7 @@ void resolver::close() {
 void resolver::resolve(const std::string& seed_text) {
   if (!on_resolved_ || !waiting_.insert(seed_text).second) return;
   const auto parsed = seed::parse(seed_text);
-  // Any thread may call this function. It passes the result to the executor.
+  // This callback may run on a lookup's thread, so it posts the result to the executor.
   const auto answer = [this, weak = std::weak_ptr(on_resolved_), seed_text](lookup_result found) {
     io::post(executor_, [this, weak, seed_text, found = std::move(found)] {
       if (const auto is_open = weak.lock()) deliver(seed_text, found);

@@ -25,8 +25,9 @@ class resolver {
 
   resolver(io::executor executor, const lookup_settings& settings, handler resolved);
 
-  /// Calls the handler on the executor, with addresses or an error, after this has returned. If the
-  /// seed is being looked up already, the one answer of that lookup serves both calls.
+  /// Starts to resolve a seed. The handler is called later, on the executor, with the addresses or
+  /// an error. If this seed is being resolved already, the handler is called only once for both
+  /// requests.
   void resolve(const std::string& seed_text);
 
   /// Cancels all lookups without waiting. The handler is not called any more.
@@ -36,6 +37,7 @@ class resolver {
   std::size_t waiting() const noexcept { return waiting_.size(); }
 
  private:
+  /// Drops the addresses of an IP version that we can't reach, and passes the rest to the handler.
   void deliver(const std::string& seed_text, lookup_result found);
 
   const io::executor executor_;

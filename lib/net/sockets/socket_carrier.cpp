@@ -68,8 +68,8 @@ class socket_carrier final : public carrier {
       error = accept_one();
     if (!acceptor_.is_open()) return;
     if (!error || error == std::errc::operation_would_block) return wait_for_connections();
-    // The process lacks descriptors or memory. The connection is still in the kernel's queue, so
-    // retrying at once would be a busy loop.
+    // accept() has failed for lack of descriptors or memory, so pause before the next try. The
+    // connection is still in the kernel's queue, and retrying at once would be a busy loop.
     ++settings_.count.accept_errors;
     settings_.accept_failed(error);
     retry_timer_.expires_after(std::chrono::milliseconds(100));
@@ -99,7 +99,8 @@ class socket_carrier final : public carrier {
 
 std::optional<problem> open_sockets(const endpoint& bind, std::string_view option,
                                     const carrier::settings& with, std::unique_ptr<carrier>& out) {
-  // With port 0 the system chooses a free UDP port, but the same TCP port may be in use.
+  // With port 0, the system chooses a free UDP port, but the TCP port of that number may be in use.
+  // In that case try again, up to 32 times.
   for (int tries_left = bind.port == 0 ? 32 : 1;;) {
     auto made = std::make_unique<socket_carrier>(with);
     auto found = made->open(bind, option);

@@ -21,8 +21,8 @@ std::error_code open_client_socket(io::tcp_socket& socket, endpoint from,
   std::error_code error = base::open_socket(socket, to.protocol());
   if (error || from.is_unspecified()) return error;
   if (from.is_v4() != to.address().is_v4()) return asio::error::address_family_not_supported;
-  // With this option, connect() chooses the source port instead of bind(). The port then has to be
-  // unique only per destination, so we don't run out of ports.
+  // With this option, the source port is chosen at connect() rather than at bind(). The port then
+  // has to be unique only per destination, so we don't run out of ports.
   const int on = 1;
   ::setsockopt(socket.native_handle(), IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof on);
   // Connect from the address that we listen on, since allow lists and firewalls expect that one.
@@ -85,16 +85,16 @@ void tcp_connection::start_attempt(io::tcp_socket& socket,
 void tcp_connection::attempt_completed(io::tcp_socket& socket, std::error_code error,
                                        connection_user& user) {
   const bool is_first = &socket == &socket_;
-  // An additional attempt may fail for a local reason, such as a lack of ports. The other attempts
-  // then continue.
+  // Ignore the failure of an extra attempt, unless the peer has refused it. The cause may be local,
+  // such as a lack of ports, and the other attempts can still succeed.
   if (error && !is_first && error != asio::error::connection_refused) return;
   if (!is_first) {
     socket_ = std::move(socket);
     send_without_delay(socket_);
   }
   attempts_.reset();  // This closes the sockets of the other attempts.
-  // When we connect to a closed port on our own host, the system may pick that very port as the
-  // source. TCP then connects the socket to itself, although nobody listens there.
+  // Treat a socket that is connected to itself as refused. This happens when we connect to a closed
+  // port on our own host, and the system picks that same port as the source port.
   std::error_code ignored;
   if (!error && socket_.local_endpoint(ignored) == socket_.remote_endpoint(ignored))
     error = asio::error::connection_refused;
@@ -105,8 +105,8 @@ void tcp_connection::schedule_attempt(const std::shared_ptr<connection_user>& us
   attempts_->timer.expires_after(attempt_delay);
   pending_.wait(attempts_->timer, [this, user] {
     if (!attempts_) return;
-    // If this timer is late, our thread was not running, and an attempt may have succeeded in the
-    // meantime. Wait once more instead of opening a needless connection.
+    // If this timer has fired late, wait one more interval before starting another attempt. Our
+    // thread was stalled, so an earlier attempt may have succeeded without our noticing yet.
     const bool is_late =
         io::timer::clock_type::now() - attempts_->timer.expiry() > attempt_delay / 5;
     if (is_late) return schedule_attempt(user);
@@ -129,7 +129,8 @@ void tcp_connection::read_some(std::span<std::uint8_t> into,
 
 void tcp_connection::write(std::span<const std::uint8_t> bytes,
                            std::shared_ptr<connection_user> user) {
-  // By default, Asio writes only 64 KiB in each iteration of the event loop.
+  // This completion condition lets Asio write everything at once. By default, it writes only 64 KiB
+  // in each iteration of the event loop.
   const auto all_at_once = [](std::error_code error, std::size_t) { return error ? 0 : SIZE_MAX; };
   asio::async_write(
       socket_, asio::buffer(bytes.data(), bytes.size()), all_at_once,

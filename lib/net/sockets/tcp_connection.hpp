@@ -42,10 +42,13 @@ class tcp_connection final : public connection {
 
   void start_attempt(io::tcp_socket& socket, const std::shared_ptr<connection_user>& user);
   void attempt_completed(io::tcp_socket& socket, std::error_code error, connection_user& user);
+  /// Starts another parallel attempt to connect after `attempt_delay`, unless one has ended by
+  /// then.
   void schedule_attempt(const std::shared_ptr<connection_user>& user);
 
   io::tcp_socket socket_;
   std::unique_ptr<connect_attempts> attempts_;  // Set while connecting.
+  /// Counts our asynchronous operations, to keep the carrier's owner alive until they have ended.
   pending_operations& pending_;
 };
 

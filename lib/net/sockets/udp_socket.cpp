@@ -36,8 +36,9 @@ constexpr int error_batch_size = 64;
 /// to another peer. So we try each datagram up to this many times.
 constexpr int send_tries_max = 3;
 
-/// Sends keep failing until the socket's error queue is empty, and anybody can fill that queue with
-/// forged ICMP errors. So while it has entries, we retry often enough to empty even a full queue.
+/// The number of tries for one datagram while the socket's error queue has ICMP errors. Sends fail
+/// until that queue is empty, and an attacker can fill it with forged errors. Each try drains some
+/// of them, and this many tries empty even a full queue.
 constexpr int send_tries_with_icmp_max = 256;
 
 /// The arguments of one recvmmsg() or sendmmsg().
@@ -142,8 +143,9 @@ void udp_socket::receive_pending() {
     const int count = ::recvmmsg(socket_.native_handle(), batch.headers.data(), receive_batch_size,
                                  MSG_DONTWAIT, nullptr);
     if (count < 0) {
-      // The error can only be an ICMP error for a datagram that we sent. An ICMP error may also be
-      // why we were woken with nothing to read. So read the error queue in both cases.
+      // Nothing was received: either a pending ICMP error has made the call fail, or the socket is
+      // empty. Read the error queue even if the socket is empty, because an ICMP error may be what
+      // woke us.
       const bool is_empty = errno == EAGAIN;
       read_error_queue();
       if (is_empty) return;
@@ -170,8 +172,8 @@ bool udp_socket::read_error_queue() {
   for (int i = 0; i < error_batch_size && socket_.is_open(); ++i) {
     message_batch<1> one;
     alignas(cmsghdr) std::array<std::uint8_t, 512> control;
-    // Receives the start of our own datagram, which the ICMP error quotes. 128 bytes hold our
-    // longest packet header and the nonce after it, by which we recognize the datagram.
+    // The buffer for the start of our own datagram, which the ICMP error returns to us. 128 bytes
+    // hold our longest packet header and the nonce after it, by which we recognize the datagram.
     std::array<std::uint8_t, 128> quote;
     msghdr& entry = one.prepare(0, quote.data(), quote.size());
     entry.msg_control = control.data();
@@ -191,9 +193,9 @@ bool udp_socket::read_error_queue() {
   return has_icmp;
 }
 
-/// A datagram to an unused address in the local network occupies the send buffer for seconds, until
-/// ARP gives up. Replies to forged source addresses could therefore fill the buffer and block our
-/// probes. To prevent that, we report congestion when a quarter of the buffer is in use.
+/// Reports congestion once a quarter of the send buffer is in use; the driver then stops answering
+/// unknown senders. Otherwise replies to forged addresses could fill the buffer and block our
+/// probes, because a datagram to an unused local address stays there until ARP times out.
 bool udp_socket::is_congested() {
   int unsent = 0;
   ::ioctl(socket_.native_handle(), SIOCOUTQ, &unsent);
@@ -211,7 +213,7 @@ void udp_socket::send(const endpoint& to, std::span<const std::uint8_t> bytes) {
 }
 
 void udp_socket::flush() {
-  // `outbox_` is checked in every round, because the handler may close the socket, which resets it.
+  // Check `outbox_` in every iteration: an error callback may close the socket, which resets it.
   for (int tries = 0; outbox_ && !is_waiting_for_writable_;) {
     outbox& waiting = **outbox_;
     if (waiting.finished == waiting.datagrams.size()) return outbox_.reset();

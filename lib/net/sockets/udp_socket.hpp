@@ -53,8 +53,10 @@ class udp_socket final : public datagram_port {
     void clear();
   };
 
+  /// Waits asynchronously until the socket is readable or writable, and then receives or flushes.
   void wait(io::udp_socket::wait_type direction);
   std::error_code send_batch(outbox& from);
+  /// Reads and reports the ICMP errors in the socket's error queue. Returns whether there were any.
   bool read_error_queue();
 
   io::udp_socket socket_;

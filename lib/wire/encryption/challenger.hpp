@@ -10,9 +10,9 @@
 
 namespace lifering::wire {
 
-/// The challenge for a datagram is a keyed hash of the peer's name, epoch and address and of the
-/// current time period, like a TCP SYN cookie. So nobody can guess it, and we can check the echo
-/// without storing anything about the peer. Not thread-safe.
+/// Makes the challenges (unguessable numbers) that peers must echo. For datagrams, a challenge is a
+/// keyed hash of the peer's name, epoch and address and of the current time period, like a TCP SYN
+/// cookie. So we can check an echo without storing anything about the peer. Not thread-safe.
 class challenger {
  public:
   challenger();
@@ -28,7 +28,7 @@ class challenger {
   bool is_echo(std::uint64_t echo, std::string_view name, std::uint64_t epoch,
                const endpoint& address, std::uint64_t period) const;
 
-  /// A random, odd challenge for a stream.
+  /// A random challenge for a stream. It is odd, which tells it from the challenges for datagrams.
   static std::uint64_t random_for_stream();
 
   static bool is_for_stream(std::uint64_t number) noexcept { return number % 2 == 1; }

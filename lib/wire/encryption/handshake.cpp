@@ -15,8 +15,9 @@ namespace {
 constexpr std::chrono::seconds period_length{5};
 /// How long we keep echoing a peer's challenge in our packets.
 constexpr std::chrono::seconds echo_lifetime{2};
-// How long we keep a sent request, to resend it if the peer answers with a challenge. After this
-// time the protocol's own retry takes over.
+// How long we keep a copy of a request that we have sent. A peer that has not verified us drops the
+// request and sends a challenge, and we then resend the copy. After this time, the protocol's own
+// retry takes over.
 constexpr std::chrono::seconds request_lifetime{1};
 /// How many challenges, and how many requests, are remembered.
 constexpr std::size_t recent_max = 32;
@@ -26,8 +27,8 @@ std::uint64_t period_of(base::time_point time) {
   return static_cast<std::uint64_t>(time.time_since_epoch() / period_length) + 1;
 }
 
-/// Whether the body is a request, which expects an answer and can safely be sent twice. A message
-/// of the application is not, because it must be delivered only once.
+/// Whether the body is a request: it expects an answer, and can safely be sent twice. Messages of
+/// the application don't count, because they must be delivered only once.
 bool is_request(const swim::body& content) noexcept {
   return !std::holds_alternative<std::monostate>(content) &&
          !std::holds_alternative<swim::ack>(content) &&
@@ -77,10 +78,9 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
   if (received.verified || !codec_.encrypts())
     return {.deliver = has_content, .reply = {0, challenge}};
 
-  // If we answered every wrong echo with a new challenge, two members could keep exchanging
-  // challenges for ever. So after a wrong echo we challenge only if the packet has a request, which
-  // its sender repeats at most once. Such an echo can be honest: it may answer a challenge that we
-  // sent before a restart.
+  // The sender is unverified, so drop its packet and send it a challenge. But send no challenge if
+  // the packet has a wrong echo and no request. Otherwise two members could answer each other's
+  // wrong echoes with new challenges for ever.
   const bool may_challenge = echo == 0 || is_request(decoded.body);
   const auto our_challenge =
       may_challenge ? challenger_.challenge_for(sender.name, sender.epoch, from, period_of(now))
@@ -104,9 +104,9 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     const auto dropped = std::ranges::find(requests_, to, &recent_entry<swim::body>::peer);
     if (dropped != requests_.end()) {
       outgoing = updates_within(std::min(size, datagram_max_ - swim::size_bound(dropped->value)));
-      // Send our updates only to a member, or to a process that we have asked to admit us. Any
-      // other process may belong to a different cluster with the same id, and our updates would
-      // merge the two clusters.
+      // Attach our gossip updates only if the peer is a member, or if the request is our attempt to
+      // join it (view_compare). Any other peer may belong to a different cluster with the same id,
+      // and our updates would merge the two clusters.
       if (!is_member && !std::holds_alternative<swim::view_compare>(dropped->value))
         outgoing.updates.clear();
       outgoing.body = std::move(dropped->value);
@@ -117,8 +117,8 @@ bool datagram_handshake::encode_reply(const handshake_numbers& reply, const endp
     if (is_member) outgoing = updates_within(size);
   }
   if (outgoing.updates.empty()) outgoing = empty_packet(*protocol.self());
-  // Pad the packet, because the peer limits its answer to the size of our packet, and needs more
-  // room than we do if its name is longer.
+  // Pad our reply to the size of the packet that we received. The peer's answer may be no larger
+  // than our reply, and the peer needs the extra room if its name is longer than ours.
   return codec_.encode_within(outgoing, reply, size, out);
 }
 
@@ -151,7 +151,8 @@ stream_handshake::step stream_handshake::receive(codec& coder, const swim::packe
   const step next =
       has_challenged ? after_challenge(frame) : before_challenge(frame, coder.encrypts());
   if (next == step::refuse) {
-    // A peer that has too many streams sends its refusal without a handshake.
+    // Retry instead of reporting wrong keys if the frame says "busy". A peer that has too many
+    // streams sends that refusal without doing the handshake.
     const auto* refusal = std::get_if<swim::refusal>(&decoded.body);
     return refusal != nullptr && refusal->reason == swim::refusal_reason::busy ? step::retry : next;
   }
@@ -167,24 +168,28 @@ stream_handshake::step stream_handshake::before_challenge(const receipt& frame, 
   const auto [challenge, echo] = frame.handshake;
   const bool needs_handshake = frame.encrypted && we_encrypt;
   if (is_opener_) {
-    if (needs_handshake) return step::retry;  // We opened the stream before we began to encrypt.
+    // The peer encrypts, but we opened this stream without a handshake, before our encryption was
+    // switched on. A new stream will start with a handshake.
+    if (needs_handshake) return step::retry;
     return echo == 0 ? step::deliver : step::refuse;
   }
   if (challenge == 0) return needs_handshake ? step::refuse : step::deliver;
   if (echo != 0) return step::refuse;
   our_challenge_ = challenger::random_for_stream();
   peer_challenge_ = challenge;
-  last_number_ = frame.number;
+  last_sequence_number_ = frame.number;
   return step::answer;
 }
 
 stream_handshake::step stream_handshake::after_challenge(const receipt& frame) {
   const auto [challenge, echo] = frame.handshake;
   if (frame.encrypted) {
-    if (echo != our_challenge_ || frame.number <= last_number_) return step::refuse;
-    last_number_ = frame.number;
+    if (echo != our_challenge_ || frame.number <= last_sequence_number_) return step::refuse;
+    last_sequence_number_ = frame.number;
   } else if (is_waiting() && challenge == 0 && echo != 0) {
-    return step::refuse;  // The peer can't decrypt our frames; see key_mismatch().
+    // An unencrypted frame with only an echo is the peer's signal that it can't decrypt our frames;
+    // see key_mismatch().
+    return step::refuse;
   }
   if (challenge == 0) return step::deliver;
   if (!is_waiting()) return step::refuse;

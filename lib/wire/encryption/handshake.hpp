@@ -1,7 +1,8 @@
 // The handshake protects against replayed packets. Encryption proves that a packet was made with
-// our key, but not when. So we drop the encrypted packets of a sender (a member in one epoch) until
-// that sender is *verified*. It becomes verified by sending back a fresh challenge of ours, which
-// is called an echo, or when a verified peer vouches for it (vouchers.hpp).
+// our key, but not when. So we drop a sender's encrypted packets until that sender is *verified*.
+// To verify a sender, we send it a fresh, unguessable number (a *challenge*), and it sends the
+// number back (the *echo*). A sender also becomes verified if a verified peer vouches for it
+// (vouchers.hpp). A member that restarts counts as a new sender.
 //
 // These classes use no socket and no clock, and are not thread-safe.
 #pragma once
@@ -19,7 +20,8 @@
 
 namespace lifering::wire {
 
-/// A packet with nothing but its sender's name and epoch. It is used to carry handshake numbers.
+/// A packet with nothing but its sender's name and epoch. It is sent when we have only a challenge
+/// or an echo of the handshake to transmit.
 swim::packet empty_packet(const swim::record& self);
 
 /// Runs one member's handshakes by datagram, with all its peers. A handshake has three steps:
@@ -41,34 +43,39 @@ class datagram_handshake {
     bool deliver = false;  ///< Hand the packet to the protocol.
     /// The packet's content is discarded, since its sender has not passed the handshake.
     bool is_dropped = false;
-    /// If this is not empty, pass it to encode_reply() and send the result.
+    /// The challenge and echo to send back. Unless both are 0, pass them to encode_reply() and send
+    /// the result.
     handshake_numbers reply{};
   };
 
   /// Decides what to do with the datagram that the codec has just decoded.
   verdict receive(const swim::packet& decoded, const endpoint& from, base::time_point now);
 
-  /// Appends our reply to a datagram of `size` bytes. The source of that datagram may be forged, so
-  /// the reply is no larger, unless it repeats a request that we had sent to this address anyway.
-  /// Returns false if no reply fits.
-  /// `is_member` says whether our member table has the process that sent that datagram.
+  /// Appends to `out` the datagram that sends the challenge and echo in `reply` to the peer `to`.
+  /// Returns false if that datagram would be too large.
+  /// `size` is the size of the peer's datagram. Our reply is no larger, so that a forged source
+  /// address can't make us amplify a flood. Only a repeat of our own earlier request may exceed it.
+  /// `is_member` says whether the peer is in our member table.
   bool encode_reply(const handshake_numbers& reply, const endpoint& to, bool is_member,
                     std::size_t size, const swim::protocol& protocol, base::time_point now,
                     std::vector<std::uint8_t>& out);
 
-  /// Returns the handshake numbers to put into a datagram that the protocol sends. Call it once for
-  /// each datagram, because it also remembers requests.
+  /// Returns the challenge and echo to put into an outgoing datagram. If `content` is a request,
+  /// also keeps a copy, to resend it if the peer drops it. So call this only once for each
+  /// datagram.
   handshake_numbers numbers_for(const swim::body& content, const endpoint& to,
                                 base::time_point now);
 
  private:
   template <class Value>
+  /// A value that we remember about a peer for a short time.
   struct recent_entry {
     endpoint peer;
     base::time_point expires;
     Value value;
   };
 
+  /// Removes the expired entries of `echoes_` and `requests_`.
   void expire(base::time_point now);
 
   codec& codec_;
@@ -95,7 +102,8 @@ class stream_handshake {
   enum class step : std::uint8_t {
     deliver,  ///< Hand the frame to the protocol.
     ignore,   ///< The frame had only handshake numbers, and nothing for the protocol.
-    answer,   ///< We have the opener's challenge: send a frame with challenge().
+    /// The peer that opened the stream has sent its challenge: reply with challenge().
+    answer,
     /// The handshake is done: send a frame with echo(), then the frames that were held back.
     established,
     retry,   ///< End the stream; another one may succeed.
@@ -111,11 +119,12 @@ class stream_handshake {
   /// Decides what to do with the frame that the codec has just decoded.
   step receive(codec& coder, const swim::packet& decoded);
 
-  /// Whether frames must be held back until the acceptor has answered.
+  /// Whether we have sent our challenge and still wait for the peer's. Until it arrives, outgoing
+  /// frames must be held back, because each has to echo it.
   bool is_waiting() const noexcept { return our_challenge_ != 0 && peer_challenge_ == 0; }
 
-  /// Whether the peer has echoed our challenge in an encrypted frame. Only that proves that it
-  /// holds the key: the opener's first frame could be a recording.
+  /// Whether the peer has proved that it holds the encryption key, by echoing our challenge in an
+  /// encrypted frame. An encrypted frame without that echo proves nothing: it could be a replay.
   bool has_proved_key() const noexcept { return has_proved_key_; }
 
   /// The numbers for a frame that carries our challenge, and echoes the peer's if we have it.
@@ -123,21 +132,22 @@ class stream_handshake {
   /// The numbers for a frame that only sends the peer's challenge back.
   handshake_numbers echo() const noexcept { return {0, peer_challenge_}; }
 
-  /// The numbers for the frame by which an acceptor says that it can't decrypt the opener's frame.
-  /// It echoes a random number, which can't be the opener's challenge, so the opener refuses the
-  /// stream and reports that the keys differ.
+  /// The challenge and echo by which we tell the peer that we can't decrypt its first frame. The
+  /// echo is a random number instead of the peer's challenge. On seeing that wrong echo, the peer
+  /// ends the stream and reports that the keys differ.
   static handshake_numbers key_mismatch() { return {0, challenger::random_for_stream()}; }
 
  private:
-  // These handle a frame that arrives before, or after, we have sent our own challenge.
+  // Decides what to do with a frame that arrives before we have sent our own challenge.
   step before_challenge(const receipt& frame, bool we_encrypt);
+  /// Decides what to do with a frame that arrives after we have sent our own challenge.
   step after_challenge(const receipt& frame);
 
   bool is_opener_;  ///< True at the end that has opened the connection.
   bool has_proved_key_ = false;
   std::uint64_t our_challenge_ = 0;   // The number that the peer must echo; 0 until it is drawn.
   std::uint64_t peer_challenge_ = 0;  // The number that we echo.
-  std::uint64_t last_number_ = 0;     // The packet number of the peer's latest frame.
+  std::uint64_t last_sequence_number_ = 0;  // The packet number of the peer's latest frame.
 };
 
 }  // namespace lifering::wire

@@ -14,9 +14,10 @@ namespace lifering::wire {
 struct key_set {
   /// The encryption mode that the application has set. It takes effect only while there is a key.
   encryption_mode chosen_mode = encryption_mode::require;
-  std::vector<key_ptr> keys;         ///< The first key encrypts; decryption tries all keys.
-  std::vector<std::string> files;    ///< The paths that were given to add_file().
-  std::vector<std::string> removed;  ///< Ids of recently removed keys, which reload() refuses.
+  std::vector<key_ptr> keys;       ///< The first key encrypts; decryption tries all keys.
+  std::vector<std::string> files;  ///< The paths that were given to add_file().
+  /// The ids of recently removed keys, so that reloading the key files doesn't bring them back.
+  std::vector<std::string> removed;
 
   encryption_mode mode() const noexcept {
     return keys.empty() ? encryption_mode::off : chosen_mode;

@@ -121,8 +121,8 @@ void replay_guard::mark_verified(std::string_view name, std::uint64_t epoch, std
 }
 
 void replay_guard::vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number) {
-  // If the table is full of verified senders, do nothing: this sender is either one of them, or
-  // adding it would evict one.
+  // Do nothing if the table is full of verified senders. Adding this sender would evict one of
+  // them, which would then have to repeat the handshake.
   const bool is_full_of_verified = senders_.size() == senders_max_ && unverified_.oldest == none;
   if (!is_full_of_verified) mark_verified(name, epoch, number);
 }

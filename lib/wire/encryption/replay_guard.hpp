@@ -12,13 +12,14 @@
 namespace lifering::wire {
 
 /// Remembers which sequence numbers we have received from one sender, like the anti-replay window
-/// of IPsec (RFC 4303, section 3.4.3). It stores the latest few numbers, and a floor: all numbers
-/// up to the floor count as received. A bitmap would be mostly empty, because a sender numbers its
-/// packets to all members in one sequence.
+/// of IPsec (RFC 4303, section 3.4.3). It stores a list of the latest few numbers, and a floor up
+/// to which all numbers count as received. We use no bitmap, because the numbers have large gaps: a
+/// sender counts its packets to all members in one sequence.
 class replay_window {
  public:
-  /// A packet that arrives out of order is still accepted if fewer than `recent_max` later packets
-  /// have arrived before it, and its number is less than `width` below the highest one.
+  /// The limits for packets that arrive out of order. A late packet is accepted only if fewer than
+  /// `recent_max` newer packets have overtaken it, and its sequence number is less than `width`
+  /// below the highest one received.
   static constexpr std::size_t recent_max = 16;
   static constexpr std::size_t width = 4096;
 
@@ -65,12 +66,12 @@ class replay_guard {
   /// Sequence numbers begin at 1.
   bool accept(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Records that the sender has echoed our challenge in its packet `number`. Its earlier packets
-  /// count as replays from now on.
+  /// Records that the sender has passed the handshake, in the packet with the sequence number
+  /// `number`. From now on, the sender's packets with lower numbers are refused as replays.
   void mark_verified(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
-  /// Like mark_verified(), but because a verified peer has vouched for the sender. It does
-  /// nothing if that would evict another verified sender.
+  /// Like mark_verified(), for a sender that another member has verified and told us about (see
+  /// vouchers.hpp). Does nothing if adding the sender would evict another verified sender.
   void vouch(std::string_view name, std::uint64_t epoch, std::uint64_t number);
 
   bool is_verified(std::string_view name, std::uint64_t epoch) const;
@@ -92,8 +93,10 @@ class replay_guard {
   };
 
   struct sender_entry {
+    /// The hash of the sender's name and epoch.
     std::uint64_t id = 0;
-    /// The attribute lets the next fields use this one's tail padding, which saves memory.
+    /// The sequence numbers received from this sender. [[no_unique_address]] saves memory, by
+    /// letting the next fields use the window's tail padding.
     [[no_unique_address]] replay_window window;
     bool verified = false;
     slot newer = none;  ///< The neighbours in `verified_` or `unverified_`.
@@ -102,14 +105,17 @@ class replay_guard {
   static_assert(sizeof(sender_entry) <= 56, "every member has one entry for each peer");
 
   slot find(std::uint64_t id) const;
+  /// Adds an entry for the sender, evicting the least recently heard one if the table is full.
   slot add(std::uint64_t id);
   // link() inserts a sender into its LRU list as the newest entry, and unlink() removes it.
   void link(slot which);
   void unlink(slot which);
 
   std::size_t senders_max_;
-  // A deque, because a vector would waste a quarter of its memory on average.
+  // This is a deque, because a vector's spare capacity would waste a quarter of the memory on
+  // average.
   std::deque<sender_entry> senders_;
+  /// Finds a sender's position in `senders_` by its id.
   base::slot_index index_;
   lru_list verified_;
   lru_list unverified_;

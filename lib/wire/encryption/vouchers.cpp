@@ -17,8 +17,8 @@ const std::vector<swim::view_row>* rows_of(const swim::body& body) {
   return nullptr;
 }
 
-/// Calls `visit(record, is_present)` for each member record in the packet. The n-th voucher belongs
-/// to the n-th record that is visited.
+/// Calls `visit(record, is_present)` for each member record in the packet, where `is_present` means
+/// alive or suspected. Sender and receiver match vouchers to records by this order.
 template <class Visit>
 void for_each_record(const swim::packet& in, Visit visit) {
   for (const auto& each : in.updates) {
@@ -30,7 +30,7 @@ void for_each_record(const swim::packet& in, Visit visit) {
   }
 }
 
-/// The bytes of Protobuf's tag and length for the list of vouchers.
+/// The most bytes that Protobuf needs for the tag (2) and the length (3) of the list of vouchers.
 constexpr std::size_t list_header_size = 2 + 3;
 
 }  // namespace
@@ -38,18 +38,18 @@ constexpr std::size_t list_header_size = 2 + 3;
 void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
                     pb::Packet& to) {
   std::size_t size = list_header_size;
-  // Vouchers are matched to records by position, so a record without one needs a 0 as a
-  // placeholder. Trailing zeros are omitted. This counts the records since the last voucher.
-  int zeros = 0;
+  // The number of records visited since the last voucher that we wrote. The receiver matches
+  // vouchers to records by position, so each skipped record needs a 0 before the next voucher.
+  int records_since_voucher = 0;
   for_each_record(from, [&](const swim::record& subject, bool is_present) {
     const auto number = is_present ? guard.last_verified(subject.name(), subject.epoch) : 0;
-    ++zeros;
+    ++records_since_voucher;
     if (number == 0) return;
-    const std::size_t added_size = static_cast<std::size_t>(zeros - 1) +
+    const std::size_t added_size = static_cast<std::size_t>(records_since_voucher - 1) +
                                    google::protobuf::io::CodedOutputStream::VarintSize64(number);
     if (size + added_size > size_max) return;
     size += added_size;
-    while (--zeros > 0)
+    while (--records_since_voucher > 0)
       to.add_vouchers(0);
     to.add_vouchers(number);
   });

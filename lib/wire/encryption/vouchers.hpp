@@ -1,7 +1,8 @@
-// Vouchers let most pairs of members skip the handshake (handshake.hpp). When a member gossips
-// about a peer that it has verified, it adds the latest sequence number that it has seen from that
-// peer. This number is the voucher. The receiver then accepts that peer's packets with higher
-// numbers, without a handshake of its own.
+// Vouchers let most pairs of members skip the handshake (handshake.hpp), whose only purpose is to
+// learn a recent sequence number of the sender, so that older packets can be refused as replays.
+// Suppose that member A has verified member B. When A gossips about B, it adds the latest sequence
+// number that it has seen from B. This number is the *voucher*. The receiver then accepts B's
+// packets with higher numbers, without a handshake of its own.
 #pragma once
 
 #include <cstddef>
@@ -17,18 +18,20 @@ namespace pb {
 class Packet;
 }
 
-/// The bytes of a datagram that are reserved for vouchers, which are varints. That is enough for
-/// all its updates at first, and for a third of them when the sequence numbers have grown for
-/// years. A member whose voucher doesn't fit just goes through the handshake.
+/// The bytes of a datagram that are reserved for vouchers. A voucher is a varint that grows with
+/// its member's packet count, so fewer of them fit after years of uptime. If a voucher is left out,
+/// the receiver just does a handshake with that member.
 inline constexpr std::size_t vouchers_size_max = 64;
 
-/// Adds a voucher (the last sequence number that we have seen) for each member in the packet that
-/// we have verified, so that the receiver needs no handshake with it. Uses at most `size_max`
-/// bytes.
+/// Adds vouchers to the outgoing message `to`, using at most `size_max` bytes. For each member
+/// record in `from`, the voucher is the latest sequence number that we have seen from that member,
+/// if the member is verified. The receiver can then refuse replays of that member's older packets
+/// without first doing a handshake.
 void write_vouchers(const swim::packet& from, const replay_guard& guard, std::size_t size_max,
                     pb::Packet& to);
 
-/// Marks as verified the members that a packet vouches for; `numbers` are its vouchers.
+/// Marks as verified each member in the received packet `from` that has a voucher. `numbers` are
+/// the vouchers: one recent sequence number, or 0, for each member record in the packet.
 void accept_vouchers(const swim::packet& from, std::span<const std::uint64_t> numbers,
                      replay_guard& guard);
 

@@ -16,12 +16,12 @@ duration doubled(duration first, unsigned attempt) {
 }  // namespace
 
 streams::streams(world& clock, hosts& where, network& packets, stream_user& user,
-                 duration accepted_deadline)
+                 duration incoming_timeout)
     : clock_(clock),
       hosts_(where),
       network_(packets),
       user_(user),
-      accepted_deadline_(accepted_deadline) {}
+      accepted_deadline_(incoming_timeout) {}
 
 void streams::open(member_id member, swim::stream_id stream, const endpoint& to,
                    duration deadline) {

@@ -50,9 +50,9 @@ class streams {
   static constexpr duration handshake_timeout = std::chrono::seconds{1};
   static constexpr duration segment_timeout = std::chrono::milliseconds{200};
 
-  /// `accepted_deadline` bounds the lifetime of a stream at the accepting side.
+  /// `incoming_timeout` bounds the lifetime of a stream at the accepting side.
   streams(world& clock, hosts& where, network& packets, stream_user& user,
-          duration accepted_deadline);
+          duration incoming_timeout);
 
   void open(member_id member, swim::stream_id stream, const endpoint& to, duration deadline);
   void send(member_id member, swim::stream_id stream, std::span<const std::uint8_t> frame);
