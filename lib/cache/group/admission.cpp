@@ -1,6 +1,8 @@
 #include "cache/group/admission.hpp"
 
+#include <algorithm>
 #include <iterator>
+#include <utility>
 
 namespace lifering::cache_detail {
 namespace {

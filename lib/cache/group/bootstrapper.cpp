@@ -1,5 +1,7 @@
 #include "cache/group/bootstrapper.hpp"
 
+#include <utility>
+
 namespace lifering::cache_detail {
 namespace {
 

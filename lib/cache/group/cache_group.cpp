@@ -1,5 +1,6 @@
 #include "cache/group/cache_group.hpp"
 
+#include <algorithm>
 #include <iterator>
 
 namespace lifering::cache_detail {

@@ -7,6 +7,13 @@
 // `admission` and `split_brain`.
 #pragma once
 
+#include <functional>
+#include <optional>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
 #include "cache/group/admission.hpp"
 #include "cache/group/bootstrapper.hpp"
 #include "cache/group/split_brain.hpp"

@@ -1,5 +1,7 @@
 #include "cache/group/failure_detector.hpp"
 
+#include <algorithm>
+
 namespace lifering::cache_detail {
 
 void failure_detector::refused(const std::string& address, instant dialed) {

@@ -25,7 +25,12 @@
 // fenced one counts as changed again when a report shows that its sender lacks it.
 #pragma once
 
+#include <algorithm>
 #include <map>
+#include <optional>
+#include <set>
+#include <utility>
+#include <vector>
 
 #include "cache/group/route_table.hpp"
 

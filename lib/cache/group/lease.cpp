@@ -1,6 +1,7 @@
 #include "cache/group/lease.hpp"
 
 #include <iterator>
+#include <vector>
 
 namespace lifering::cache_detail {
 

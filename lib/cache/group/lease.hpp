@@ -13,6 +13,9 @@
 // lease that it has delegated.
 #pragma once
 
+#include <cstdint>
+#include <optional>
+
 #include "cache/group/group_view.hpp"
 
 namespace lifering::cache_detail {

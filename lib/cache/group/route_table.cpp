@@ -1,5 +1,8 @@
 #include "cache/group/route_table.hpp"
 
+#include <algorithm>
+#include <utility>
+
 #include "cache/wire/codec.hpp"
 
 namespace lifering::cache_detail {

@@ -1,5 +1,8 @@
 #include "cache/group/split_brain.hpp"
 
+#include <algorithm>
+#include <tuple>
+
 namespace lifering::cache_detail {
 
 bool split_brain::is_revealed_by(node_id from, const report& peer_report) const {

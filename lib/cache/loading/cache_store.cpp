@@ -1,5 +1,8 @@
 #include "cache/loading/cache_store.hpp"
 
+#include <algorithm>
+#include <utility>
+
 namespace lifering::cache_detail {
 namespace {
 

@@ -1,5 +1,7 @@
 #include "cache/loading/load_queue.hpp"
 
+#include <algorithm>
+
 namespace lifering::cache_detail {
 
 void load_queue::add(const load& queued) {

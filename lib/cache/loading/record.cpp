@@ -1,6 +1,7 @@
 // A record is a byte of flags, the version, the parts that the flags announce, and the value.
 #include "cache/loading/record.hpp"
 
+#include <algorithm>
 #include <array>
 
 namespace lifering::cache_detail {

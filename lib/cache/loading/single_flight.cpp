@@ -1,5 +1,7 @@
 #include "cache/loading/single_flight.hpp"
 
+#include <algorithm>
+
 #include "cache/loading/cache_store.hpp"
 
 namespace lifering::cache_detail {

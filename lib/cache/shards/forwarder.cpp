@@ -1,5 +1,7 @@
 #include "cache/shards/forwarder.hpp"
 
+#include <algorithm>
+
 namespace lifering::cache_detail {
 
 void forwarder::submit(shard_request request) {

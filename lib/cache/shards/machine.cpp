@@ -1,5 +1,8 @@
 #include "cache/shards/machine.hpp"
 
+#include <algorithm>
+#include <utility>
+
 #include "base/text.hpp"
 #include "cache/wire/codec.hpp"
 

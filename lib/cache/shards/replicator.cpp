@@ -1,5 +1,6 @@
 #include "cache/shards/replicator.hpp"
 
+#include <algorithm>
 #include <map>
 
 #include "base/check.hpp"

@@ -1,5 +1,7 @@
 #include "cache/shards/server.hpp"
 
+#include <algorithm>
+
 #include "cache/store/key_hash.hpp"
 
 namespace lifering::cache_detail {

@@ -2,6 +2,7 @@
 
 #include <sodium.h>
 
+#include <algorithm>
 #include <array>
 #include <lifering/ring.hpp>
 #include <lifering/ring/weight.hpp>
