@@ -175,7 +175,7 @@ class RingClient:
         if not self._members:
             raise ValueError("members is empty; give the control address of a member")
         if not re.fullmatch(r"[!-~]*", token):
-            raise ValueError("the token may have only visible ASCII characters, and no line break")
+            raise ValueError("the bearer token may have only visible ASCII characters, and no line break")
         self._token = token
         self._query = {"format": 1, "changes": 1, "ring": ring, "cluster": cluster}
         self._latest = None  # The table that we received last. It is `table`, unless it came from a partition's minority.

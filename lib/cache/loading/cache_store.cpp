@@ -101,10 +101,9 @@ std::string cache_store::write(shard_id shard, std::string_view key, std::string
   return given.failure ? response_of(find_record(shard, key), 0, now) : record{}.encode(now);
 }
 
-// Stores the record with a new load lock. The outcome of the previous load stays in it, since
-// members that waited for that outcome may not have read it yet. The record is kept for twice the
-// lock's duration, so that an overdue load can still store its value if no other member has taken
-// the lock.
+// Stores the record with a new load lock. The previous load's outcome stays in the record, since
+// members that waited for it may not have read it yet. The record is kept for at least twice the
+// lock's duration, so that a load that ends after its deadline can still store its value.
 void cache_store::store_lock(shard_id shard, std::string_view key, record next,
                              const load_lock& lock, instant now) {
   if (now >= next.stale_until + linger_time) {

@@ -25,13 +25,15 @@ class cache_store final : public memory_store {
 
   /// Makes a request that reads the key's record.
   static std::string lookup(load_id known_version);
-  /// Makes a request that takes the load lock: the exclusive right to load the key. It isn't
-  /// granted if the key needs no load, or has an unexpired lock whose id isn't `replaced`.
+  /// Makes a request that takes the load lock: the exclusive right to load the key. The owner
+  /// refuses if the key's value is fresh, or if another load has an unexpired lock. To take over
+  /// such a lock, pass its id as `replaced`.
   static std::string acquire(load_id known_version, load_id replaced, const load_lock& lock);
-  /// Makes a request that releases the load lock `lock_id`, and stores the load's answer or
-  /// failure, if `outcome` has one. The response is empty if the record no longer has that lock.
-  /// After a failure, the response has the key's old value, which may be served instead of the
-  /// error.
+  /// Makes a request that releases the load lock `lock_id`, and stores the answer or the failure in
+  /// `outcome`, if it has one.
+  ///
+  /// If the key no longer has that lock, nothing is stored and the response is empty. If a failure
+  /// is stored, the response has the key's old value, which callers may get instead of the error.
   static std::string fill(load_id lock_id, const record& outcome);
   /// Makes a request that replaces the key's record. If `next` has already expired, the request
   /// only erases the key.
@@ -50,10 +52,11 @@ class cache_store final : public memory_store {
   /// Returns false if the record is too large.
   bool put_record(shard_id shard, std::string_view key, const record& next, instant expires);
 
-  /// Looks up a key without the mutex, on any thread. Returns false unless it finds an answer that
-  /// needs no refresh; the caller must then look again under the mutex. `read_clock` checks that
-  /// the permission to read without the mutex (see read_gate.hpp) hasn't expired, so it must be the
-  /// clock on which that permission is based.
+  /// Looks up a key without the mutex, on any thread. Returns true if it finds an answer that needs
+  /// no refresh. Otherwise the caller must look again under the mutex.
+  ///
+  /// Reads without the mutex are allowed only until a deadline (see read_gate.hpp). `read_clock`
+  /// returns the current time, which is compared with that deadline.
   bool try_hit(shard_id shard, const hashed_key& key, instant (*read_clock)(),
                result<std::string>& outcome);
 

@@ -24,8 +24,9 @@ std::optional<loader_call> load_queue::begin_call(instant now, bool allowed) {
       running_calls_.size() + hung_calls_ >= settings_.loaders + hung_calls_max) {
     return std::nullopt;
   }
-  // Under overload, the oldest load would always begin just before its timeout, and none would
-  // succeed. So the newest goes first then (adaptive LIFO; Maurer 2015, "Fail at Scale").
+  // If the oldest load has already waited for half of its timeout, we are overloaded, and begin the
+  // newest call instead. Oldest first, every load would begin just before its timeout and fail.
+  // (This is adaptive LIFO; Maurer 2015, "Fail at Scale".)
   const bool takes_newest =
       now >= loads_.at(waiting_calls_.front().front()).began + settings_.load_timeout / 2 &&
       !std::ranges::all_of(waiting_calls_.back(), is_gone);

@@ -40,8 +40,8 @@ struct loader_call {
 /// Queues the calls of the loader, and limits how many of them run at once.
 class load_queue {
  public:
-  /// A call of the loader that exceeds `load_timeout` counts as hung, and another may begin in its
-  /// place despite the limit `cache_options::loaders`. At most this many are replaced in that way.
+  /// A call of the loader that exceeds `load_timeout` counts as hung. Up to this many hung calls
+  /// don't count towards the limit `cache_options::loaders`, so that they don't block new loads.
   static constexpr std::size_t hung_calls_max = 1024;
 
   explicit load_queue(const cache_options& settings) : settings_(settings) {}
@@ -50,9 +50,10 @@ class load_queue {
   void add(const load& queued);
   /// Queues one call of the loader for these loads.
   void call_for(std::vector<load_id> ids) { waiting_calls_.push_back(std::move(ids)); }
-  /// Dequeues the next call of the loader, if one may begin now. If `allowed` is false, it returns
-  /// nothing, but still removes ended loads from the queue.
+  /// Dequeues the next call of the loader, if one may begin now. With `allowed` set to false, no
+  /// call begins, and this only tidies the queue.
   std::optional<loader_call> begin_call(instant now, bool allowed = true);
+  /// Notes that the call of the loader with this id has returned.
   void end_call(std::uint64_t id);
 
   /// Removes a load and returns it. Returns nothing if it has been removed before.
@@ -66,6 +67,7 @@ class load_queue {
   const cache_options& settings_;
   std::map<load_id, load> loads_;
   std::set<std::pair<instant, load_id>> by_age_;
+  /// The calls of the loader that have yet to begin, each with the ids of its loads.
   std::deque<std::vector<load_id>> waiting_calls_;
   /// The start time of each running call of the loader, by its id. A call that exceeds
   /// `load_timeout` is removed here, and counted in `hung_calls_`.

@@ -9,8 +9,8 @@ namespace {
 
 /// The bits of an encoded record's first byte. The lowest two hold the record::kind.
 constexpr unsigned kind_mask = 3;
-/// `refresh_at`, `served_until` and `stale_until` follow. Without this flag, all three equal the
-/// `base` time that is passed to encode() and decode().
+/// Set if the encoding includes `refresh_at`, `served_until` and `stale_until`. Otherwise all three
+/// equal the `base` time that is passed to encode() and decode().
 constexpr unsigned has_times = 4;
 constexpr unsigned has_lock = 8;
 constexpr unsigned has_failure = 16;

@@ -53,29 +53,31 @@ struct record {
     return bytes.size() >= plain_header_size && bytes[0] == static_cast<char>(kind::value);
   }
 
-  /// Appends the record to `bytes`, and returns them. Clocks differ between members, so times are
-  /// written as their distance from `base`. That is the entry's expiry in a store, and the current
-  /// time in a message.
+  /// Appends the encoded record to `bytes`, and returns the result. Clocks differ between members,
+  /// so times are written relative to `base`. For a stored record, `base` is the expiry of its
+  /// entry. For a record in a message, `base` is the current time.
   std::string encode(instant base, std::string bytes = {}) const;
-  /// Never fails: empty or damaged bytes yield some record too.
+  /// The inverse of encode(). It never fails: empty or damaged bytes also yield some record.
   static record decode(std::string_view bytes, instant base);
-  /// Makes the record for the outcome of a load or a set(), with times that count from 0. `outcome`
-  /// is a value or errc::not_found.
+  /// Makes the record for the outcome of a load or a set(), which is a value or errc::not_found.
+  /// The expiry times in the result are relative to now, as if the current time were 0.
   static record of(const result<std::string>& outcome, load_id version,
                    std::optional<milliseconds> expiry, const cache_options& settings);
 
   bool has_answer() const { return answer != kind::nothing; }
   /// The value, or errc::not_found.
   result<std::string> to_result() const;
+  /// Whether the record has a value or a "not found" that hasn't expired.
   bool is_servable(instant now) const { return has_answer() && now < served_until; }
   bool is_loading(instant now) const { return lock && now < lock->deadline; }
+  /// Whether the answer expires soon, and nobody is reloading it yet.
   bool wants_refresh(instant now) const {
     return is_servable(now) && now >= refresh_at && !is_loading(now);
   }
 
   kind answer = kind::nothing;
-  /// The id of the load or set() that produced the answer. It is kept when an expired answer is
-  /// dropped.
+  /// The id of the load or set() that produced the answer. It remains in the record even after the
+  /// answer has expired and been dropped.
   load_id version = 0;
   std::string_view value{};
   /// `value` is left out of this response, because the receiver already has this version of it.

@@ -10,12 +10,12 @@ namespace {
 /// While another member loads a key, we poll the key's owner for the outcome. The interval between
 /// the polls doubles up to this limit.
 constexpr duration poll_interval_max = milliseconds{64};
-/// Added to our back-off after a failed load, so that a waiting member has time for the round trips
-/// by which it takes the load lock.
+/// After our load of a key has failed, we wait before we take its load lock again, so that another
+/// member can try. This is added to that wait, for the round trips that the other member needs.
 constexpr duration backoff_margin = milliseconds{10};
-/// After one of our loads has failed, we delay our refreshes by this long, so that other members
-/// can do them first. Otherwise a busy member with a broken loader would win each load lock, and
-/// all members would keep serving the old value.
+/// After one of our loads has failed, we delay our background reloads by this long, so that other
+/// members can take the load locks first. Otherwise a busy member with a broken loader would always
+/// be first, and the values would never be renewed.
 constexpr duration refresh_delay = milliseconds{250};
 /// A load that runs at least this long and then fails counts as a slow failure, because it has held
 /// up the members that were waiting for it.
@@ -31,15 +31,15 @@ constexpr duration release_retry_pause = milliseconds{100};
 /// The limit for the bytes of loaded values that are being sent to their owners at once. It bounds
 /// our memory, since a value is copied several times on the way.
 constexpr std::size_t in_flight_max = std::size_t{4} << 20;
-/// Values below this size are sent to their owners at once, regardless of `in_flight_max`.
-/// Otherwise one slow owner could use up that limit and delay them all.
+/// Only values of at least this size are queued before they are sent to their owners. Smaller ones
+/// are sent at once, so that they never wait behind large values for a slow owner.
 constexpr std::size_t queued_value_size_min = 16 << 10;
 /// While this many bytes of loaded values are queued for sending to their owners, we pause the
 /// loader, unless a caller has already waited for half of its timeout.
 constexpr std::size_t unsent_bytes_max = std::size_t{32} << 20;
 
 /// Makes a request that takes or releases a key's load lock. Both have the kind operation::fill.
-shard_request as_fill(const std::string& key, std::string body) {
+shard_request lock_request(const std::string& key, std::string body) {
   return {.kind = operation::fill, .key = key, .body = std::move(body)};
 }
 
@@ -80,9 +80,9 @@ void single_flight::cancel(const std::string& key, caller_id caller) {
     output_.answer(caller, error_of(errc::canceled, "the call was canceled"), false);
 }
 
-// Asks the key's owner whether it still has the expired answer that we keep in case the load fails.
-// A caller that has joined the fetch since our last lookup must not get that answer if a set() or
-// remove() has replaced it meanwhile.
+// The fetch keeps the key's expired answer, to return it if the load fails. But a set() or remove()
+// may have replaced that answer since our last lookup. So when a new caller arrives, this asks the
+// key's owner again, and drops the answer if the owner has another version.
 void single_flight::revalidate_stale_answer(key_fetch& fetch) {
   if (!fetch.stale || fetch.callers.empty() ||
       is_recent_for(fetch.stale->current_at, fetch.callers.back()) ||
@@ -101,9 +101,9 @@ void single_flight::revalidate_stale_answer(key_fetch& fetch) {
   output_.submit({.key = *fetch.key, .body = cache_store::lookup(fetch.seen_version)}, then);
 }
 
-// Whether a caller may get an answer that was known to be up to date at `current_at`. A caller that
-// began more than `near_time` later may not, since a set() or remove() may have completed in
-// between.
+// Whether a caller may get an answer that was known to be up to date at `current_at`. A set() or
+// remove() takes at least `near_time`. So if the call began later than that after `current_at`, a
+// completed set() or remove() may have replaced the answer, and the caller must not get it.
 bool single_flight::is_recent_for(instant current_at, const waiting_caller& waiting) const {
   return waiting.began <= current_at + settings_.near_time;
 }
@@ -190,8 +190,8 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
   const bool has_new_failure = missed && seen.failure && seen.failure->id != fetch.seen_failure;
   if (seen.is_servable(asked_at) || (has_new_version && seen.has_answer())) {
     std::optional<result<std::string>> outcome = answer_from(seen, fetch);
-    // The owner left the value out because our near cache had it, but it has been evicted since. So
-    // we ask again.
+    // We told the owner that we have a copy of this version, so the owner didn't send the value.
+    // But our copy has been evicted meanwhile. Repeat the lookup, and ask for the value this time.
     if (!outcome) {
       fetch.known_version = 0;
       if (!fetch.has_waited) hold_batch(fetch.batch);
@@ -206,8 +206,9 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
   // A new version without an answer means that the loaded value was too large for the owner's
   // store, so we load it ourselves.
   if (has_new_version) return fall_back(fetch);
-  // After two failed loads of other members, we load the key ourselves. Otherwise, if the database
-  // is down, each member would wait for all the others to fail one after another.
+  // If two loads of this key have failed on other members, we stop waiting and load it ourselves.
+  // Otherwise, while the database is down, each member would have to wait until all the others have
+  // failed one after another.
   if (has_new_failure && ++fetch.seen_failures == 2) return fall_back(fetch);
 
   std::optional<result<std::string>> stale;
@@ -234,27 +235,28 @@ void single_flight::on_record(key_fetch& fetch, const record& seen, instant aske
     fetch.poll_interval = std::min(2 * fetch.poll_interval, poll_interval_max);
     return set_alarm(fetch);
   }
-  // While our loader hangs or times out, we load without the lock, since holding it would only make
-  // other members wait. But if the key has an expired answer, we do take the lock: the owner serves
-  // that answer again only after the lock's holder has reported a failure.
+  // If our recent loads have failed slowly, we load without the lock, so that other members don't
+  // wait for yet another slow failure. The exception is a key with an expired answer. There we take
+  // the lock, because only the lock's holder can report the failure that makes the owner serve the
+  // expired answer again.
   if (slow_failures_ >= slow_failures_max && !fetch.stale) return fall_back(fetch);
-  acquire(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
+  acquire_lock(key, fetch.known_version, seen.lock ? seen.lock->id : 0, false, fetch.batch);
 }
 
 bool single_flight::must_wait(const key_fetch& fetch, const record& seen, instant asked_at) const {
   if (seen.is_loading(asked_at) && !output_.was_removed(seen.lock->holder)) return true;
   const auto backoff = backoff_until_.find(seen.lock ? seen.lock->id : fetch.seen_failure);
   if (backoff != backoff_until_.end() && now_ < backoff->second) return true;
-  // If we are already loading the key without the lock for all its callers, we keep polling, since
-  // taking the lock would load it a second time.
+  // While we waited for another member, we may have begun a local load without the lock. If that
+  // load will answer all callers, we don't take the lock, which would start a second load.
   return fetch.has_waited && std::ranges::all_of(fetch.callers, [&](const waiting_caller& each) {
            return has_fallback_load(fetch, each);
          });
 }
 
-// After our load has failed, keeps us from taking the key's lock again for a while, so that a
-// member that waited for us can try. That member's poll interval is at most as long as our load
-// took, so it polls again within this time.
+// Called after our load has failed. Keeps us from taking the key's load lock again for a while, so
+// that a member that has waited for our load can try instead. The pause is twice that member's
+// longest possible poll interval, plus a margin.
 void single_flight::back_off_after(const load& failed) {
   backoff_until_[failed.id] =
       now_ + 2 * std::min(now_ - failed.began, poll_interval_max) + backoff_margin;
@@ -273,18 +275,18 @@ std::optional<result<std::string>> single_flight::answer_from(const record& seen
 void single_flight::refresh(const std::string& key, batch_id batch) {
   if (stopped_ || refreshes_.size() >= fetches_max_ || !refreshes_.insert(key).second) return;
   const auto begin = [=, this] {
-    if (!stopped_) acquire(key, output_.near_version(key), 0, true, batch);
+    if (!stopped_) acquire_lock(key, output_.near_version(key), 0, true, batch);
   };
   if (!latest_load_failed_) return begin();
-  delayed_.emplace(now_ + refresh_delay, begin);
+  delayed_tasks_.emplace(now_ + refresh_delay, begin);
 }
 
-void single_flight::acquire(const std::string& key, load_id known_version, load_id replaced,
-                            bool is_refresh, batch_id batch) {
+void single_flight::acquire_lock(const std::string& key, load_id known_version, load_id replaced,
+                                 bool is_refresh, batch_id batch) {
   const load next{++last_id_, key, {}, true, is_refresh};
   const load_lock lock{next.id, output_.own_id(), settings_.load_timeout};
   hold_batch(batch);
-  output_.submit(as_fill(key, cache_store::acquire(known_version, replaced, lock)),
+  output_.submit(lock_request(key, cache_store::acquire(known_version, replaced, lock)),
                  [this, next, batch, asked_at = now_](const result<std::string>& response) {
                    on_acquired(next, batch, response, asked_at);
                    release_batch(batch);
@@ -299,13 +301,14 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
     if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
     return begin_load(next, batch);
   }
-  // A lock request that has timed out may still be granted later, even after a remove() of the key.
-  // A value that we load now must not be stored under that lock, so we send a release for it.
-  if (response.error == errc::timed_out) retry_fill(next);
+  // Our request for the lock has timed out, but the owner may still grant it later. We won't use
+  // that lock, so we send a request that releases it.
+  if (response.error == errc::timed_out) release_lock(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
-  // Load the key without the lock if the request failed, or if the owner's store had no room for
-  // the lock.
+  // We didn't get the lock. If the key now has a value, or another member is loading it, we go on
+  // as after a lookup. Otherwise the request has failed or the owner had no room for the lock, and
+  // we load the key without the lock.
   if (!response || !(seen.is_servable(asked_at) || seen.is_loading(asked_at)))
     return fall_back(fetch);
   on_record(fetch, seen, asked_at);
@@ -339,10 +342,10 @@ bool single_flight::drop_if_unwanted(const load& queued) {
   if (queued.is_refresh) return false;
   if (queued.has_lock) {
     if (fetches_.at(queued.key).is_wanted()) return false;
-    retry_fill(queued);
+    release_lock(queued);
     end_attempt(queued.key, now_, {});
   } else {
-    // The key's callers may have been answered from another source meanwhile, and its fetch erased.
+    // The fetch may be gone: another member's load may have answered its callers meanwhile.
     const key_fetch* fetch = find_or_null(fetches_, queued.key);
     if (fetch != nullptr && fetch->is_wanted()) return false;
     on_fallback_loaded(queued, now_, {});
@@ -357,7 +360,7 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
   if (!loads_.take(ended.id)) {
     // We had given this load up as overdue. The owner still accepts its value if no other member
     // has taken the lock since.
-    if (!failed && ended.has_lock) fill({std::move(ended), std::move(outcome), expiry, true});
+    if (!failed && ended.has_lock) begin_fill({std::move(ended), std::move(outcome), expiry, true});
     return;
   }
   if (!failed) slow_failures_ = 0;
@@ -365,7 +368,7 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
   latest_load_failed_ = failed;
   if (failed && stopped_) return abandon(std::move(ended));
   if (failed) output_.count_failed_load();
-  if (ended.has_lock) return fill({std::move(ended), std::move(outcome), expiry});
+  if (ended.has_lock) return begin_fill({std::move(ended), std::move(outcome), expiry});
   if (!failed) {
     // A value that was loaded without the lock isn't stored at the owner. So we keep it in the near
     // cache, or each get() would call the loader again.
@@ -376,8 +379,8 @@ void single_flight::on_loaded(load ended, result<std::string> outcome,
   on_fallback_loaded(ended, ended.began, std::move(outcome));
 }
 
-// Passes the outcome of a load without the lock to the callers that wait for its key. There may be
-// none, or newer ones, because the original callers may have been answered from another source.
+// Passes the outcome of a local load without the lock to the callers that now wait for its key, if
+// there are any. Another member's load may have answered the original callers meanwhile.
 void single_flight::on_fallback_loaded(const load& ended, instant current_at,
                                        result<std::string> outcome) {
   key_fetch* fetch = find_or_null(fetches_, ended.key);
@@ -397,16 +400,17 @@ std::string single_flight::fill_request(const finished_load& finished) const {
       ended.id, is_failure(outcome) ? failure : record::of(outcome, ended.id, expiry, settings_));
 }
 
-void single_flight::fill(finished_load finished) {
+void single_flight::begin_fill(finished_load finished) {
   const auto next = std::make_shared<finished_load>(std::move(finished));
   const load& ended = next->ended;
   if (!next->is_late && !ended.is_refresh) {
     key_fetch& fetch = fetches_.at(ended.key);
     fetch.awaited = step::fill;
     fetch.filled = next;
-    // Callers normally wait until the owner has stored the outcome. Those that have already used
-    // half of their timeout get the outcome now, unless they began too long after the load did. In
-    // that case they wait for the owner for half of their remaining time.
+    // Callers normally get the outcome once the owner has stored it. This loop shortens that wait
+    // for the callers that have already used half of their timeout:
+    // - If the outcome is recent enough for the caller (see is_recent_for()), it is answered now.
+    // - Otherwise the caller waits for the owner for at most half of its remaining time.
     for (waiting_caller& each : fetch.callers) {
       if (each.fallback_at != forever) continue;
       each.fallback_at =
@@ -418,9 +422,9 @@ void single_flight::fill(finished_load finished) {
   const std::size_t size = next->outcome.value.size();
   if (size < queued_value_size_min) return send_fill(next);
   if (unsent_bytes_ >= unsent_bytes_max && now_ < urgent_until_) {
-    // The queue of values for the owners is full, and we loaded this one only because a caller
-    // couldn't wait. So we release the lock without storing the value.
-    retry_fill(ended);
+    // Too many loaded values are already queued for sending to their owners. To bound our memory,
+    // we give this value only to our own callers, and release the lock without storing the value.
+    release_lock(ended);
     return on_filled(*next, now_, {});
   }
   unsent_bytes_ += size;
@@ -429,22 +433,22 @@ void single_flight::fill(finished_load finished) {
 
 void single_flight::send_fill(const finished_ptr& finished) {
   const std::size_t size = finished->outcome.value.size();
-  filling_bytes_ += size;
-  output_.submit(as_fill(finished->ended.key, fill_request(*finished)),
+  in_flight_bytes_ += size;
+  output_.submit(lock_request(finished->ended.key, fill_request(*finished)),
                  [this, finished, size, asked_at = now_](const result<std::string>& response) {
-                   filling_bytes_ -= size;
+                   in_flight_bytes_ -= size;
                    on_filled(*finished, asked_at, response);
                  });
 }
 
-// Handles the owner's response to the request that stores a load's outcome. If the owner no longer
-// had our lock, the key may have been changed during the load, so callers that began well after
-// the start of the load don't get its value.
+// Handles the owner's response to the request that stores a load's outcome, and answers the
+// callers. An empty response means that our load lock was gone, perhaps because of a set() or
+// remove(). The loaded value then counts as up to date only at the start of the load.
 void single_flight::on_filled(finished_load& finished, instant asked_at,
                               const result<std::string>& response) {
   if (finished.is_late) return;
   const load& ended = finished.ended;
-  if (!response) retry_fill(ended, retrying_bytes_ < in_flight_max ? fill_request(finished) : "");
+  if (!response) release_lock(ended, retrying_bytes_ < in_flight_max ? fill_request(finished) : "");
   if (is_failure(finished.outcome)) back_off_after(ended);
   if (ended.is_refresh) return static_cast<void>(refreshes_.erase(ended.key));
   if (!is_failure(finished.outcome))
@@ -455,14 +459,14 @@ void single_flight::on_filled(finished_load& finished, instant asked_at,
               stale.is_servable(asked_at) ? stale.to_result() : std::move(finished.outcome));
 }
 
-// Releases a load lock at the key's owner, and also stores the load's outcome if `body` is a
-// request that has it. It waits even for an unresponsive owner, and repeats the release after an
-// error, because other members would otherwise have to wait until the lock expires.
-void single_flight::retry_fill(const load& locked, std::string body) {
+// Releases a load lock at the key's owner. If `body` is given, it is sent as the request, and also
+// stores the load's outcome. After an error the release is repeated until the lock expires, because
+// other members wait for as long as the lock exists.
+void single_flight::release_lock(const load& locked, std::string body) {
   const instant overdue_at = locked.began + settings_.load_timeout;
   if (now_ >= overdue_at) return;
   if (body.empty()) body = cache_store::fill(locked.id, {});
-  shard_request request = as_fill(locked.key, std::move(body));
+  shard_request request = lock_request(locked.key, std::move(body));
   request.timeout_ms = timeout_ms_of(overdue_at - now_);
   request.waits_for_deadline = true;
   const std::size_t size = request.body.size();
@@ -470,30 +474,32 @@ void single_flight::retry_fill(const load& locked, std::string body) {
   output_.submit(std::move(request), [this, locked, size](const result<std::string>& response) {
     retrying_bytes_ -= size;
     if (!response && response.error != errc::stopped)
-      delayed_.emplace(now_ + release_retry_pause, [this, locked] { retry_fill(locked); });
+      delayed_tasks_.emplace(now_ + release_retry_pause, [this, locked] { release_lock(locked); });
   });
 }
 
-// Gives up a load that is overdue, or because we are stopping. Callers that still wait get a new
-// attempt. An overdue load's expired lock normally stays at the owner, so that a late value can
-// still be stored. But if the key has an old answer, we report the load as failed, because only
-// then does the owner serve that answer beyond its expiry.
+// Gives up a load, because it has exceeded `load_timeout` or because the cache is stopping. Callers
+// that still wait get a new attempt.
+//
+// A timed-out load normally leaves its lock at the owner, so that a late value can still be stored.
+// But if the key has an old answer, we report a failure to the owner instead. That report lets the
+// owner serve the old answer beyond its expiry.
 void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
   latest_load_failed_ = true;
   if (!overdue.has_lock) return on_fallback_loaded(overdue, -forever, {});
   if (!stopped_ && (overdue.is_refresh || fetches_.at(overdue.key).stale))
-    return fill(
+    return begin_fill(
         {std::move(overdue), error_of(errc::timed_out, "the load has exceeded load_timeout"), {}});
-  if (stopped_) retry_fill(overdue);
+  if (stopped_) release_lock(overdue);
   back_off_after(overdue);
   if (overdue.is_refresh) return static_cast<void>(refreshes_.erase(overdue.key));
   end_attempt(overdue.key, -forever, {});
 }
 
-// Answers the key's callers with an outcome that was up to date at `current_at`. Callers that began
-// too late for that outcome get a new attempt. If there are none, the fetch is erased.
+// Answers the key's callers with an outcome that was up to date at `current_at`. If that outcome is
+// too old for some callers, the key is looked up again for them. Otherwise the fetch is erased.
 void single_flight::end_attempt(const std::string& key, instant current_at,
                                 result<std::string> outcome, bool is_hit) {
   const auto found = fetches_.find(key);
@@ -556,7 +562,8 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
       each.fallback_at = forever;
       urgent_until_ = std::max(urgent_until_, each.deadline);
       if (fetch.batch != 0) due_batches_.push_back(fetch.batch);
-      // If we are already loading the key with the lock, a second load would be no quicker.
+      // This caller has used half of its timeout, so we load the key locally. We skip that if one
+      // of our own loads of the key is already running, or if too many loads are queued.
       if (fetch.awaited != step::locked_load && !has_fallback_load(fetch, each) &&
           loads_.size() < fetches_max_)
         begin_fallback_load(fetch);
@@ -566,7 +573,7 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
   fetch.check_callers_at = std::max(next, now_ + deadline_resolution);
 }
 
-void single_flight::wake(key_fetch& fetch) {
+void single_flight::on_alarm(key_fetch& fetch) {
   if (now_ >= fetch.check_callers_at) on_caller_deadlines(fetch);
   if (now_ >= fetch.next_poll_at) {
     fetch.next_poll_at = forever;
@@ -592,14 +599,14 @@ void single_flight::advance() {
   while (std::optional<load> overdue = loads_.take_overdue(now_))
     abandon(*std::move(overdue));
   while (!alarms_.empty() && alarms_.begin()->first <= now_)
-    wake(*alarms_.begin()->second);
+    on_alarm(*alarms_.begin()->second);
   while (!backoff_until_.empty() && backoff_until_.begin()->second <= now_)
     backoff_until_.erase(backoff_until_.begin());
-  while (!delayed_.empty() && delayed_.begin()->first <= now_)
-    delayed_.extract(delayed_.begin()).mapped()();
+  while (!delayed_tasks_.empty() && delayed_tasks_.begin()->first <= now_)
+    delayed_tasks_.extract(delayed_tasks_.begin()).mapped()();
   send_lookups();
   call_loader_for_due_batches();
-  for (; !unsent_fills_.empty() && filling_bytes_ < in_flight_max; unsent_fills_.pop_front()) {
+  for (; !unsent_fills_.empty() && in_flight_bytes_ < in_flight_max; unsent_fills_.pop_front()) {
     unsent_bytes_ -= unsent_fills_.front()->outcome.value.size();
     send_fill(unsent_fills_.front());
   }
@@ -613,7 +620,7 @@ void single_flight::advance() {
 instant single_flight::next_deadline() const {
   instant next = stopped_ ? forever : loads_.next_deadline();
   if (!alarms_.empty()) next = std::min(next, alarms_.begin()->first);
-  if (!delayed_.empty()) next = std::min(next, delayed_.begin()->first);
+  if (!delayed_tasks_.empty()) next = std::min(next, delayed_tasks_.begin()->first);
   return next;
 }
 

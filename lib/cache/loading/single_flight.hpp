@@ -44,8 +44,8 @@ class single_flight {
   /// Identifies the loads of one get_many(), which share one call of the loader. 0 means no batch.
   using batch_id = std::uint64_t;
 
-  /// The outputs of the state machine, and its queries. No function may call back into the state
-  /// machine.
+  /// What the state machine needs from its I/O driver: actions to perform, and facts to look up.
+  /// None of these functions may call back into the state machine.
   class effects {
    public:
     /// Sends the request to its key's owner. `then` must be called later with the response, between
@@ -54,6 +54,7 @@ class single_flight {
     /// Like submit(), for many reads. Their responses arrive together, in the order of the reads.
     virtual void submit_many(read_list reads, multi_reply then) = 0;
     virtual void call_loader(loader_call next) = 0;
+    /// Completes a get(). `is_hit` means that the value was cached, and needed no load.
     virtual void answer(caller_id to, result<std::string> outcome, bool is_hit) = 0;
     virtual void count_failed_load() = 0;
 
@@ -63,9 +64,10 @@ class single_flight {
     /// The value of the key's near cache entry, if the entry still has this version.
     virtual std::optional<result<std::string>> near_value(const std::string& key,
                                                           load_id version) = 0;
+    /// Puts a copy of the key's record into the near cache.
     virtual void store_near_entry(const std::string& key, const record& copy) = 0;
 
-    /// The number of waiting callers in all caches of this member, which share one limit.
+    /// The number of callers that wait for a key, in all caches of this member together.
     virtual std::size_t waiting_callers() = 0;
     /// This cache node's id, or 0 once the node has left its group. A node that has left can
     /// neither use submit_many() nor get a load lock.
@@ -96,8 +98,8 @@ class single_flight {
   void cancel(const std::string& key, caller_id caller);
   /// Reloads a key that is about to expire, unless another member is already doing that.
   void refresh(const std::string& key, batch_id batch = 0);
-  /// Returns a new batch id. The keys that are passed with it to get() and refresh() before the
-  /// next advance() are loaded by one call of the loader.
+  /// Returns a new batch id, which groups the keys of one get_many(). Pass it to get() or refresh()
+  /// for each key before the next advance(), and one call of the loader will load them all.
   batch_id new_batch() { return ++last_id_; }
   /// Must be called once for each load that was passed to the loader, however late it ends.
   void on_loaded(load ended, result<std::string> outcome, std::optional<milliseconds> expiry);
@@ -122,11 +124,14 @@ class single_flight {
     caller_id id;
   };
 
-  /// An expired answer, which is returned instead of an error; see `stale_if_error`.
+  /// A key's expired answer, which callers get instead of an error if the reload fails; see
+  /// `cache_options::stale_if_error`.
   struct stale_answer {
     result<std::string> outcome;
-    instant current_at;  ///< The latest time at which the key's owner was known to have it.
-    instant until;       ///< It may be returned until then.
+    /// The latest time at which the key's owner was known to still have this answer.
+    instant current_at;
+    /// Callers may get this answer until then.
+    instant until;
     bool is_being_checked = false;  ///< We are asking the owner whether it still has this answer.
   };
 
@@ -138,16 +143,16 @@ class single_flight {
   };
   using finished_ptr = std::shared_ptr<finished_load>;
 
-  /// What a fetch is waiting for.
+  /// What the fetch of a missing key is waiting for.
   enum class step : std::uint8_t {
     owner,         ///< The owner's response, or the time of the next poll.
     locked_load,   ///< The end of our own load, for which we hold the load lock.
-    fill,          ///< The owner's confirmation that it has stored the outcome of that load.
-    fallback_load  ///< The end of our latest load without the lock.
+    fill,          ///< The owner's confirmation that it has stored the outcome of our load.
+    fallback_load  ///< The end of a local load, for which we don't hold the load lock.
   };
 
-  /// The state of one attempt to get a key. It is reset when a fetch has to start over, because the
-  /// outcome was too old for some of its callers.
+  /// The state of one attempt to get a key. If the outcome turns out too old for callers that
+  /// arrived during the attempt, this is reset and a new attempt begins.
   struct attempt {
     step awaited = step::owner;
     /// A lookup has found no value that may be served.
@@ -161,9 +166,11 @@ class single_flight {
     /// last lookup. A different id in a later lookup means that another load has ended since.
     load_id seen_version = 0;
     load_id seen_failure = 0;
+    /// The key's expired answer, if the owner had one.
     std::optional<stale_answer> stale{};
     /// The load whose outcome is being stored at the owner.
     finished_ptr filled{};
+    /// The pause before we next ask the owner whether another member's load has ended.
     duration poll_interval = milliseconds{1};
   };
 
@@ -177,10 +184,11 @@ class single_flight {
 
     const std::string* key = nullptr;  ///< Points to the key in `fetches_`.
     std::vector<waiting_caller> callers{};
+    /// The get_many() whose call of the loader this key shares, or 0.
     batch_id batch = 0;
     /// A get() with a timeout of 0 has asked for the key, so it is loaded even if no caller waits.
     bool is_prefetch = false;
-    /// The id of our latest load without the lock while that load runs, or 0.
+    /// The id of the local load that we run without the key's load lock, or 0 if none is running.
     load_id fallback_load = 0;
     instant fallback_began{};
     instant next_poll_at = forever;
@@ -192,8 +200,8 @@ class single_flight {
 
   /// Collects the loads of one get_many(), so that they share one call of the loader.
   struct load_batch {
-    /// The requests to owners that are still unanswered. The call of the loader waits for them,
-    /// since each response may add a load.
+    /// How many requests to the keys' owners are still unanswered. The loader is called only when
+    /// none is left, since each response may show that one more key has to be loaded.
     std::size_t pending_requests = 0;
     std::vector<load_id> loads{};
   };
@@ -204,37 +212,48 @@ class single_flight {
   void on_looked_up(const std::string& key, const result<std::string>& response, instant asked_at);
   /// Takes the fetch's next step, given the record that the key's owner has returned.
   void on_record(key_fetch& fetch, const record& seen, instant asked_at);
-  /// The record's value or errc::not_found. Nothing if the value is omitted and we have no copy.
+  /// The record's value or errc::not_found. Returns nothing if the owner has left the value out of
+  /// its response, and our own copy of it has been evicted.
   std::optional<result<std::string>> answer_from(const record& seen, key_fetch& fetch);
   /// Whether we must keep polling the owner instead of taking the key's load lock.
   bool must_wait(const key_fetch& fetch, const record& seen, instant asked_at) const;
-  /// Asks the key's owner for the load lock, which may replace the lock with the id `replaced`.
-  void acquire(const std::string& key, load_id known_version, load_id replaced, bool is_refresh,
-               batch_id batch);
+  /// Asks the key's owner for the load lock. `replaced` is the id of an existing lock that we want
+  /// to take over, or 0.
+  void acquire_lock(const std::string& key, load_id known_version, load_id replaced,
+                    bool is_refresh, batch_id batch);
+  /// Handles the owner's response to acquire_lock(), and begins the load if we have got the lock.
   void on_acquired(load next, batch_id batch, const result<std::string>& response,
                    instant asked_at);
   /// Stops asking the key's owner, and loads the key locally without the lock.
   void fall_back(key_fetch& fetch);
+  /// Begins a local load without the load lock. Its value isn't stored at the owner.
   void begin_fallback_load(key_fetch& fetch);
   void begin_load(const load& next, batch_id batch);
   bool drop_if_unwanted(const load& queued);
+  /// Passes the outcome of a load without the lock to the key's callers.
   void on_fallback_loaded(const load& ended, instant current_at, result<std::string> outcome);
   /// Sends a load's outcome to the key's owner for storing, or queues it if it is large.
-  void fill(finished_load finished);
+  void begin_fill(finished_load finished);
+  /// Sends the request that stores the load's outcome at the owner, and releases the load lock.
   void send_fill(const finished_ptr& finished);
   /// Handles the owner's response to send_fill(), and answers the key's callers.
   void on_filled(finished_load& finished, instant asked_at, const result<std::string>& response);
+  /// Gives up a load that has exceeded `load_timeout`, or any load once the cache is stopping.
   void abandon(load overdue);
+  /// Answers the callers with an outcome that was up to date at `current_at`, and erases the fetch.
+  /// If the outcome is too old for some callers, it starts over for them instead.
   void end_attempt(const std::string& key, instant current_at, result<std::string> outcome,
                    bool is_hit = false);
 
   // Answering the callers of a fetch.
   /// Whether an answer that was up to date at `current_at` is recent enough for this caller.
   bool is_recent_for(instant current_at, const waiting_caller& waiting) const;
-  /// Whether a load without the lock is running whose outcome this caller may get.
+  /// Whether we are running a local load without the lock that began late enough for its outcome to
+  /// be recent for this caller.
   bool has_fallback_load(const key_fetch& fetch, const waiting_caller& waiting) const;
   /// Whether this caller may get the expired answer instead of an error.
   bool may_get_stale(const key_fetch& fetch, const waiting_caller& waiting) const;
+  /// Asks the owner whether the key's expired answer has been replaced, and drops it if so.
   void revalidate_stale_answer(key_fetch& fetch);
   void answer_callers(key_fetch& fetch, instant current_at, result<std::string> outcome,
                       bool is_hit = false);
@@ -244,18 +263,22 @@ class single_flight {
 
   /// Encodes the request that stores a load's outcome at the key's owner.
   std::string fill_request(const finished_load& finished) const;
-  /// Keeps trying to release the load's lock until it expires. A `body` also stores the outcome.
-  void retry_fill(const load& locked, std::string body = {});
+  /// Releases the load's lock at the key's owner, and retries after errors until the lock expires.
+  /// `body` may be an encoded request that also stores the load's outcome.
+  void release_lock(const load& locked, std::string body = {});
   void store_near_entry(const std::string& key, const result<std::string>& outcome, load_id version,
                         instant until);
+  /// Keeps us from taking the key's load lock again for a while, so that another member can try.
   void back_off_after(const load& failed);
-  /// Delays the call of the loader for the keys of one get_many() until the matching
-  /// release_batch(), so that a key whose owner has yet to respond can still join that call.
+  /// hold_batch() delays the call of the loader for the keys of one get_many() until the matching
+  /// release_batch(). We hold the batch during each request to an owner, because the response may
+  /// add a key to that call.
   void hold_batch(batch_id id);
   void release_batch(batch_id id);
   void call_loader_for_due_batches();
   /// Handles the fetch's timer: checks its callers' deadlines, and polls the owner if that is due.
-  void wake(key_fetch& fetch);
+  void on_alarm(key_fetch& fetch);
+  /// Sets the fetch's timer to its next poll or its next check of the callers' deadlines.
   void set_alarm(key_fetch& fetch);
 
   const cache_options settings_;
@@ -266,30 +289,32 @@ class single_flight {
   bool stopped_ = false;
 
   std::unordered_map<std::string, key_fetch, key_hash> fetches_;
+  /// The timers of the fetches.
   alarm_list alarms_;
   std::set<std::string> refreshes_;  ///< The keys that are being reloaded in the background.
+  /// The keys that advance() will look up at their owners.
   std::vector<std::string> unsent_lookups_;
   std::map<batch_id, load_batch> batches_;
   std::vector<batch_id> due_batches_;  ///< The batches for which advance() will call the loader.
   load_queue loads_{settings_};
-  /// For each of our failed loads, the time until which we don't take its key's lock again, so that
-  /// a waiting member can try instead.
+  /// By the id of a failed load of ours: the time until which we leave that key's load lock to
+  /// other members, whose loaders may work.
   std::map<load_id, instant> backoff_until_;
   /// How many loads have failed slowly or timed out since the last successful one.
   unsigned slow_failures_ = 0;
   bool latest_load_failed_ = false;
-  /// Until then, a caller that has used half of its timeout may be waiting, so we call the loader
-  /// even if `unsent_fills_` is full.
+  /// We normally pause the loader while `unsent_fills_` is full. Until this time we don't, because
+  /// a caller is close to its timeout.
   instant urgent_until_{};
   /// Large loaded values that are queued for sending to their owners, and their total size.
   std::deque<finished_ptr> unsent_fills_;
   std::size_t unsent_bytes_ = 0;
   /// The size of the values that send_fill() has sent, and whose owners have yet to respond.
-  std::size_t filling_bytes_ = 0;
-  /// The size of the requests that retry_fill() has sent, and that have no response yet.
+  std::size_t in_flight_bytes_ = 0;
+  /// The size of the requests that release_lock() has sent, and that have no response yet.
   std::size_t retrying_bytes_ = 0;
   /// Postponed refreshes and repeated releases of load locks, by the time at which they are due.
-  std::multimap<instant, std::function<void()>> delayed_;
+  std::multimap<instant, std::function<void()>> delayed_tasks_;
 };
 
 }  // namespace lifering::cache_detail

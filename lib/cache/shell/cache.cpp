@@ -87,26 +87,26 @@ async_detail::request<result<>> remove_request(cache_shell& shell, std::string_v
 }
 
 /// Implements the overloads of cache::get() that take a callback.
-pending_call get_and_call(cache_shell& shell, std::string_view key,
-                          std::optional<milliseconds> timeout,
-                          callback<result<std::string>>& done) {
+pending_call get_with_callback(cache_shell& shell, std::string_view key,
+                               std::optional<milliseconds> timeout,
+                               callback<result<std::string>>& done) {
   const base::callback_thread_ptr& thread = shell.node().callbacks();
   if (result<std::string> found; shell.try_hit(key, found))
     return base::answer_now(thread, done, std::move(found));
   local_lookup keys;
   shell.look_up_key(key, keys);
-  if (shell.completes_at_once(keys, timeout))
+  if (shell.try_finish_at_once(keys, timeout))
     return base::answer_now(thread, done, std::move(keys.values.front()));
   return base::answer_later(thread, done, get_request(shell, keys, timeout));
 }
 
 /// Implements the overloads of cache::get_many() that take a callback.
-pending_call get_many_and_call(cache_shell& shell, const std::vector<std::string>& keys,
-                               std::optional<milliseconds> timeout,
-                               callback<cache::results>& done) {
+pending_call get_many_with_callback(cache_shell& shell, const std::vector<std::string>& keys,
+                                    std::optional<milliseconds> timeout,
+                                    callback<cache::results>& done) {
   const base::callback_thread_ptr& thread = shell.node().callbacks();
   local_lookup found = look_up_all(shell, keys);
-  if (shell.completes_at_once(found, timeout))
+  if (shell.try_finish_at_once(found, timeout))
     return base::answer_now(thread, done, std::move(found.values));
   return base::answer_later(thread, done, get_many_request(shell, found, timeout),
                             cache::results(keys.size(), base::canceled<result<std::string>>()));
@@ -197,7 +197,7 @@ result<std::string> cache::get(std::string_view key, std::optional<milliseconds>
   if (!shell_->try_hit(key, outcome)) {
     local_lookup keys;
     shell_->look_up_key(key, keys);
-    outcome = shell_->completes_at_once(keys, timeout)
+    outcome = shell_->try_finish_at_once(keys, timeout)
                   ? std::move(keys.values.front())
                   : base::wait_for_result(get_request(*shell_, keys, timeout));
   }
@@ -205,27 +205,27 @@ result<std::string> cache::get(std::string_view key, std::optional<milliseconds>
 }
 
 pending_call cache::get(std::string_view key, callback<result<std::string>> done) {
-  return get_and_call(*shell_, key, std::nullopt, done);
+  return get_with_callback(*shell_, key, std::nullopt, done);
 }
 
 pending_call cache::get(std::string_view key, std::optional<milliseconds> timeout,
                         callback<result<std::string>> done) {
-  return get_and_call(*shell_, key, timeout, done);
+  return get_with_callback(*shell_, key, timeout, done);
 }
 
 cache::results cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout) {
   local_lookup found = look_up_all(*shell_, keys);
-  if (shell_->completes_at_once(found, timeout)) return std::move(found.values);
+  if (shell_->try_finish_at_once(found, timeout)) return std::move(found.values);
   return base::wait_for_result(get_many_request(*shell_, found, timeout));
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, callback<results> done) {
-  return get_many_and_call(*shell_, keys, std::nullopt, done);
+  return get_many_with_callback(*shell_, keys, std::nullopt, done);
 }
 
 pending_call cache::get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
                              callback<results> done) {
-  return get_many_and_call(*shell_, keys, timeout, done);
+  return get_many_with_callback(*shell_, keys, timeout, done);
 }
 
 result<> cache::set(std::string_view key, const loaded& value) {

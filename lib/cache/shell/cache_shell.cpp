@@ -29,6 +29,7 @@ constexpr duration revalidation_time = std::chrono::minutes{10};
 struct cache_shell::waiting_call {
   local_lookup keys;
   completion_ptr<cache::results> done;
+  /// How many keys of this call still count towards `requests_max`.
   std::atomic<std::size_t> counted_keys = keys.missing.size();
   std::size_t unanswered = keys.missing.size();
   single_flight::caller_id first_caller = 0;
@@ -154,7 +155,7 @@ void cache_shell::look_up_key(std::string_view key, local_lookup& into) {
   }
 }
 
-bool cache_shell::completes_at_once(local_lookup& keys, std::optional<milliseconds> timeout) {
+bool cache_shell::try_finish_at_once(local_lookup& keys, std::optional<milliseconds> timeout) {
   if (!keys.missing.empty() && (!timeout || *timeout > milliseconds{0})) return false;
   if (keys.missing.empty() && keys.to_refresh.empty()) return true;
   for (const auto& each : keys.missing)
@@ -186,7 +187,8 @@ void cache_shell::fetch_missing(local_lookup keys, std::optional<milliseconds> t
   const milliseconds allowed =
       std::clamp<milliseconds>(timeout.value_or(settings_.load_timeout), {}, std::chrono::hours{1});
   if (post([this, call, began, allowed] { begin_fetches(call, began, began + allowed); })) return;
-  // The cache is being destroyed, and one of its last callbacks has made this call.
+  // The cache has stopped, so all missing keys fail. This happens if a callback calls get() while
+  // the cache is being destroyed.
   host_.callers -= call->counted_keys.exchange(0);
   for (const auto& each : call->keys.missing)
     call->keys.values[each.position] = {{errc::stopped, "the cache was destroyed"}, {}};
@@ -223,9 +225,9 @@ void cache_shell::cancel(const std::shared_ptr<waiting_call>& call) {
   });
 }
 
-// Members may have a copy of the old value in their near caches. Those copies expire within
-// `near_time`, so instead of invalidating them we wait a little longer than that before we complete
-// `done`.
+// Executes a set(), remove() or clear(). Other members may have short-lived copies of the old
+// value, which expire within `near_time`. We don't invalidate those copies. Instead we wait a
+// little longer than `near_time` before we complete `done`.
 void cache_shell::submit_change(shard_request request, completion_ptr<result<>> done) {
   {
     const base::unique_lock lock(mutex_);
@@ -259,8 +261,8 @@ template <class Response>
 std::function<void(Response)> cache_shell::as_input(std::function<void(Response)> then) {
   return [self = shared_from_this(), then = std::move(then)](Response response) {
     if (!self->is_feeding_) return self->feed([&] { then(std::move(response)); });
-    // The node has refused the request at once, so we are still inside a call of single_flight.
-    // That must not be re-entered, so the response is posted.
+    // We are still inside a call of single_flight, because the node has refused the request
+    // immediately. single_flight must not be re-entered, so we post the response.
     asio::post(self->node().io(), [=] { self->feed([&] { then(response); }); });
   };
 }
@@ -316,9 +318,9 @@ void cache_shell::answer(single_flight::caller_id to, result<std::string> outcom
   waiting_.erase(found);
 }
 
-// glibc has an arena for each of many threads, and each arena keeps the space of the large values
-// that were once allocated there. After a burst of large values that is several times the cache's
-// memory, so we tell glibc to return it.
+// Schedules a malloc_trim() after a burst of large values. glibc keeps freed memory in a separate
+// arena for each thread. After such a burst, the arenas together can hold several times the cache's
+// memory limit, until malloc_trim() returns it to the system.
 void cache_shell::trim_after_large_values([[maybe_unused]] std::size_t size) {
 #if defined(__GLIBC__)
   if (size < large_value_size || (untrimmed_bytes_ += size) < trim_after_bytes || !trim_timer_)

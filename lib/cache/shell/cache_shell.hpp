@@ -33,8 +33,10 @@ namespace lifering::cache_detail {
 struct cache_host {
   cache_host(cluster& members, const cache_node_options& given);
 
-  /// Detects a forked child, in which our threads don't exist and so can't be stopped.
+  /// Tells whether we are in a forked child process. Our threads don't exist there, so destructors
+  /// must not wait for them.
   const base::fork_detector process{};
+  /// The entries that this member holds as their owner or as a backup.
   cache_store entries;
   /// The number of keys that callers are waiting for, in all caches. `requests_max` limits it.
   std::atomic<std::size_t> callers = 0;
@@ -74,8 +76,9 @@ struct local_lookup {
   std::vector<std::string> to_refresh{};
 };
 
-/// The implementation of one `cache`. Pending requests and loads keep this object alive, so it may
-/// outlive the cache_host. After stop(), loads therefore no longer use the cache_host.
+/// The implementation of one `cache`. Pending requests and loads hold a shared_ptr to this object,
+/// so it may outlive its cache_host. A load that ends after stop() therefore doesn't touch the
+/// host.
 class cache_shell final : single_flight::effects,
                           part,
                           public std::enable_shared_from_this<cache_shell> {
@@ -86,6 +89,7 @@ class cache_shell final : single_flight::effects,
 
   cache_shell(cache_host& host, const std::string& name, load_function loader, bool batches,
               const cache_options& given);
+  /// The implementation behind a public `cache` object.
   static cache_shell& of(const cache& any) { return *any.shell_; }
 
   /// Fails all waiting calls, and waits for the node's thread and for the loader.
@@ -102,9 +106,10 @@ class cache_shell final : single_flight::effects,
   bool try_hit(std::string_view key, result<std::string>& outcome) {
     const hashed_key stored(prefix_, prefix_crc_, key);
     const shard_id shard = stored.shard(shard_bits_);
-    // For the entries that we own, the cheaper but coarse clock_bound() suffices, since other nodes
-    // take them over only long after our lease has ended. The near cache needs the exact clock,
-    // because set() assumes that all copies of the old value have expired when it returns.
+    // Look in the entries that we own, and then in our copies of other members' values. For our own
+    // entries a cheap, coarse clock suffices, since a new owner waits with a wide margin before it
+    // takes them over. The copies need the exact clock, because set() relies on their punctual
+    // expiry.
     if (!host_.entries.try_hit(shard, stored, clock_bound, outcome) &&
         !host_.near_cache.try_hit(shard, stored, clock_now, outcome)) {
       return false;
@@ -115,10 +120,10 @@ class cache_shell final : single_flight::effects,
   /// Looks up a key for which try_hit() has returned false, and adds the result to `into`. This
   /// takes locks.
   void look_up_key(std::string_view key, local_lookup& into);
-  /// Returns true if a get() or get_many() need not wait, because no key is missing or the timeout
-  /// is 0. In that case it also starts the loads and refreshes that the keys need, in the
-  /// background.
-  bool completes_at_once(local_lookup& keys, std::optional<milliseconds> timeout);
+  /// Tries to finish a get() or get_many() without waiting, which works if no key is missing or the
+  /// timeout is 0. If so, it starts the background loads and refreshes that the keys need, and
+  /// returns true.
+  bool try_finish_at_once(local_lookup& keys, std::optional<milliseconds> timeout);
   /// Fetches the missing values, and completes `done` with all values. Without `done`, they are
   /// only loaded.
   void fetch_missing(local_lookup keys, std::optional<milliseconds> timeout,
@@ -149,23 +154,25 @@ class cache_shell final : single_flight::effects,
   bool was_removed(node_id id) override { return node().was_removed(id); }
   node_id owner_of(const std::string& key) override { return node().owner_of(key); }
 
-  /// Runs `input`, a function that calls into `single_flight_`, through feed() on the node's
-  /// thread. Returns false once we have stopped.
+  /// Queues `input`, a function that calls into `single_flight_`, to run on the node's thread.
+  /// Returns false, and drops `input`, once the cache has stopped.
   bool post(std::function<void()> input);
   void post_and_wait(const std::function<void()>& input);
-  /// Sets the time of `single_flight_`, runs `input`, which calls into it, and advances it. Then it
-  /// sets the timer for the next deadline.
+  /// Runs `input`, a function that calls into the state machine `single_flight_`. Before that it
+  /// sets the machine's time. Afterwards it lets the machine do its due work, and sets the timer.
   void feed(const std::function<void()>& input);
-  /// Wraps a response handler of `single_flight_` in a callback for the cache node, so that the
-  /// handler runs inside feed().
+  /// Wraps a response handler of `single_flight_` in a callback for the cache node. The callback
+  /// runs the handler through feed(), as every call into `single_flight_` must.
   template <class Response>
   std::function<void(Response)> as_input(std::function<void(Response)> then);
+  /// Asks `single_flight_` for each missing key of the call, and for each key that needs a refresh.
   void begin_fetches(const std::shared_ptr<waiting_call>& call, instant began, instant deadline);
   void cancel(const std::shared_ptr<waiting_call>& call);
   /// Completes a set(), remove() or clear(), unless stop() has already done so.
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
   std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
   shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
+  /// Notes the size of a returned value. After many large values, it schedules a malloc_trim().
   void trim_after_large_values(std::size_t size);
   void run_loader(const std::vector<pending_load>& loads);
   void add_metrics(std::vector<metric>& all) override;
@@ -198,8 +205,8 @@ class cache_shell final : single_flight::effects,
   std::optional<asio::steady_timer> timer_{std::in_place, node().io()};
   instant timer_at_ = forever;
   bool is_feeding_ = false;  ///< True while feed() runs, which must not be re-entered.
-  /// Whether we have ever put a large value into the near cache. near_version() reports only large
-  /// values, so until then it can skip the lookup.
+  /// Whether we have ever put a large value into the near cache. Until then near_version() can skip
+  /// its lookup, because owners always resend small values, whatever version we have.
   bool has_large_near_entry_ = false;
   /// Starts malloc_trim() after a burst of large values. It is empty after stop().
   std::optional<asio::steady_timer> trim_timer_{std::in_place, node().io()};

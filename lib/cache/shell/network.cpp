@@ -17,8 +17,8 @@ constexpr duration authentication_timeout = std::chrono::seconds{20};
 /// oldest.
 constexpr std::ptrdiff_t handshakes_max = 128;
 constexpr std::size_t connections_max = 3 * nodes_max;
-/// A node has two connections to every other, and most of them carry little. So a connection's read
-/// buffer grows only while it is busy and authenticated.
+/// The bounds for the size of one read. Most connections carry little, so each starts with a small
+/// buffer, which grows only once the peer is authenticated and sends a lot.
 constexpr std::size_t read_size_min = 256;
 constexpr std::size_t read_size_max = 64 << 10;
 /// A buffer that has grown beyond this size is freed as soon as it is empty.
@@ -99,6 +99,7 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
     error ? fail() : write();
   }
 
+  /// Empties a buffer for reuse, and frees its memory if it has grown very large.
   static void recycle(std::string& buffer) {
     buffer.clear();
     if (buffer.capacity() > idle_buffer_max) buffer.shrink_to_fit();
@@ -167,9 +168,9 @@ void network::maintain(std::set<std::string> addresses,
   flush();
 }
 
-// Closes the connection if it is unwanted or silent, and otherwise does its periodic work. The
-// handshake's deadline is compared with the time of the previous check instead of the current time:
-// if our own thread was delayed, the peer's answer may have arrived and still be unread.
+// Closes the connection if it is unwanted or silent, and otherwise does its periodic work. A
+// handshake times out only if its deadline had already passed at the previous check. That gives us
+// time to read an answer that arrived while our own thread was delayed.
 void network::check_link(const link_ptr& each, instant previous_check) {
   const auto has_begun = [&](duration interval) {
     return previous_check / interval != maintained_at_ / interval;
@@ -220,8 +221,8 @@ void network::on_read(const link_ptr& from, std::size_t size) {
   const node_id peer = from->frames.peer();
   const bool has_shaken_hands = in_handshake && peer != 0;
   if (has_shaken_hands && !from->dialed) {
-    // The peer may have just started, and we can answer it only on a connection that we have
-    // dialed.
+    // A peer has dialed us, so it is up. Dial it now if we haven't yet, because we send our
+    // messages only on connections that we have dialed.
     dial_missing_peers();
     return authenticate(from);
   }
@@ -254,21 +255,22 @@ void network::decode_input(const link_ptr& from) {
 }
 
 void network::exchange_receipts(link& from) {
-  // A receipt, the peer's confirmation of our messages, shows that the connection works. On a
-  // connection that the peer has dialed, a receipt may be stuck behind bulk data, so there any
-  // received byte counts as such proof.
+  // Note whether the peer has shown that this connection works. Normally only a receipt (the peer's
+  // confirmation of our messages) shows that. But on a connection that the peer has dialed, the
+  // receipt may be queued behind much data, so there any received byte counts.
   const bool any_byte_counts = !from.dialed || !from.frames.peer_sends_receipts();
   if (from.frames.take_receipt() || any_byte_counts) from.answers.on_answer();
   from.owes_receipt |= from.filled != 0 || std::ranges::any_of(received_, liveness::needs_receipt);
 
-  // We normally confirm messages periodically in maintain(). After a leave that is no longer
-  // called, so we confirm them at once. We do the same for a heartbeat, because the confirmation
-  // can then share a packet with TCP's acknowledgement.
+  // maintain() normally sends our receipts, at intervals. In two cases we send one at once:
+  // - After a leave, because maintain() is no longer called.
+  // - For a heartbeat, because the receipt can then share a packet with TCP's acknowledgement.
   const bool has_heartbeat = std::ranges::any_of(received_, &message::is_heartbeat);
   if (has_heartbeat || has_left_) from.send_receipt();
   if (has_left_) from.write();
-  // Heartbeats normally arrive on the connection that we have dialed. If one arrives on the other
-  // connection, the peer may have closed ours without our noticing, so we test it with a message.
+  // The peer sends heartbeats on the connection that we have dialed, as long as it has that
+  // connection. A heartbeat on the other one suggests that ours is broken, so we test ours with a
+  // message.
   if (has_heartbeat && !from.dialed) send(from.frames.peer(), keepalive_message());
 }
 

@@ -35,12 +35,13 @@ class network {
    public:
     virtual void on_connected(node_id to) = 0;
     virtual void on_disconnected(node_id to) = 0;
+    /// Nobody listens at `address`. `dialed` is the time at which we began to connect.
     virtual void on_refused(const std::string& address, instant dialed) = 0;
-    /// A connection that we dialed was accepted, but closed before the handshake was complete. That
-    /// is how a proxy reports that the peer has refused the connection, but also any other failure.
+    /// A connection that we dialed was accepted, but closed before the handshake was complete. A
+    /// proxy does that if the peer is dead, but also if the peer is only unreachable.
     virtual void on_unanswered(const std::string& address, instant dialed) = 0;
     /// We have dialed a node that is incompatible with us, as `difference` explains. `is_certain`
-    /// means that this node is known to belong to a group already.
+    /// is true if that node is known to belong to a group of cache nodes already.
     virtual void on_incompatible_group(const std::string& difference, bool is_certain) = 0;
     virtual void on_messages(node_id from, std::vector<message>& messages) = 0;
     /// We have closed a connection whose source is outside of `options::allow`.
@@ -62,12 +63,13 @@ class network {
   /// Keeps connections to exactly these addresses. It also closes connections that are silent, or
   /// whose encryption key is no longer in use. To be called regularly.
   ///
-  /// `commitments` has the hash of each group member's secret. With it we can authenticate a member
-  /// that dials us, even if we can't dial that member.
+  /// A node that dials us proves its identity with a secret. `commitments` has the hash of that
+  /// secret for each node of the group, so that we can check the proof.
   void maintain(std::set<std::string> addresses, std::map<node_id, std::uint64_t> commitments);
   void send(node_id to, const message& outgoing);
   /// Sends on the connection that the peer has dialed.
   void send_back(node_id to, const message& outgoing);
+  /// Whether we have an established outgoing connection to that node.
   bool has_dialed(node_id to) const { return outgoing_.contains(to); }
   /// Writes the messages that send() and send_back() have buffered.
   void flush();
@@ -84,10 +86,12 @@ class network {
   void stop(int iterations_left = 3);
 
  private:
+  /// One connection with its buffers.
   struct link;
   using link_ptr = std::shared_ptr<link>;
 
   void on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from);
+  /// Closes the connection if it is unwanted or silent, and otherwise does its periodic work.
   void check_link(const link_ptr& each, instant previous_check);
   void dial_missing_peers();
   void on_read(const link_ptr& from, std::size_t size);
@@ -105,19 +109,23 @@ class network {
   /// How long a peer may take to answer a handshake or a message.
   const duration silence_max_;
   const net::io::executor strand_;
+  /// Counts the asynchronous operations of our connections that have yet to complete.
   net::pending_operations pending_{strand_};
   net::counters unused_counters_;       ///< net::carrier requires these, but nobody reads them.
   std::unique_ptr<net::carrier> port_;  ///< Listens on our port, and makes outgoing connections.
   std::set<std::string> wanted_;        ///< The addresses to which we keep a connection.
   /// The hash of each group member's secret, by which we authenticate that member.
   std::map<node_id, std::uint64_t> commitments_;
+  /// When maintain() was last called.
   instant maintained_at_{};
+  /// This node has left its group, and accepts no more connections.
   bool has_left_ = false;
   std::list<link_ptr> links_;  ///< All connections, the oldest first.
   /// The connections that we have dialed, once their handshake is complete.
   std::map<node_id, link_ptr> outgoing_;
   /// The latest connection that each peer has dialed.
   std::map<node_id, link_ptr> incoming_;
+  /// The messages that were decoded from the latest read.
   std::vector<message> received_;
 };
 

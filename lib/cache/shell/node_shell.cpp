@@ -14,21 +14,22 @@ namespace {
 
 using namespace std::chrono_literals;
 
-/// maintain() checks every connection, so a large group runs it less often. The interval is the
-/// larger of the first value, and the second times the number of nodes.
+/// maintain() runs every `maintenance_interval`. It checks every connection, so a large group runs
+/// it less often: every `maintenance_interval_per_node` times the number of nodes.
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
 constexpr duration error_log_interval = 10s;
-/// If a member's gossip port wasn't found closed, we wait this long before we test it again.
+/// When a peer drops our connections, we test whether its gossip port is closed; see
+/// on_unanswered(). This is the least time between two such tests of one peer.
 constexpr duration port_check_pause = 5s;
 /// By default, the cache node listens at the gossip port plus this number.
 constexpr int default_port_offset = 1000;
 
 endpoint bind_address(cluster& members, const cache_node_options& settings) {
   throw_if(settings.validate());
-  // The empty update() throws errc::not_started if the cluster was never started. A member that has
-  // stopped again passes this check on purpose: a peer can cause that at any moment, for example
-  // because our name is in use.
+  // Throw errc::not_started if the cluster was never started; the empty update() does that. A
+  // cluster that has started and then stopped is accepted, because the application can't prevent
+  // that: a peer can stop us at any moment, for example because our name is in use.
   if (!monitor(members).running()) members.update({});
   if (members.self().services.contains(settings.name)) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
@@ -83,12 +84,14 @@ void deliver(auto& completions) {
 /// whose destructor reports the result.
 class clear_job {
  public:
-  static constexpr std::size_t chains_max = 32;
+  /// The limit for the requests that run at once.
+  static constexpr std::size_t parallel_max = 32;
 
   clear_job(node_shell& shell, std::string prefix, std::function<void(result<>)> done)
       : shell_(shell), prefix_(std::move(prefix)), done_(std::move(done)) {}
   ~clear_job() { done_(outcome_); }
 
+  /// Records the result of the previous request, and sends the request for the next shard.
   static void proceed(const std::shared_ptr<clear_job>& self, const result<>& last) {
     base::unique_lock lock(self->mutex_);
     if (!last) self->outcome_ = last;
@@ -151,8 +154,8 @@ void node_shell::on_leave(std::chrono::milliseconds /*timeout*/) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   asked_to_leave_ = cluster_changed_ = true;
-  // Reset our status report at once. Otherwise cluster::leave() could conclude from the earlier
-  // report that we have nothing to hand over.
+  // Withdraw our last status report at once. cluster::leave() waits until we report that all shards
+  // are handed over, and must not take an old report for that.
   extension(cluster_).report(*this, component_report{});
   schedule_iteration();
 }
@@ -207,9 +210,9 @@ std::string node_shell::own_address() const {
 }
 
 void node_shell::start_machine(rejoin_state carried_over) {
-  // The highest bit of the id is set for compatibility with nodes of protocol version 5. Those
-  // treat the smallest id as the oldest node, and their own ids lack that bit. So both versions
-  // rank a new node after them, and agree on which node has the roles that go to the oldest.
+  // The id is random, with the highest bit set for the sake of nodes of protocol version 5. Those
+  // take the node with the smallest id for the oldest, and their own ids lack that bit. With the
+  // bit, they rank this new node as younger than themselves, just as we do.
   identity_.id = random_number() | node_id{1} << 63;
   identity_.secret = random_number();
   identity_.has_group = false;
@@ -226,8 +229,8 @@ void node_shell::start_machine(rejoin_state carried_over) {
 }
 
 void node_shell::note_use() {
-  // The first use allows the node to bootstrap a new group. Read the cluster's members again before
-  // that, in case a join() has just found members that already have a group.
+  // From its first use on, the node may start a new group of cache nodes if it knows of none. So
+  // read the cluster's members again first: a join() may just have found an existing group.
   if (!std::exchange(used_, true)) cluster_changed_ = true;
 }
 
@@ -236,7 +239,7 @@ void node_shell::submit(shard_request request, reply done) {
   if (request.timeout_ms == 0) request.timeout_ms = timeout_ms_of(settings().request_timeout);
 
   base::unique_lock lock(mutex_);
-  if (auto refused = refusal(request.kind)) {
+  if (auto refused = refusal_for(request.kind)) {
     ++counters_.failed;
     lock.unlock();
     return done(*std::move(refused));
@@ -249,7 +252,7 @@ void node_shell::submit(shard_request request, reply done) {
 void node_shell::submit_many(read_list reads, multi_reply done) {
   if (reads.empty()) return done({});
   base::unique_lock lock(mutex_);
-  if (const auto refused = forwarder_ ? stopped_error() : refusal(operation::read)) {
+  if (const auto refused = forwarder_ ? stopped_error() : refusal_for(operation::read)) {
     counters_.failed += reads.size();
     lock.unlock();
     return done(read_results(reads.size(), *refused));
@@ -261,14 +264,14 @@ void node_shell::submit_many(read_list reads, multi_reply done) {
 
 void node_shell::clear(std::string prefix, std::function<void(result<>)> done) {
   const auto job = std::make_shared<clear_job>(*this, std::move(prefix), std::move(done));
-  for (std::size_t i = 0; i < std::min(clear_job::chains_max, settings().requests_max); ++i)
+  for (std::size_t i = 0; i < std::min(clear_job::parallel_max, settings().requests_max); ++i)
     clear_job::proceed(job, {});
 }
 
 /// Returns the error with which a new request must be refused, or nothing if we can accept it.
-std::optional<result<std::string>> node_shell::refusal(operation kind) const {
-  // After a leave we still forward requests, but not those for a load lock (operation::fill). Other
-  // members would wait for our load, and we may exit at any moment.
+std::optional<result<std::string>> node_shell::refusal_for(operation kind) const {
+  // After a leave we still forward requests, but we refuse to take load locks (operation::fill).
+  // This process may exit at any moment, and other members would then wait for its load in vain.
   const bool forwards = forwarder_ && kind != operation::fill;
   if (!forwards && (!machine_ || machine_->is_closed())) return stopped_error();
   if (inbox_.size() + multi_inbox_.size() < settings().requests_max) return std::nullopt;
@@ -285,16 +288,17 @@ std::optional<std::string> node_shell::try_read(std::string_view key, std::strin
   auto answer = machine_->try_read(shard, key, body);
   if (!answer || answer->result != outcome::done) return std::nullopt;
   if (store_.gate().covers(shard) && machine_->replicated(shard)) {
-    // Allow lock-free reads of this shard for only an eighth of the lease's duration. Readers then
-    // have to come through this function regularly, which tells the group that the lease is in use.
+    // Allow lock-free reads of this shard, but only for an eighth of our lease (the time for which
+    // we may serve). The state machine doesn't see lock-free reads. The short limit sends a reader
+    // through this function regularly, so the state machine knows that the lease is still needed.
     const instant until = now + duration(settings().lease) / 8 + clock_bound_excess;
     store_.gate().open(shard, std::min(until, machine_->readable_until()));
   }
   return std::move(answer->body);
 }
 
-// Called after each input to the state machine, since a change of the group's members can shorten
-// our lease.
+// Makes lock-free reads stop when our lease, the permission to serve, ends. It is called after each
+// input to the state machine, since a change of the group's members can shorten the lease.
 void node_shell::limit_reads_to_lease() {
   store_.gate().limit(machine_ ? machine_->readable_until() : instant{});
 }
@@ -370,7 +374,7 @@ void node_shell::complete_many(call_id id, std::vector<response> responses) {
   multi_completions_.emplace_back(std::move(multi_replies_.extract(id).mapped()), std::move(ended));
 }
 
-void node_shell::feed(auto input) {
+void node_shell::feed_machine(auto input) {
   const base::unique_lock lock(mutex_);
   if (!machine_) return;
   machine_->set_time(clock_now());
@@ -380,14 +384,14 @@ void node_shell::feed(auto input) {
 }
 
 void node_shell::on_connected(node_id to) {
-  // Forget earlier tests of gossip ports, so that the peer's port is tested at once if the peer
-  // crashes later.
+  // on_unanswered() pauses between its tests of whether a peer's process is gone. Clear those
+  // pauses, so that a later crash of this peer is tested for at once.
   port_checks_.clear();
-  feed([&](machine& node) { node.group().connected(to); });
+  feed_machine([&](machine& node) { node.group().connected(to); });
 }
 
 void node_shell::on_disconnected(node_id to) {
-  feed([&](machine& node) { node.group().disconnected(to); });
+  feed_machine([&](machine& node) { node.group().disconnected(to); });
   const base::unique_lock lock(mutex_);
   if (!forwarder_) return;
   forwarder_->set_time(clock_now());
@@ -396,13 +400,13 @@ void node_shell::on_disconnected(node_id to) {
 }
 
 void node_shell::on_refused(const std::string& address, instant dialed) {
-  feed([&](machine& node) { node.group().refused(address, dialed); });
+  feed_machine([&](machine& node) { node.group().refused(address, dialed); });
 }
 
-// A proxy accepts and then drops our connection whether the peer is dead or only unreachable. To
-// tell which, we test the peer's UDP gossip port, since datagrams bypass the proxy. If that port is
-// closed, we treat the connection as refused. The test is asynchronous, so its result is used when
-// the next dial of this address fails.
+// Finds out whether a peer that drops our connections is dead. Behind a proxy, a dead peer and an
+// unreachable one look the same: the proxy accepts our connection and then drops it. So we test the
+// peer's UDP gossip port, since datagrams bypass the proxy. The test is asynchronous, and the next
+// call for this address reads its result. If the port is closed, we report a refused connection.
 void node_shell::on_unanswered(const std::string& address, instant dialed) {
   if (const port_check* last = find_or_null(port_checks_, address)) {
     if (last->is_closed.wait_for(0s) != std::future_status::ready) return;
@@ -435,7 +439,7 @@ void node_shell::on_turned_away(const endpoint& source) {
 }
 
 void node_shell::on_incompatible_group(const std::string& difference, bool is_certain) {
-  feed([&](machine& node) { node.group().met_incompatible_group(difference, is_certain); });
+  feed_machine([&](machine& node) { node.group().met_incompatible_group(difference, is_certain); });
 }
 
 void node_shell::on_messages(node_id from, std::vector<message>& messages) {
@@ -462,6 +466,7 @@ void node_shell::on_error(const std::string& explanation) {
 }
 
 void node_shell::warn(const std::string& explanation) const {
+  // The next comment lists parts of these warnings for tests/control/runbook.sh.
   // Runbook: closed a connection with, behind a firewall, get no answer, other nodes have served
   // without us, turned away by the allow list
   extension(cluster_).log(log_level::warning, settings().name + ": " + explanation);
@@ -475,16 +480,16 @@ void node_shell::schedule_iteration() {
   const bool has_requests = !inbox_.empty() || !multi_inbox_.empty();
   const bool polls_first = has_requests && io_.get_executor().running_in_this_thread();
   if (!polls_first) return asio::post(io_, [this] { run_iteration(); });
-  // Requests are coming from client sockets that are served on our own thread. Posting twice lets
-  // the io_context poll those sockets once more before the iteration. That about doubles the
-  // requests that share a packet, and adds no delay if no client is ready.
+  // The requests come from client sockets that this thread serves. We post twice, so that the
+  // io_context polls those sockets once more before the iteration runs. That about doubles the
+  // number of requests that we forward in one packet, and adds no delay if no client is ready.
   asio::post(io_, [this] { asio::post(io_, [this] { run_iteration(); }); });
 }
 
 void node_shell::run_iteration() {
   const instant now = clock_now();
-  if (must_observe(now)) observe_cluster();
-  const instant deadline = advance();
+  if (consume_cluster_change(now)) observe_cluster();
+  const instant deadline = advance_node();
   network_.flush();
   if (now >= next_maintenance_) maintain();
   set_timer(std::min(deadline, next_maintenance_));
@@ -492,14 +497,15 @@ void node_shell::run_iteration() {
   deliver(multi_completions_);
 }
 
-bool node_shell::must_observe(instant now) {
+bool node_shell::consume_cluster_change(instant now) {
   const base::unique_lock lock(mutex_);
   return machine_ && (std::exchange(cluster_changed_, false) || now >= next_maintenance_ ||
                       (used_ && machine_->wants_gossip()));
 }
 
-// Runs the state machine and the forwarder, if they exist, and returns their next deadline.
-instant node_shell::advance() {
+// Runs the state machine, and returns its next deadline. After a leave it also runs the forwarder,
+// which passes our requests to the remaining nodes.
+instant node_shell::advance_node() {
   const base::unique_lock lock(mutex_);
   is_scheduled_ = false;
   // If the cluster has changed since we read it, start over. With an outdated member list, the
@@ -544,8 +550,8 @@ void node_shell::maintain() {
 }
 
 void node_shell::observe_cluster() {
-  // The order matters: call may_bootstrap() before members(). If it finds that a join has ended,
-  // members() is then sure to include the members that the join has discovered.
+  // may_bootstrap() must be called before members() below. It allows a new group once our join has
+  // ended, and the member list must then include all members that this join has found.
   gossip_view gossip{.may_bootstrap = extension(cluster_).may_bootstrap(),
                      .isolated = monitor(cluster_).connectivity() == connectivity::isolated,
                      .own_address = own_address()};
@@ -554,11 +560,11 @@ void node_shell::observe_cluster() {
   phase_ = self.phase;
   gossip.weight = self.phase == member_phase::serving ? self.weight.thousandths() : 0;
   gossip.claims = {self.claims_on(settings().name)};
-  // Cache nodes don't send `segment_bits` to each other, since they all have the same `shard_bits`.
-  // So our own copy has 0 there too.
+  // `claims` lists the shards that the load balancer has moved to this member. Its `segment_bits`
+  // isn't sent between cache nodes, so the other nodes' copies have 0 there. Make ours equal.
   gossip.claims.segment_bits = 0;
-  // Drop our claims (the segments that the balancer gave us) if one names a shard that doesn't
-  // exist. The cluster's ring for this service ignores such claims too.
+  // If the list names a shard that doesn't exist, ignore the whole list, as the cluster's ring
+  // does.
   auto& segments = gossip.claims.segments;
   if (!segments.empty() && segments.back() >> settings().shard_bits != 0) segments.clear();
   if (gossip.own_address != gossip_.own_address) publish_address(gossip.own_address);
@@ -621,7 +627,7 @@ void node_shell::advance_machine(instant now) {
   multi_inbox_.clear();
   machine_->advance();
   const std::uint32_t round = machine_->group().current().round;
-  if (std::exchange(maintained_round_, round) != round) next_maintenance_ = {};
+  if (std::exchange(seen_group_version_, round) != round) next_maintenance_ = {};
   stopping_ = stopping_ || machine_->has_left();
   check_waiters(now);
   // The application may still make requests after a leave, even one that has timed out. The

@@ -57,8 +57,9 @@ class node_shell final : effects, part, network::listener {
   /// Calls `done` once this node serves requests and no shard has to move to it or from it.
   /// Otherwise `done` gets errc::timed_out or errc::stopped.
   void when_balanced(std::chrono::milliseconds timeout, reply done);
-  /// Executes a read on the calling thread, if we own the key and may serve it right now. If that
-  /// is safe, it also enables lock-free reads of the key's shard for a while; see read_gate.hpp.
+  /// Executes a read on the calling thread, if we own the key and may serve it right now. Where it
+  /// is safe, this also lets later reads of the key's shard skip the mutex for a while; see
+  /// read_gate.hpp.
   std::optional<std::string> try_read(std::string_view key, std::string_view body);
   /// The id of the node that owns the key, or 0.
   node_id owner_of(std::string_view key);
@@ -93,8 +94,8 @@ class node_shell final : effects, part, network::listener {
     goal wanted;
     instant deadline;
     reply done;
-    /// cache_node_stats::resets when the wait began. If it has grown, the node was removed from its
-    /// group meanwhile, so a leave has failed.
+    /// How often this node had been removed from its group when the wait began. If it is removed
+    /// again during the wait, it drops its entries, so a leave has failed to hand them over.
     std::uint64_t resets;
   };
 
@@ -115,8 +116,9 @@ class node_shell final : effects, part, network::listener {
   void reassigned(shard_id shard) override { store_.gate().close(shard); }
   void on_connected(node_id to) override;
   void on_disconnected(node_id to) override;
+  /// The connection that we dialed at the time `dialed` was refused: nobody listens at `address`.
   void on_refused(const std::string& address, instant dialed) override;
-  /// The connection that we dialed at that time was closed before its handshake was complete.
+  /// The connection that we dialed at the time `dialed` was closed before the end of its handshake.
   void on_unanswered(const std::string& address, instant dialed) override;
   void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(node_id from, std::vector<message>& messages) override;
@@ -124,19 +126,22 @@ class node_shell final : effects, part, network::listener {
   void on_turned_away(const endpoint& source) override;
   void on_error(const std::string& explanation) override;
 
+  /// Calls `done` when the node reaches the state `wanted`, or with an error after the timeout.
   void call_when_reached(goal wanted, std::chrono::milliseconds timeout, reply done);
   result<> wait_until(goal wanted, std::chrono::milliseconds timeout);
   void on_leave(std::chrono::milliseconds timeout) override;
   /// Calls `input(*machine_)` under the lock, and schedules run_iteration() to send what results.
-  void feed(auto input);
+  void feed_machine(auto input);
   /// Runs the state machine once, sends its messages, and calls the callbacks of ended requests.
   void run_iteration();
-  /// Whether it is time for observe_cluster(). It also clears `cluster_changed_`.
-  bool must_observe(instant now);
+  /// Clears `cluster_changed_`, and returns whether observe_cluster() should run now: because that
+  /// flag was set, because the periodic work is due, or because the state machine asks for it.
+  bool consume_cluster_change(instant now);
   /// Reads the cluster's members and this member's weight, and passes them to the state machine.
   void observe_cluster();
-  /// Runs the state machine and the forwarder, and returns their next deadline.
-  instant advance();
+  /// Lets the state machine handle the queued requests and its timers, and returns its next
+  /// deadline. After a leave, it does the same for `forwarder_`.
+  instant advance_node();
   /// The periodic work: updates the set of connections, and reports our status to the cluster.
   void maintain();
   void set_timer(instant at);
@@ -147,34 +152,41 @@ class node_shell final : effects, part, network::listener {
 
   void schedule_iteration() LIFERING_REQUIRES(mutex_);
   /// The error with which a new request must be refused, or nothing if we can accept it.
-  std::optional<result<std::string>> refusal(operation kind) const LIFERING_REQUIRES(mutex_);
-  /// Notes that the application has begun to use the node, which may then bootstrap a group.
+  std::optional<result<std::string>> refusal_for(operation kind) const LIFERING_REQUIRES(mutex_);
+  /// Notes that the application has begun to use the node. Only from then on may the node start a
+  /// new group of cache nodes, if it finds none to join.
   void note_use() LIFERING_REQUIRES(mutex_);
-  /// Makes sure that lock-free reads of the store stop when our lease, the permission to serve,
-  /// ends.
+  /// Makes sure that lock-free reads of the store stop when our lease ends. The lease is the time
+  /// for which the other nodes have allowed us to serve.
   void limit_reads_to_lease() LIFERING_REQUIRES(mutex_);
+  /// Creates the state machine, with a new node id. `carried_over` comes from the previous one.
   void start_machine(rejoin_state carried_over) LIFERING_REQUIRES(mutex_);
-  /// Replaces the state machine by one with a new node id, after the group has gone on without us.
+  /// Replaces the state machine by one with a new node id, after the group has removed this node.
   void rejoin() LIFERING_REQUIRES(mutex_);
+  /// Passes the queued requests to the state machine, runs it, and ends it if the node must stop.
   void advance_machine(instant now) LIFERING_REQUIRES(mutex_);
   /// After a leave, begins to pass this member's requests to the remaining nodes.
   void start_forwarder() LIFERING_REQUIRES(mutex_);
   void submit_queued_requests(instant now) LIFERING_REQUIRES(mutex_);
   /// Completes the waits for balance or for a leave that have succeeded or timed out.
   void check_waiters(instant now) LIFERING_REQUIRES(mutex_);
+  /// Tells the cluster whether this node is serving, and whether it still has shards to move.
   void report_to_cluster() LIFERING_REQUIRES(mutex_);
+  /// Destroys the state machine, and closes the connections that the forwarder doesn't need.
   void end_machine() LIFERING_REQUIRES(mutex_);
 
   cluster& cluster_;
   memory_store& store_;  ///< Used only under the lock.
+  /// Whether the entries come from a loader (embedded cache) or from clients (lifering-cache).
   const entry_source source_;
+  /// What this node presents to its peers in a handshake.
   credentials identity_;
   lifering::listener listener_;  ///< Our subscription to the cluster's events.
 
   // Used on our thread only.
   asio::io_context io_{1};
-  /// Keeps `io_` running until stop(), since others post handlers to it even after the state
-  /// machine has ended together with the cluster.
+  /// Keeps `io_` running until stop(). The state machine may end earlier, when the cluster stops,
+  /// but the caches and client connections still post handlers to `io_` after that.
   asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
@@ -182,8 +194,9 @@ class node_shell final : effects, part, network::listener {
   gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
   member_phase phase_ = member_phase::joining;
   instant next_maintenance_{};
-  /// The last seen version of the group's member list. A new version makes maintain() due at once.
-  std::uint32_t maintained_round_ = 0;
+  /// The version of the group's member list that we last saw. When it changes, we update our
+  /// connections at once.
+  std::uint32_t seen_group_version_ = 0;
   instant next_error_log_{};
   /// The earliest time for the next warning about unresponsive nodes.
   instant next_unresponsive_log_{};
@@ -201,6 +214,7 @@ class node_shell final : effects, part, network::listener {
   std::vector<std::pair<multi_reply, read_results>> multi_completions_;
 
   base::mutex mutex_;
+  /// The statistics, which are kept here so that they outlive the state machine.
   cache_node_stats counters_ LIFERING_GUARDED_BY(mutex_);
   /// The node's state machine, which is empty once the node has stopped. Any thread may query it,
   /// but only the node's thread calls the functions that send messages or complete requests.
@@ -214,6 +228,7 @@ class node_shell final : effects, part, network::listener {
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
   /// A call of run_iteration() has been posted.
   bool is_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;
+  /// The cluster may have changed since observe_cluster() last read it.
   bool cluster_changed_ LIFERING_GUARDED_BY(mutex_) = true;
   /// The application has made a request, or has waited for the node.
   bool used_ LIFERING_GUARDED_BY(mutex_) = false;
@@ -222,6 +237,7 @@ class node_shell final : effects, part, network::listener {
   /// stop() has been called, so the forwarder must end as well as the state machine.
   bool asked_to_stop_ LIFERING_GUARDED_BY(mutex_) = false;
 
+  /// Makes stop() do its work only once.
   std::once_flag stopped_;
   std::jthread thread_;
 };

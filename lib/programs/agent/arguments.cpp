@@ -68,9 +68,9 @@ std::optional<arguments> read_arguments(std::span<const char* const> words) {
   syntax.help = help_before_flags + programs::describe(syntax.flags) + help_after_flags;
   if (!programs::parse(syntax, words)) return std::nullopt;
   if (!result.options.keys) {
-    // "key add" is the first step of turning encryption on in a running cluster. If that command
-    // made this member require encryption, it would be cut off from the members that don't have the
-    // encryption key yet.
+    // Without encryption keys, start with an empty keyring whose mode is `off`. Adding a key later
+    // then doesn't turn encryption on by itself, which would cut this member off from the members
+    // that don't have the key yet.
     result.options.keys = std::make_shared<lifering::keyring>();
     result.options.keys->set_mode(lifering::encryption_mode::off);
   }

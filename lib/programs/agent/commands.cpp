@@ -22,8 +22,8 @@ struct bad_command : std::runtime_error {
   using runtime_error::runtime_error;
 };
 
-/// The length of an encryption key's id. A longer argument might be the key itself, so no error
-/// message about encryption repeats it.
+/// The length of an encryption key's id. Error messages never quote a longer argument of an
+/// encryption command, because it might be the secret key itself.
 constexpr std::size_t key_id_size = 16;
 
 /// Quotes input for an error message, unless it is so long that it might be an encryption key.
@@ -51,8 +51,8 @@ bool parse_whole_number(std::string_view text, auto& number) {
   return error == std::errc{} && end == text.data() + text.size();
 }
 
-/// Whether it is an error if anything follows the command. An operator who types "leave shop-2"
-/// doesn't want this member to leave.
+/// Whether the command must stand alone on its line. Extra words are refused and not ignored: an
+/// operator who types "leave shop-2" means another member, and doesn't want this one to leave.
 bool takes_no_argument(std::string_view command) {
   constexpr std::array<std::string_view, 11> commands{
       "connectivity", "members", "fingerprint", "stats", "tombstones", "agreement",
@@ -64,6 +64,7 @@ json members_json(const auto& members) {
   return json::array_t(members.begin(), members.end());
 }
 
+/// An optional duration as a JSON number in its own unit, or null.
 json count_or_null(const auto& duration) {
   return duration ? json(duration->count()) : json();
 }

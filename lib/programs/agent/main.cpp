@@ -141,9 +141,8 @@ void agent::on_event(const lifering::event& event) {
         current->connectivity == lifering::connectivity::joined ? "READY=1\n" : "";
     notify_service_manager(ready + "STATUS=" + std::string(to_string(current->connectivity)));
   }
-  // Tell systemd that we are ready if we have bootstrapped a cluster on our own, which may happen
-  // long after join(). We have done so if we are the only member and are in the ring. A ring that
-  // holds only another member doesn't count: we are still joining that member.
+  // Tell systemd that we are ready if we have started a new cluster on our own, which may happen
+  // long after join(). We recognize that by a ring whose only member is ourselves.
   if (const auto* ring = std::get_if<lifering::ring_event>(&event)) {
     const lifering::monitor member(cluster_);
     if (!member.settings().serve_alone && ring->members == 1 &&
@@ -205,8 +204,8 @@ void agent::join() {
   // The library logs why a join failed, and keeps trying.
   cluster_.join(arguments_.seeds, [alone = lifering::monitor(cluster_).settings().serve_alone](
                                       const lifering::result<std::size_t>& joined) {
-    // The first member of a cluster finds nobody to join, but must still report that it is ready.
-    // Any other member is ready when its connectivity becomes `joined`.
+    // A member normally reports that it is ready once it has joined another. The first member of a
+    // cluster finds nobody to join, so it has to report that here.
     const bool is_first_member =
         joined ? joined.value == 0 : alone && joined.error == lifering::errc::no_seed_answered;
     if (is_first_member) notify_service_manager("READY=1");
@@ -254,7 +253,7 @@ void agent::leave(std::string_view id) {
   const auto& [acknowledged, lagging] = outcome.value;
   auto error = outcome.error;
   const bool left = cluster_.self().state == lifering::member_state::left;
-  // `stopped` is no error if a request to the control address has already made us leave.
+  // If a request to the control address has already made us leave, errc::stopped is expected.
   if (left && error == lifering::errc::stopped) error.clear();
   json answer{{"left", left}, {"acknowledged", acknowledged}};
   if (!lagging.empty()) answer["lagging"] = lagging;

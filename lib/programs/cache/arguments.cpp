@@ -71,7 +71,8 @@ std::vector<programs::flag> cache_flags(arguments& to) {
 /// Sets the defaults that depend on other flags.
 void fill_in_defaults(arguments& given) {
   if (given.node.peer_timeout.count() == 0) {
-    // Without a second replica to ask, giving up early would turn a short delay into cache misses.
+    // If a key's owner doesn't answer within this timeout, a read goes to a backup. Without a
+    // backup the read becomes a cache miss instead, so we then wait longer.
     given.node.peer_timeout = std::chrono::milliseconds{given.node.replicas > 1 ? 120 : 500};
   }
   lifering::options& options = given.member.options;
@@ -81,9 +82,9 @@ void fill_in_defaults(arguments& given) {
     options.service = given.clients.to_string();
   }
   options.control_ring = given.node.name;
-  // The log and the metrics describe the cluster ring, but the cache uses its own service ring.
-  // Giving the cluster ring one segment for each shard makes the two equal, except for keys that
-  // were pinned to a member by hand.
+  // A member has two rings: the cluster ring, which the log and the metrics describe, and the
+  // service ring that places the cache's shards. We divide the cluster ring into as many segments
+  // as there are shards. Both rings then agree, so the log and the metrics are true of the cache.
   if (options.placement == lifering::options{}.placement) {
     options.placement.segments = given.node.shard_bits;
   }

@@ -113,6 +113,7 @@ struct command {
   std::uint32_t opaque = 0;   ///< Binary protocol: repeated in the reply.
 
   bool retrieves() const { return name <= verb::gat; }
+  /// Whether this is a storage command, which is followed by a value.
   bool stores() const { return name >= verb::set && name <= verb::cas; }
   bool is_arithmetic() const { return name == verb::incr || name == verb::decr; }
   bool has_key() const { return name <= verb::erase; }
@@ -136,10 +137,12 @@ struct entry_details {
   bool must_recache = false;
 };
 
+/// The result of a command, before it is formatted as a reply in the client's protocol.
 struct answer {
   outcome result = outcome::done;
   std::uint32_t flags = 0;
   std::uint64_t cas_id = 0;
+  /// Whether the entry is stale, and whether a client is already reloading it.
   recache_marks marks{};
   std::optional<entry_details> details{};  ///< Only for a meta command.
   /// Usually the entry's value. For `over_budget` it is the value's size in decimal digits, for

@@ -30,12 +30,13 @@ constexpr std::size_t small_operation_size = small_value_size + operation_overhe
 /// A client that transfers fewer bytes per second counts as stalling. At this rate the largest
 /// value takes 8 s.
 constexpr std::uint64_t transfer_rate_min = 128 << 10;
-/// While we don't read a socket, the kernel still accepts at least this many bytes. So if fewer
-/// bytes of an announced value have arrived, the client isn't sending.
+/// The kernel buffers at least this many bytes for a socket that we don't read. If a client has
+/// announced a large value, and less than this has arrived, the client has stopped sending.
 constexpr std::uint64_t unread_data_min = 32 << 10;
 
-/// Credits a client for transferring `bytes`. `since` is the time from which the client counts as
-/// stalled, and moves forward by the time that those bytes would take at `transfer_rate_min`.
+/// Moves `since`, the time from which the client counts as stalled, forward after the client has
+/// transferred `bytes`. It moves by the time that those bytes take at `transfer_rate_min`, so it
+/// keeps up with the clock only for a client that is at least that fast.
 void count_progress(connection::time_point& since, std::size_t bytes) {
   if (since == connection::time_point::max()) return;
   const std::chrono::microseconds earned(std::uint64_t{bytes} * 1'000'000 / transfer_rate_min);
@@ -48,8 +49,8 @@ bool concerns_all_keys(verb name) {
 
 /// The answer to a command that the cluster couldn't execute.
 std::string cluster_failure(const command& request, std::error_code error) {
-  // A failed retrieval is reported as a miss, because clients would take an error for the failure
-  // of this member.
+  // A failed retrieval is reported as a miss. After an error, a client would consider this server
+  // broken, although the fault lies with another member.
   if (request.retrieves()) return encode(answer{outcome::not_found});
   const std::string reason =
       error == lifering::errc::unreachable ? "a member doesn't answer" : error.message();
@@ -79,11 +80,11 @@ void connection::shut_down() {
   socket_.cancel(ignored);
 }
 
-bool connection::is_stalled_since(time_point limit) {
+bool connection::probe_for_stall(time_point limit) {
   if (borrowing_ && operations_.front().request.stores() && receiving_since_ < limit) {
-    // This client waits for memory for a value that it has announced. Check now whether it is
-    // really sending that value. Otherwise many idle clients would get the memory one after
-    // another, and each would keep it unused until it is found to be stalled.
+    // This client has announced a value, and waits for the memory to receive it. It counts as
+    // stalled if the value isn't arriving at the socket. Without this check, idle clients would get
+    // the memory one after another, and each would block it until its own timeout.
     std::error_code ignored;
     const std::uint64_t expected = operations_.front().request.data_size;
     return input_.size() + socket_.available(ignored) < std::min(expected, unread_data_min);
@@ -297,8 +298,8 @@ void connection::complete(operation& current, std::string bytes) {
     worker_.count(first.request.name, reply.result);
     const std::size_t size_before = output_.size();
     protocol_->reply(first.request, reply, output_);
-    held_ += output_.size() - size_before;
-    output_held_ += output_.size() - size_before;
+    reserved_ += output_.size() - size_before;
+    output_reserved_ += output_.size() - size_before;
     release(first.reserved);
   }
 }
@@ -309,21 +310,21 @@ void connection::take_response(operation& current, lifering::result<std::string>
 }
 
 void connection::resume() {
-  // Replies are sent in order, so we continue only when the oldest command is no longer running.
-  // The replies to pipelined commands then share a packet, and so do the next requests to other
-  // members.
+  // Replies are sent in order, so none can be sent while the oldest command is running. We
+  // therefore continue only once that command has ended. Meanwhile, replies and requests to other
+  // members accumulate, and can then share packets.
   if (operations_.empty() || operations_.front().state != stage::running) return proceed();
   send_reads();  // Sends the gets that must be repeated because their values needed more memory.
 }
 
 bool connection::try_reserve(std::size_t bytes) {
   const std::size_t available = small_operation_size + borrowed_;
-  if (held_ + bytes > available) {
-    const std::size_t missing = held_ + bytes - available;
-    if (held_ >= pipelining_memory_max || !worker_.try_borrow(missing)) return false;
+  if (reserved_ + bytes > available) {
+    const std::size_t missing = reserved_ + bytes - available;
+    if (reserved_ >= pipelining_memory_max || !worker_.try_borrow(missing)) return false;
     borrowed_ += missing;
   }
-  held_ += bytes;
+  reserved_ += bytes;
   return true;
 }
 
@@ -342,8 +343,8 @@ void connection::reserve_and_execute(operation& pending, std::size_t value_size)
   pending.state = stage::needs_memory;
 }
 
-// Queues for the worker's memory if the oldest command needs more. It does so only after all
-// earlier replies have been written, so that a waiting connection holds little memory.
+// If the oldest command needs more memory, this joins the worker's queue for it. It does so only
+// after all earlier replies have been written, so that a waiting connection holds little memory.
 void connection::wait_for_memory() {
   if (operations_.empty() || operations_.front().state != stage::needs_memory || !output_.empty() ||
       std::exchange(borrowing_, true)) {
@@ -366,7 +367,7 @@ void connection::wait_for_memory() {
                    }
                    borrowing_deadline_ = time_point::max();
                    borrowed_ += missing;
-                   held_ += missing;
+                   reserved_ += missing;
                    first.reserved += missing;
                    if (shutting_down_ && first.request.stores())
                      return;  // We no longer read from the client, so the value would never arrive.
@@ -376,8 +377,8 @@ void connection::wait_for_memory() {
 }
 
 void connection::release(std::size_t bytes) {
-  held_ -= bytes;
-  const std::size_t needed = held_ - std::min(held_, small_operation_size);
+  reserved_ -= bytes;
+  const std::size_t needed = reserved_ - std::min(reserved_, small_operation_size);
   if (borrowed_ > needed) worker_.give_back(std::exchange(borrowed_, needed) - needed);
 }
 
@@ -416,7 +417,7 @@ bool connection::write() {
   count_progress(writing_since_, written);
   if (output_.empty()) {
     if (output_.capacity() > small_operation_size) output_.shrink_to_fit();
-    release(std::exchange(output_held_, 0));
+    release(std::exchange(output_reserved_, 0));
     writing_since_ = time_point::max();
     return true;
   }

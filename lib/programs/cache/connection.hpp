@@ -41,12 +41,14 @@ class connection : public std::enable_shared_from_this<connection> {
   void proceed();
   /// Accepts no further command, and stops waiting for the client to read or send.
   void shut_down();
-  /// Whether the client ties up the worker's memory, or waits for some, but has stopped reading
-  /// replies or sending its value since before `limit`. A client that transfers too slowly
-  /// eventually counts as stalled too.
-  bool is_stalled_since(time_point limit);
+  /// Returns whether this client blocks memory without making progress: it holds or waits for
+  /// borrowed memory, but hasn't read its replies or sent its value since `limit`. A very slow
+  /// client eventually counts too. To find out, this may try to write pending replies.
+  bool probe_for_stall(time_point limit);
 
  private:
+  /// The progress of a command: it waits for memory, receives its value from the client, is being
+  /// executed, or has its answer.
   enum class stage : std::uint8_t { needs_memory, receiving, running, done };
   /// Why next_command() has returned. `must_yield` means that other connections get the thread now.
   enum class step : std::uint8_t { made_progress, needs_input, blocked, must_yield };
@@ -55,28 +57,33 @@ class connection : public std::enable_shared_from_this<connection> {
   struct operation {
     command request;
     stage state = stage::running;
-    std::size_t reserved = 0;  ///< The bytes of `held_` that are reserved for this operation.
+    std::size_t reserved = 0;  ///< This operation's part of the connection's `reserved_` bytes.
     /// The encoded command while its value is received, and later the encoded answer.
     std::string bytes{};
   };
 
   // Parsing commands, and passing them to the cache node.
   step next_command();
+  /// Moves the value of a storage command out of the input, and submits the command once complete.
   step receive_data();
   /// Whether the command may run now, or must wait for earlier ones, such as one with the same key.
   bool may_start(const command& request) const;
   /// The key's index in `keys_in_use_`.
   std::size_t key_bit(const std::string& key) const;
+  /// Checks a newly parsed command, and then refuses or executes it.
   void start(operation& current);
   void refuse(operation& current);
   void run_keyless_command(operation& current);
+  /// Submits a command that has its memory. A storage command first has to receive its value.
   void execute(operation& current);
+  /// Sends the encoded command to its key's owner. A get is answered locally, or else queued.
   void submit(operation& current, std::string body);
   /// Submits the gets in `unsent_reads_` to the cache node.
   void send_reads();
 
   // Turning answers into replies.
   void complete(operation& current, std::string bytes);
+  /// Completes the operation with the cache node's response, or with an answer for its error.
   void take_response(operation& current, lifering::result<std::string>&& encoded);
   /// Continues after a response from the cache node, unless the oldest command is still running.
   void resume();
@@ -85,11 +92,14 @@ class connection : public std::enable_shared_from_this<connection> {
   bool try_reserve(std::size_t bytes);
   /// Raises the operation's reservation to fit a value of this size, if that needs no waiting.
   bool try_reserve_value(operation& pending, std::size_t value_size);
+  /// Executes the operation if memory for its value is free, and otherwise marks it as waiting.
   void reserve_and_execute(operation& pending, std::size_t value_size);
   void wait_for_memory();
+  /// Ends a reservation, and returns the memory that is no longer needed to the worker.
   void release(std::size_t bytes);
 
   void read();
+  /// Writes as much output as the socket takes. Returns true if that has emptied the output.
   bool write();
 
   client_socket socket_;
@@ -110,26 +120,26 @@ class connection : public std::enable_shared_from_this<connection> {
   /// A filter with one bit for the hash of each operation's key. If a new command's bit is clear,
   /// no search of `operations_` for the same key is needed.
   std::bitset<2048> keys_in_use_;
-  /// The keys and encoded commands of gets that other members must answer, and their operations.
-  /// send_reads() sends them as one batch.
+  /// The gets that other members must answer, as pairs of key and encoded command. send_reads()
+  /// sends them together. The second vector has the operation of each get.
   std::vector<std::pair<std::string, std::string>> unsent_reads_;
   std::vector<operation*> unsent_read_operations_;
   std::string output_;
 
-  std::size_t held_ = 0;         ///< The bytes that are reserved for the operations and the output.
-  std::size_t output_held_ = 0;  ///< The bytes of `held_` that are reserved for `output_`.
-  std::size_t borrowed_ = 0;     ///< The bytes of `held_` that are borrowed from the worker.
+  std::size_t reserved_ = 0;  ///< The bytes that are reserved for the operations and the output.
+  std::size_t output_reserved_ = 0;  ///< The part of `reserved_` that is for `output_`.
+  std::size_t borrowed_ = 0;         ///< The part of `reserved_` that is borrowed from the worker.
   /// The size of recently retrieved values, rounded up. A new get tries to reserve this much, so
   /// that it seldom has to be repeated with more memory.
   std::size_t usual_value_size_ = 0;
   /// The work done since the connection last yielded the thread, measured roughly in bytes of
   /// replies.
   std::size_t work_done_ = 0;
-  /// When a command that waits for memory is refused. Pipelined commands share this deadline until
-  /// one of them gets its memory, so that their waits don't add up.
+  /// The time at which we stop waiting for memory, and refuse the command. It isn't renewed after a
+  /// refusal, so that many pipelined commands don't each wait for the full time.
   time_point borrowing_deadline_ = time_point::max();
-  /// Since when we have been waiting for the client to send a value, and to read its replies. Each
-  /// is max() while we aren't waiting for that.
+  /// Since when we have been waiting for the client to send a value (`receiving_since_`), or to
+  /// read its replies (`writing_since_`). Each is max() while we aren't waiting for that.
   time_point receiving_since_ = time_point::max();
   time_point writing_since_ = time_point::max();
 

@@ -12,6 +12,7 @@ namespace {
 
 using time_point = item_store::clock::time_point;
 
+/// The time at which an entry expires, given its seconds to live. 0 seconds means never.
 time_point deadline_of(std::int64_t expiry) {
   if (expiry == 0) return item_store::never;
   return item_store::clock::now() + std::chrono::seconds{expiry};
@@ -83,8 +84,8 @@ void item_store::restore(shard_id shard, std::string_view key,
 }
 
 // Executes the meta command `mg`. Of all clients that find an entry missing, stale or about to
-// expire, only the first is told to reload its value. That has to be noted in the entry, so without
-// `may_write` the answer is `needs_write`, and the connection repeats the get as a write.
+// expire, only the first is told to reload its value. Marking the entry for that is a write. If
+// `may_write` is false, we answer `needs_write`, and the connection repeats the get as a write.
 std::string item_store::meta_get(shard_id shard, std::string_view key, const command& request,
                                  bool may_write) {
   const meta_options& meta = *request.meta;
@@ -117,7 +118,7 @@ std::string item_store::meta_get(shard_id shard, std::string_view key, const com
   if (details.must_recache || meta.sets_expiry) {
     item.marks.is_being_recached = item.marks.is_being_recached || details.must_recache;
     put(shard, key, encode(item), expires);
-    // put() has cleared the entry's "was read" mark, and find() sets it again.
+    // put() has cleared the mark that the entry was read. Restore it by calling find().
     if (details.was_read) find(shard, key);
   }
   if (!meta.keeps_lru_position) find(shard, key);
@@ -210,10 +211,9 @@ std::string item_store::put_item(shard_id shard, const command& request, answer 
   return encode(item);
 }
 
-// Lowers the store's limit while fragmentation makes the process too large. When values become
-// larger, they don't fit into the gaps that evicted entries leave. glibc keeps such gaps resident
-// unless it is told to return them to the system, and even then a page stays resident if one small
-// entry is left in it.
+// Lowers the store's memory limit while heap fragmentation makes the process too large. This
+// happens when values become larger: they don't fit into the gaps that evicted entries leave.
+// malloc_trim() returns only whole free pages to the system, so it is not always enough.
 void item_store::limit_fragmentation(std::size_t bytes_written) {
   bytes_written += 128;  // The approximate overhead of one entry.
   const std::size_t headroom = std::max<std::size_t>(bytes_max_, 64 << 20);
@@ -224,9 +224,8 @@ void item_store::limit_fragmentation(std::size_t bytes_written) {
 #if defined(__GLIBC__)
     if (resident_bytes() > bytes_max_ + headroom / 2) ::malloc_trim(0);
 #endif
-    // Keep a reserve, because the process can also grow without a write: when clients connect, or
-    // when the keys of a shard are listed to move it. In the worst case, that shard has all our
-    // keys.
+    // Add a reserve to the process's size, because it can also grow without a write. Clients may
+    // connect, and moving a shard makes a list of its keys, which at worst are all our keys.
     const std::size_t key_list = in_use.key_bytes + in_use.entries * sizeof(std::string);
     const std::size_t needed = resident_bytes() + std::max(key_list, headroom / 4);
     const std::size_t allowed = bytes_max_ + headroom / 8 * 7;

@@ -33,8 +33,8 @@ sigset_t block_signals() {
 
 /// Waits up to `wait`, which must be under a second, for a signal, and handles it. Returns false if
 /// this member has to leave, or has left.
-bool should_keep_running(const lifering::cluster& cluster, const sigset_t& signals,
-                         std::chrono::nanoseconds wait) {
+bool poll_signals(const lifering::cluster& cluster, const sigset_t& signals,
+                  std::chrono::nanoseconds wait) {
   const timespec timeout{0, static_cast<long>(wait.count())};
   const int signal = sigtimedwait(&signals, nullptr, &timeout);
   if (const auto& keys = lifering::monitor(cluster).settings().keys; keys && signal == SIGHUP) {
@@ -50,13 +50,14 @@ bool should_keep_running(const lifering::cluster& cluster, const sigset_t& signa
 void join(lifering::cluster& cluster, const programs::member_settings& member) {
   if (!member.joins()) return;
   const auto joined = cluster.join(member.seeds, join_timeout);
-  // The first member finds no seed, which is no error. But if a seed has refused us, serving alone
-  // would hide the mistake.
+  // If no seed answers, we may be the first member, so we go on alone. Any other error, such as a
+  // seed that refuses us, points to a wrong configuration and ends the program.
   if (joined.error != lifering::errc::no_seed_answered) joined.or_throw();
 }
 
-/// If --clients is a wildcard, to which nobody can connect, this publishes the member's gossip IP
-/// address with the clients' port as its service address. That IP address may change while we run.
+/// Publishes the address at which clients reach this member, if --clients is a wildcard address
+/// such as 0.0.0.0. It is the member's gossip IP address with the port of --clients. This is called
+/// repeatedly, because that IP address may change.
 void publish_clients_address(lifering::cluster& cluster, const memcache::arguments& given) {
   if (!given.member.options.service.empty()) return;
   const lifering::member self = cluster.self();
@@ -67,7 +68,7 @@ void publish_clients_address(lifering::cluster& cluster, const memcache::argumen
 
 int run(const memcache::arguments& given) {
   const sigset_t signals = block_signals();
-  // Keeps the member unready until the clients' port is open.
+  // A placeholder component that makes the member report "not ready" until clients can connect.
   lifering::part client_port_readiness;
   lifering::cluster cluster(given.member.options);
   lifering::extension(cluster).attach(client_port_readiness, "clients");
@@ -86,7 +87,7 @@ int run(const memcache::arguments& given) {
     return cluster.self().phase == joining && given.member.options.phase != joining;
   };
   for (bool ready = false;
-       should_keep_running(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
+       poll_signals(cluster, signals, ready || awaits_cluster() ? 200ms : 0ms);) {
     publish_clients_address(cluster, given);
     if (ready || awaits_cluster() || !node.wait_balanced(200ms)) continue;
     clients.start();

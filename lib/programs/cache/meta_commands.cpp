@@ -199,8 +199,8 @@ std::optional<command> parse_meta_command(std::string_view name, std::string_vie
 bool append_meta_reply(const command& request, const answer& response, std::string& output) {
   const std::string_view code = status_code(request, response.result);
   if (code.empty()) return false;
-  // A quiet retrieval gets no reply for a miss. Any other quiet command gets none for a success,
-  // unless it has created a counter.
+  // A command with the flag q (quiet) gets no reply for its expected outcome: a miss for a
+  // retrieval, and a success for any other command. But creating a counter always gets a reply.
   const bool has_created = response.details && response.details->must_recache;
   if (request.quiet && !has_created &&
       response.result == (request.retrieves() ? outcome::not_found : outcome::done))

@@ -42,9 +42,9 @@ server::server(const lifering::endpoint& address, unsigned threads,
       port_(address.port),
       clients_max_(std::min(descriptors_for_clients(),
                             std::max(memory_, memory_floor) / 4 / connection::own_memory)),
-      threads_(
+      thread_count_(
           std::min<std::size_t>(threads, std::max(memory_, memory_floor) / 8 / worker::memory_min)),
-      io_threads_(std::max<std::size_t>(threads_ - 1, 1)),
+      io_threads_(std::max<std::size_t>(thread_count_ - 1, 1)),
       acceptor_(io_threads_[0].io),
       accept_timer_(io_threads_[0].io),
       flush_timer_(io_threads_[0].io) {
@@ -131,8 +131,8 @@ std::size_t server::client_count() const {
 
 void server::accept() {
   const bool node_has_room = workers_[0].clients < node_thread_clients_max;
-  worker& chosen =
-      workers_[node_has_room ? accepted_ % threads_ : 1 + accepted_ % io_threads_.size()];
+  worker& chosen = workers_[node_has_room ? accepted_clients_ % thread_count_
+                                          : 1 + accepted_clients_ % io_threads_.size()];
   acceptor_.async_accept(chosen.io, [this, &chosen](std::error_code error, client_socket socket) {
     if (!acceptor_.is_open()) return;
     if (error) {  // Most likely the process is out of descriptors.
@@ -140,13 +140,13 @@ void server::accept() {
       return accept_timer_.async_wait([this](std::error_code) { accept(); });
     }
     if (client_count() >= clients_max_) {
-      ++rejected_;
+      ++rejected_clients_;
       // The send buffer of a new socket is empty, so this short write doesn't block.
       socket.write_some(asio::buffer(std::string_view("ERROR Too many open connections\r\n")),
                         error);
     } else {
       ++chosen.clients;
-      ++accepted_;
+      ++accepted_clients_;
       asio::post(chosen.io, [this, &chosen, client = std::move(socket)]() mutable {
         std::make_shared<connection>(std::move(client), *this, chosen)->proceed();
       });
@@ -181,7 +181,7 @@ std::optional<std::string> server::stats(std::string_view group) const {
   add_stat(text, "maxconns", clients_max_);
   add_stat(text, "tcpport", port_);
   add_stat(text, "udpport", 0);
-  add_stat(text, "num_threads", threads_);
+  add_stat(text, "num_threads", thread_count_);
   add_stat(text, "item_size_max", value_size_max);
   return text;
 }
@@ -192,11 +192,11 @@ std::string server::general_stats() const {
   add("pid", ::getpid());
   add("uptime", (std::chrono::steady_clock::now() - started_) / std::chrono::seconds{1});
   add("time", std::time(nullptr));
-  add("threads", threads_);
+  add("threads", thread_count_);
   add("max_connections", clients_max_);
   add("curr_connections", client_count());
-  add("total_connections", accepted_.load());
-  add("rejected_connections", rejected_.load());
+  add("total_connections", accepted_clients_.load());
+  add("rejected_connections", rejected_clients_.load());
 
   add("cmd_get", count_commands({verb::get, verb::gat}));
   add("cmd_set", count_commands({verb::set, verb::add, verb::replace, verb::append, verb::prepend,

@@ -43,11 +43,11 @@ class server : lifering::part {
 
   // Connections call the next three functions, from any thread.
   lifering::cache_detail::node_shell& node() const { return node_; }
-  /// The statistics of a group, as lines of the form "NAME NUMBER". Returns nothing for an unknown
-  /// group.
+  /// The answer to memcached's `stats GROUP`, as lines of the form "NAME NUMBER". Returns nothing
+  /// for an unknown group.
   std::optional<std::string> stats(std::string_view group) const;
-  /// Schedules memcached's flush_all, which erases all entries, in place of any that is pending on
-  /// this member. A delay of 0 only cancels the pending one.
+  /// Schedules memcached's flush_all, which erases all entries after the delay. It replaces any
+  /// flush that this member has scheduled before. A delay of 0 only cancels that earlier flush.
   void schedule_flush(std::chrono::seconds delay);
 
  private:
@@ -70,9 +70,9 @@ class server : lifering::part {
   const std::uint16_t port_;
   const std::size_t clients_max_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
-  std::atomic<std::uint64_t> accepted_ = 0;
-  std::atomic<std::uint64_t> rejected_ = 0;
-  const std::size_t threads_;
+  std::atomic<std::uint64_t> accepted_clients_ = 0;
+  std::atomic<std::uint64_t> rejected_clients_ = 0;
+  const std::size_t thread_count_;
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.
   /// The worker of the cache node's thread, followed by one for each of `io_threads_`.
   std::deque<worker> workers_;

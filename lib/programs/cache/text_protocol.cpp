@@ -40,7 +40,8 @@ void parse_arguments(std::string_view rest, command& parsed) {
   if (parsed.stores()) {
     parsed.flags = take_argument<std::uint32_t>(rest, parsed);
     parsed.expiry = take_argument<std::int32_t>(rest, parsed);
-    // Whatever else is wrong with the line, a value that it announces must not be read as commands.
+    // Read the value's size even if the line is malformed. We must then skip the value, or its
+    // bytes would be executed as commands.
     std::string_view from_size = rest;
     if (std::uint32_t size = 0; parse_number(take_word(from_size), size))
       parsed.data_size = std::uint64_t{size} + 2;
@@ -110,7 +111,7 @@ constexpr auto failure_lines = std::to_array<std::pair<outcome, std::string_view
 });
 
 std::string_view failure_line(verb name, outcome result) {
-  // Of the storage commands, only cas tells a missing entry from an existing one.
+  // Only cas reports NOT_FOUND or EXISTS. The other storage commands report both as NOT_STORED.
   const bool stores_without_cas = name >= verb::set && name <= verb::prepend;
   if (stores_without_cas && (result == outcome::not_found || result == outcome::exists))
     result = outcome::not_stored;
@@ -168,8 +169,8 @@ class text_protocol final : public protocol {
 
   void reply(const command& request, const answer& response, std::string& output) const override {
     if (request.meta && append_meta_reply(request, response, output)) return;
-    // A meta command's error has the same text as any other error, but is sent even if the command
-    // is quiet.
+    // A classic command with "noreply" gets no reply, not even an error. A quiet meta command does
+    // get its errors, which have the same text as those of classic commands.
     if (request.quiet && !request.meta) return;
     if (request.retrieves() && response.result == outcome::not_found) return;
     if (response.result != outcome::done) {

@@ -11,8 +11,8 @@ namespace {
 using namespace std::chrono_literals;
 
 // A client that holds borrowed memory, but neither reads nor sends, is disconnected after one of
-// these times. The first applies while other clients are blocked waiting for memory. The second
-// applies while the shortage only keeps them from pipelining commands.
+// these times. The short one applies while other clients are blocked waiting for memory. The long
+// one applies while memory is short, but nobody is blocked.
 constexpr auto stall_limit_while_others_wait = 1s;
 constexpr auto stall_limit_otherwise = 10s;
 
@@ -62,7 +62,7 @@ void worker::schedule_stall_check() {
         waiters_.empty() ? stall_limit_otherwise : stall_limit_while_others_wait;
     const auto now = std::chrono::steady_clock::now();
     for (connection* each : connections) {
-      if (each->is_stalled_since(now - stall_limit)) each->shut_down();
+      if (each->probe_for_stall(now - stall_limit)) each->shut_down();
     }
     check_waiters();
   });

@@ -32,13 +32,13 @@ auto posted_to(executor target, auto handler) {
   };
 }
 
-/// Lends a fixed amount of memory to the connections of one thread, in two ways. try_borrow() never
-/// waits, and succeeds only while half of the memory stays free. borrow() waits, and may use all of
-/// it, but a connection calls it only for its oldest command. So the waiting connections together
-/// hold at most half of the memory, and can't deadlock.
+/// Lends a fixed amount of memory to the connections of one thread, in two ways:
+/// - try_borrow() never waits, and succeeds only while half of the memory stays free.
+/// - borrow() waits, and may use all of the memory. A connection calls it only for its oldest
+///   command, which can then finish and give the memory back.
 ///
-/// When memory is short, clients that hold some or wait for some, but don't read or don't send, are
-/// disconnected.
+/// So connections that wait hold at most half of the memory, and can't deadlock. When memory is
+/// short, the worker disconnects clients that block memory without reading or sending.
 class alignas(64) worker {
  public:
   /// The least memory of a worker. Half of it is enough for the largest value.
@@ -80,11 +80,13 @@ class alignas(64) worker {
   const std::size_t memory_;  ///< The bytes that this worker can lend in total.
   std::size_t lent_ = 0;
   std::list<waiter> waiters_;
+  /// Runs the check for stalled clients.
   asio::steady_timer timer_{io};
   bool is_check_scheduled_ = false;
 
   static constexpr auto verb_count = static_cast<std::size_t>(verb::quit) + 1;
   static constexpr auto outcome_count = static_cast<std::size_t>(outcome::last) + 1;
+  /// The number of answered commands, by kind and by outcome.
   std::array<std::array<std::atomic<std::uint64_t>, outcome_count>, verb_count> counts_{};
 };
 

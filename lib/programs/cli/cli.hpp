@@ -79,7 +79,7 @@ struct invocation {
   client member{"", "", {}};
 };
 
-// text.cpp
+// Helpers for the output, and for reading the answer of /status.
 
 using text_table = std::vector<std::vector<std::string>>;
 

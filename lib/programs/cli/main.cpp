@@ -108,9 +108,8 @@ struct extra_flags {
   std::optional<std::string> address;
   std::string bearer_token;
 
-  /// The switches that were typed on the command line, which the command must accept. Switches from
-  /// the environment or a file apply to many commands, so a command ignores those that it doesn't
-  /// have.
+  /// The switches that were typed on the command line. It is an error if the command doesn't have
+  /// one of these. Switches from the environment or a file are not listed, and cause no such error.
   std::vector<std::string> typed_switches;
 };
 
@@ -194,7 +193,8 @@ int run(std::span<const char* const> arguments, invocation& call) {
   if (call.timeout.count() == 0) call.timeout = std::chrono::seconds(chosen.default_timeout);
   const char* variable = std::getenv("LIFERING_CONTROL_TOKEN");
   if (extra.bearer_token.empty() && variable != nullptr) extra.bearer_token = variable;
-  // We wait longer than the member does, so that we get its explanation of a timeout.
+  // Our HTTP timeout is longer than the timeout that we give the member. If the command times out,
+  // we then still receive the member's explanation.
   constexpr std::chrono::seconds grace{5};
   call.member = client(extra.address ? *extra.address : default_address(), extra.bearer_token,
                        call.timeout + grace);
@@ -217,8 +217,8 @@ int report(const invocation& call, failure error) {
 int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "ring")
     return ring_tool::run({argv + 2, argv + argc});
-  // A closed connection must cause an error message, and not kill the program. The handler is
-  // an empty function, because the command of `lifering rolling` would inherit SIG_IGN.
+  // Ignore SIGPIPE, so that a closed connection causes an error message and doesn't kill us. We use
+  // an empty handler, because the programs that `lifering rolling` starts would inherit SIG_IGN.
   std::signal(SIGPIPE, [](int) {});
   cli::invocation call;
   try {

@@ -18,12 +18,11 @@ namespace {
 
 using string_list = std::vector<std::string>;
 
-/// Whether the cluster is healthy enough to drain or restart the next member. While a cluster keeps
-/// changing, for example under a balancer, some members' rings always differ for a moment. That
-/// alone is tolerated, since it would otherwise delay the restart indefinitely.
+/// Whether the cluster is healthy enough to drain or restart the next member. We tolerate one
+/// problem: that members have different rings while the ring keeps changing, for example because of
+/// the load balancer. Waiting for that to end could take forever.
 bool is_healthy(const json& status) {
-  // /status lists a single problem for all members whose ring or member list differs, so tolerating
-  // them means tolerating exactly one problem.
+  // /status reports all differences between the members' rings and member lists as one problem.
   const bool tolerates_differing_views =
       status.value("changing", false) && !status.at("differing").empty();
   return status.at("problems").size() == (tolerates_differing_views ? 1 : 0);
@@ -189,6 +188,7 @@ class rolling_restart {
                               is_restarted ? "serving" : "draining");
   }
 
+  /// Waits until the target is drained or, with `is_restarted`, serves again. Throws on a timeout.
   void await_step(const json& target, bool is_restarted) {
     const auto deadline = std::chrono::steady_clock::now() + call_.timeout;
     const auto before = latest_status_;
@@ -200,8 +200,8 @@ class rolling_restart {
       } catch (const failure& error) {
         reason = error.what();  // The member that we query may itself be restarting.
       }
-      // Stop if another member has restarted by itself, which shows as a new epoch. A member that
-      // we restarted earlier may have crashed since.
+      // Stop if a member other than the target has restarted, which shows as a new epoch. A member
+      // that we restarted earlier may be crashing, and then we must not restart any more.
       for (const auto& current : latest_status_.at("members")) {
         const auto earlier = member_in(before, current.value("name", ""));
         if (current.at("name") != target.at("name") && !earlier.is_null() &&
@@ -226,8 +226,8 @@ class rolling_restart {
     report(name, "restarted");
   }
 
-  /// If the member has not been restarted yet, lets it serve again. Returns the part of the error
-  /// message that says whether that has worked.
+  /// Called after a failed step. If the member that we drained is still the old process, this lets
+  /// it serve again. Returns a text for the end of the error message, which says what became of it.
   std::string undo_drain(const json& target) const try {
     const auto name = target.value("name", "");
     const auto current = member_in(call_.member.get("/status"), name);

@@ -43,9 +43,9 @@ const flag* flag_in_word(std::span<const flag> flags, std::string_view word) {
 
 // Reading the command line.
 
-/// Refuses two mistakes that CLI11 would accept: a value for a switch, and a forgotten value, for
-/// which it would take the next flag. Also turns `--zone=` into `--zone ""`, because CLI11 would
-/// take the next word as the value there too.
+/// Checks the words before CLI11 parses them. It throws for two mistakes that CLI11 would accept: a
+/// switch with a value, and a flag whose value is missing. It also turns `--zone=` into `--zone
+/// ""`, because CLI11 would otherwise take the next word as the value.
 word_list checked_words(std::span<const flag> flags, const word_list& words) {
   word_list result;
   for (auto word = words.begin(); word != words.end(); ++word) {
@@ -102,9 +102,9 @@ void read_variable(const flag& row, value_map& values) {
   if (auto given = row.values_in_environment()) values.emplace(row.name, *std::move(given));
 }
 
-/// CLI11 gives two characters a meaning even between quotes: version 2.1 ends the line at a `#`,
-/// which would cut `label = "{node}#{i}"` short, and version 2.7 alters a value that begins with
-/// `[`. So between quotes they are replaced by these bytes while CLI11 reads the file.
+/// Stand-ins for `#` and `[` inside quoted values, while CLI11 reads the configuration file. CLI11
+/// misreads both characters even between quotes: version 2.1 takes `#` for the start of a comment,
+/// and version 2.7 alters a value that begins with `[`.
 constexpr char quoted_hash = '\x01';
 constexpr char quoted_bracket = '\x02';
 
@@ -220,8 +220,8 @@ std::optional<operands> parse(const syntax& rules, std::span<const char* const> 
   if (values.contains(config_flag.name))
     read_config_file(rules, values[config_flag.name].back(), values);
 
-  // The flags' actions run before unknown flags are refused, so that --json also formats that
-  // error.
+  // Run the flags' actions before we refuse unknown flags, so that --json is already in effect when
+  // that error is printed.
   for (const flag& row : rules.flags) {
     for (const flag_value& given : values[row.name])
       row.action(given);

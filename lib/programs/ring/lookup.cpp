@@ -34,8 +34,8 @@ struct key_list {
     keys.insert(keys.end(), words.begin(), words.end());
     if (!is_hex) return;
     for (std::string& key : keys) {
-      // The file may have CRLF line ends. We drop the CR only here, since a plain key may end in
-      // one.
+      // Ignore the CR of a CRLF line end. That is safe only for keys in hexadecimal, since a plain
+      // key may really end in a CR.
       const auto bytes = from_hex(key.substr(0, key.size() - key.ends_with('\r')));
       if (!bytes)
         throw usage_error("key \"" + escape(key) + "\" isn't pairs of hexadecimal digits");

@@ -14,9 +14,9 @@ namespace ring_tool {
 
 namespace {
 
-/// Unescapes a field, and refuses bytes that should have been escaped. That catches a space instead
-/// of a tab, which would make the whole line one name, and a space after a comma, which would give
-/// a name that no member has.
+/// Decodes the \xHH escapes in a field, and throws if the field has a raw space or another byte
+/// that needs an escape. That catches two typing mistakes: a space instead of a tab between fields,
+/// and a space after a comma in a list of names.
 std::string unescaped(const std::string& text, const std::string& location) {
   const auto raw = std::ranges::find_if(text, [](char c) { return c <= ' ' || c > '~'; });
   if (raw != text.end()) {

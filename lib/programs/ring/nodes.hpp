@@ -23,8 +23,8 @@ node_list split_nodes(const std::string& list);
 /// usage_error.
 node_list read_nodes(const std::string& file);
 
-/// Some placements of other systems depend on the order or the ids of the servers. Returns a copy
-/// of `placement` that has been given those of `list`.
+/// Returns a copy of `placement` that knows the order and the ids of the servers in `list`. Some
+/// placements that imitate other systems need those to compute the same owners.
 lifering::placement_options with_servers_of(const lifering::placement_options& placement,
                                             const node_list& list);
 

@@ -68,7 +68,8 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
     const double from = static_cast<double>(i) / sectors;
     const double to = std::min(static_cast<double>(end) / sectors, from + 0.9999);
     const auto index = std::ranges::find(ring.nodes(), owner) - ring.nodes().begin();
-    // Hues are the golden angle apart, so that neighbours in the list of nodes differ clearly.
+    // Successive nodes get hues 222.49 degrees apart (the golden ratio of a circle), so that their
+    // colours differ clearly.
     const double hue = std::fmod(static_cast<double>(index) * 222.49, 360.0);
     draw_sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
     if (index == busiest) {
@@ -132,7 +133,8 @@ void plot(const std::string& file, const share_statistics& report,
   draw_shares(out, report);
   out << "</svg>\n";
 
-  // O_NOFOLLOW, because in a shared folder somebody may have planted a link to a file of ours.
+  // Don't follow a symbolic link: in a shared folder, somebody could plant one to make us overwrite
+  // another file.
   const std::string text = out.str();
   const int descriptor = ::open(file.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW, 0666);
   const bool is_complete =

@@ -87,7 +87,8 @@ struct movement {
   double on_remove = 0;
   /// The part of `on_remove` that moved needlessly: keys that the removed node didn't own.
   double of_others = 0;
-  /// The largest fraction of the removed node's own keys that went to a single other node.
+  /// The removed node's keys are spread over the other nodes. This is the largest fraction of them
+  /// that one node gets.
   double largest_successor = 0;
 };
 
