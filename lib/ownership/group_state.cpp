@@ -6,8 +6,8 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// The wall clock is a lower bound for the counter in fencing tokens. A clock beyond the year 2109
-/// is ignored, since it would use up that counter's range.
+/// The counter in fencing tokens is raised to at least the wall clock's milliseconds. A clock
+/// beyond this value (the year 2109) is ignored, since it would use up the counter's range.
 constexpr wall_time plausible_wall_time_max = wall_time{1} << 42;
 constexpr std::size_t crashes_remembered_max = 32;
 
@@ -32,15 +32,17 @@ void group_state::note_crashes(const std::vector<session>& revoked, wall_time no
 
 /// Adds one crash to the record, and returns whether the record has changed.
 bool group_state::add_crash(const session& revoked, wall_time now) {
-  // A session that has offered no weight held no shards, so its crash did no harm.
+  // Ignore the crash of a member with weight 0. It held no shards, so its crash did no harm.
   if (!record_ || revoked.record.offered.weight.owns_nothing()) return false;
   auto& crashes = record_->crashes;
   std::erase_if(crashes, [&](const auto& each) { return !each.second.is_recent(now); });
   crash_history& history = crashes[revoked.record.member];
-  // Skip a crash that is already counted. Session names sort by their time of creation.
+  // Skip a crash that is already counted. The names of lease records sort by their time of
+  // creation, so a record that isn't newer than `last_session` has been seen before.
   if (history.last_session >= revoked.key) return false;
   history.last_session = revoked.key;
-  // The uptime before the first crash says nothing about a crash loop, and may have been months.
+  // Track how long the member runs between crashes. The uptime before its first crash is left out,
+  // since that may have been months and says nothing about a crash loop.
   if (++history.count > 1)
     history.longest_uptime = std::max(history.longest_uptime, revoked.record.age);
   history.last_at = now;
@@ -52,12 +54,12 @@ bool group_state::add_crash(const session& revoked, wall_time now) {
 }
 
 void group_state::plan(const session_table& sessions, bool needs_new_term, base::rng& random) {
-  proposed_ = record_.value_or(group_record{.store_id = random.next() | 1});
-  proposed_.digest = sessions.digest();
+  planned_record_ = record_.value_or(group_record{.store_id = random.next() | 1});
+  planned_record_.digest = sessions.digest();
   if (!record_ || !sessions.has_session_with(record_->shard_bits))
-    proposed_.shard_bits = sessions.shard_bits();
+    planned_record_.shard_bits = sessions.shard_bits();
   if (needs_new_term || !matches(sessions) || !unwritten_crashes_.empty() ||
-      record_->shard_bits != proposed_.shard_bits) {
+      record_->shard_bits != planned_record_.shard_bits) {
     need_ = need::write;
   } else {
     is_failing_ = false;
@@ -65,8 +67,8 @@ void group_state::plan(const session_table& sessions, bool needs_new_term, base:
 }
 
 lease_record group_state::write(wall_time now) {
-  proposed_.term = std::max(highest_term_ + 1, now < plausible_wall_time_max ? now : 0);
-  return {group_record_name, version_, encode(proposed_)};
+  planned_record_.term = std::max(highest_term_ + 1, now < plausible_wall_time_max ? now : 0);
+  return {group_record_name, version_, encode(planned_record_)};
 }
 
 void group_state::written(const std::string& version) {
@@ -74,9 +76,9 @@ void group_state::written(const std::string& version) {
   need_ = version.empty() ? need::read : need::nothing;
   if (version.empty()) return;
   unwritten_crashes_.clear();
-  record_ = proposed_;
+  record_ = planned_record_;
   version_ = version;
-  highest_term_ = proposed_.term;
+  highest_term_ = planned_record_.term;
 }
 
 }  // namespace lifering::ownership_detail

@@ -16,14 +16,15 @@ namespace lifering::ownership_detail {
 /// Our copy of the record that all members share, and the write to it that we plan.
 class group_state {
  public:
-  /// The request that is needed next. The record is read after another member's write beat ours.
+  /// The store call that the group record needs next. `read` follows a write that was refused
+  /// because another member wrote first.
   enum class need : std::uint8_t { nothing, write, read };
 
   /// Takes the group record from the reply to a `list` or a `get`. If that shows that the store has
   /// lost writes, returns the evidence as a text, and otherwise null.
   const char* read(const std::vector<lease_record>& records);
-  /// Counts each revoked lease as a crash of its member. Call it after a listing. Crashes from
-  /// earlier calls are added again until they are stored, since no other member may have seen them.
+  /// Counts each revoked lease as a crash of its member, in our copy of the group record. Call it
+  /// after each listing of the store. We keep the crashes until a write has stored them.
   void note_crashes(const std::vector<session>& revoked, wall_time now);
   /// Called after a listing. Decides whether the record must be written.
   void plan(const session_table& sessions, bool needs_new_term, base::rng& random);
@@ -41,7 +42,8 @@ class group_state {
   /// The record as last read, plus the crashes seen since. Empty if it is absent or unreadable.
   const std::optional<group_record>& record() const { return record_; }
   bool is_unreadable() const { return !record_ && !version_.empty(); }
-  /// Whether the group record's hash of all sessions agrees with this table, which is then current.
+  /// Whether `sessions` is up to date, judging by the hash of all lease records in the group
+  /// record.
   bool matches(const session_table& sessions) const {
     return record_ && record_->digest == sessions.digest();
   }
@@ -55,7 +57,8 @@ class group_state {
 
   std::optional<group_record> record_;
   std::string version_;
-  group_record proposed_;
+  group_record planned_record_;
+  /// The revoked lease records that we have counted as crashes, but not yet written to the store.
   std::vector<session> unwritten_crashes_;
   need need_ = need::nothing;
   bool is_failing_ = false;

@@ -19,30 +19,33 @@ constexpr duration start_pause_max = 2s;
 constexpr duration trouble_shown_for = 5s;
 
 /// The range of the backoff after `release` has failed. The key serves requests in the meantime.
-constexpr duration served_pause_min = 1s;
-constexpr duration served_pause_max = 20s;
-/// The range of that backoff if the key serves no requests in the meantime, as during a leave. It
-/// is short, so that we notice soon when the application's database is back.
-constexpr duration unserved_pause_min = 20ms;
-constexpr duration unserved_pause_max = 500ms;
+constexpr duration release_pause_min = 1s;
+constexpr duration release_pause_max = 20s;
+/// The range of the backoff after `release` has failed while its shard is blocked for a move. It is
+/// short, because the key serves no requests in the meantime.
+constexpr duration blocked_pause_min = 20ms;
+constexpr duration blocked_pause_max = 500ms;
 
-/// How often a failing `release` is tried before the move of its shard is postponed. Postponing is
-/// costly, since the keys already released are acquired again. A call is repeated only if it has
-/// failed within `quick_failure_max`, or if other calls have succeeded meanwhile.
+/// How often a failing `release` is tried before the move of its shard is postponed. We retry
+/// because postponing is costly: the keys that were already released must be acquired again.
 constexpr unsigned release_attempts_max = 3;
+/// A failed `release` gets those quick retries only if it has failed within this time, or if other
+/// calls have succeeded meanwhile. Otherwise the failure is unlikely to be transient.
 constexpr duration quick_failure_max = 300ms;
 
-/// For about how long a draining shard first blocks new requests; see toggle_gate().
+/// When a shard begins to move, it blocks new requests for about this long before it admits them
+/// again; see toggle_gate().
 constexpr duration first_gate_period = 80ms;
 
-/// An urgent handler call counts as hung, and lets another start, after this time multiplied by
-/// `calls_max`. Each hung call may occupy a thread, so this limits how fast threads pile up.
+/// Urgent handler calls (`stop`, and `release` during a leave) count as hung after `calls_max`
+/// times this duration, and then no longer hold up other calls. Each hung call may occupy a thread,
+/// so at worst we need about one more thread per millisecond.
 constexpr duration time_per_hung_call = 1ms;
-/// During a leave, while no `release` counts as hung yet, a call gets at least this long.
+/// During a leave, a `release` call gets at least this time before it counts as hung, unless
+/// another call is hung already.
 constexpr duration first_hung_call_after = 1s;
-/// A hung call of `acquire` normally stops counting against the limit of concurrent calls. That
-/// holds only for this many, since clients choose the keys and could cause any number of hung
-/// calls.
+/// The most hung calls of `acquire` that are exempt from the limit on concurrent calls. Without
+/// this bound, clients could cause any number of hung calls by their choice of keys.
 constexpr std::size_t hung_acquires_max = 1024;
 
 std::string name_of(handler_kind kind) {
@@ -51,7 +54,7 @@ std::string name_of(handler_kind kind) {
 
 /// When to check again whether the running requests of a key have ended, since nothing notifies us
 /// of that. The interval grows with the time waited.
-time_point next_guard_poll(time_point waiting_since, time_point now) {
+time_point next_drain_poll(time_point waiting_since, time_point now) {
   return now + std::clamp<duration>((now - waiting_since) / 8, 1ms, 50ms);
 }
 
@@ -223,7 +226,8 @@ void key_machine::visit_keys(shard_state& shard, time_point now, Change change) 
 void key_machine::follow_lease(time_point now) {
   if (has_lease_ && validity_->extend(valid_until(), now)) return;
   if (std::exchange(has_lease_, false)) {
-    // Where requests are forwarded depends on our lease, so follow_shards() must run again.
+    // Without a lease, requests are forwarded to different members. This makes follow_shards()
+    // compute the destinations again.
     followed_revision_.reset();
     if (counters_.active > 0 && !leases_.held().empty()) {
       log(notice::kind::lease_ran_out,
@@ -286,8 +290,9 @@ void key_machine::set_phase(shard_id id, shard_phase phase, time_point now) {
 
 // --- Moves ---
 
-// The time at which we give up the keys that are not released yet. A leave sets it. So does finding
-// members that use another lease store, because they may hold our keys too.
+// The time at which we abandon the keys that are not released yet, or `never`. There is such a
+// deadline while this member leaves, and while other members use a different lease store and so may
+// hold our keys too.
 time_point key_machine::release_deadline() const {
   const auto conflict_since = leases_.conflict_since();
   return std::min(leases_.leave_deadline(),
@@ -313,13 +318,14 @@ void key_machine::abandon_unreleased_keys(time_point now) {
 void key_machine::begin_moves(const shard_set& shards_to_move, time_point now) {
   std::size_t draining = 0;  // The number of keys in shards that have just begun to drain.
   const auto count = [&](const shard_state& shard) {
-    // Don't count a shard that is waiting for long requests, or it would hold up the other moves.
+    // Count only the shards that have just begun to drain. A shard that is waiting for long
+    // requests is left out, so that it doesn't keep other shards from starting to move.
     if (shard.phase == shard_phase::draining && shard.gate_toggles <= 1)
       draining += shard.tenures_held;
   };
   const lane& releases = lanes_[release_lane];
-  // Count hung calls as load unless we are in a hurry to leave. Otherwise a hanging database would
-  // take one key after the other out of service.
+  // Hung `release` calls count as waiting work, so that we start no more moves while the
+  // application's database hangs. With a deadline, as in a leave, the moves must go on anyway.
   const std::size_t hung_calls = has_deadline() ? 0 : releases.hung_count;
   const std::size_t capacity = free_capacity(release_lane, now);
   const std::size_t keys_max =
@@ -368,7 +374,8 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
     leases_.released(id);
     return base::never;
   }
-  // Stop checking the shard. note_tenure_gone() adds it again when its last key is released.
+  // During a leave, the shard needs no checks until all its keys are released. note_tenure_gone()
+  // then puts it back into `moving_shards_`.
   if (leases_.is_leaving()) moving_shards_.erase(id);
   if (has_deadline() || !has_lease_) return base::never;
 
@@ -385,9 +392,9 @@ time_point key_machine::advance_move(shard_id id, const shard_set& shards_to_mov
   return base::never;
 }
 
-// Running requests get at most half of the time until the leave's deadline. The other half is
-// needed for `release` to save their keys.
-duration key_machine::guard_wait_limit(time_point since) const {
+// We wait for running requests for `release_timeout`. During a leave we wait for at most half of
+// the time until its deadline, because `release` needs the other half to save the keys.
+duration key_machine::drain_time_limit(time_point since) const {
   if (leases_.conflict_since()) return {};
   return std::min(settings_.release_timeout, (release_deadline() - since) / 2);
 }
@@ -402,21 +409,21 @@ time_point key_machine::drain(shard_id id, time_point now) {
     if (tenure->stage <= stage::starting) return !is_stuck(each.second);
     return tenure->data->has_valid_guards();
   };
-  const auto has_late_guards = [](const auto& each) {
+  const auto has_late_requests = [](const auto& each) {
     return each.second.tenure && each.second.tenure->data->late_guards > 0;
   };
   base::unique_lock lock(shard.mutex);
-  // Requests may still be admitted during the first half of the wait. If such a request is running,
-  // extend the deadline so that it gets the full time too.
-  const duration limit = guard_wait_limit(shard.since);
+  // A draining shard still admits some requests during the first half of `limit`. If one of those
+  // late requests is still running at the deadline, we wait half of `limit` longer for it.
+  const duration limit = drain_time_limit(shard.since);
   time_point deadline = shard.since + limit;
-  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_guards)) deadline += limit / 2;
+  if (now >= deadline && std::ranges::any_of(shard.keys, has_late_requests)) deadline += limit / 2;
   const bool is_drained = now >= deadline || std::ranges::none_of(shard.keys, is_busy);
   if (is_drained) shard.is_gate_closed = true;
   lock.unlock();
   if (!is_drained) {
     if (now >= shard.gate_toggles_at) toggle_gate(shard, now);
-    return std::min({next_guard_poll(shard.since, now), shard.gate_toggles_at, deadline});
+    return std::min({next_drain_poll(shard.since, now), shard.gate_toggles_at, deadline});
   }
 
   set_phase(id, shard_phase::closing, now);
@@ -428,12 +435,12 @@ time_point key_machine::drain(shard_id id, time_point now) {
   return base::never;
 }
 
-// Alternates between blocking and admitting new requests ("closing and opening the gate") in a
-// draining shard. Two draining shards that both block would deadlock if a request in each waits for
-// a nested request to the other. With random and growing periods, one is soon open while the other
-// is closed. In the second half of the wait the gate stays closed, so that long requests can end.
+// Makes a draining shard alternate between blocking new requests and admitting them. Blocking all
+// the time could deadlock: a running request in shard A may wait for a new request to shard B, and
+// one in B for a new request to A. The periods are random, so one of the shards soon admits
+// requests while the other blocks. After half of the drain time, the shard blocks for good.
 void key_machine::toggle_gate(shard_state& shard, time_point now) {
-  const time_point half_time = shard.since + guard_wait_limit(shard.since) / 2;
+  const time_point half_time = shard.since + drain_time_limit(shard.since) / 2;
   const duration period = first_gate_period * (1U << std::min(shard.gate_toggles / 2, 4U));
   const auto spread = random_.below(static_cast<std::uint64_t>(period.count()));
   shard.gate_toggles_at =
@@ -514,7 +521,7 @@ void key_machine::advance_tenure(key_state& key, time_point now) {
 
   if (tenure.stage != stage::draining) return;
   if (tenure.data->has_valid_guards() && tenure.data->is_live &&
-      now < tenure.since + guard_wait_limit(tenure.since))
+      now < tenure.since + drain_time_limit(tenure.since))
     return request_stop(tenure);
   invalidate_guards(key);
   call_handler(key, stage::stopping, now);
@@ -585,8 +592,8 @@ void key_machine::mark_lost(key_state& key, time_point now) {
   tenure.status = tenure_status::lost;
   tenure.data->is_live = false;
   note_tenure_gone(key.shard);
-  // Keep the shard a little longer, so that the application's background job for this key gets as
-  // much time to stop as it would when the lease runs out.
+  // Delay the handover of the shard, so that the application's background job for this key can stop
+  // before another member starts the same job.
   if (tenure.stage != stage::paused) shards_[key.shard].no_move_before = now + settings_.lease / 8;
   if (tenure.stage == stage::acquiring) return;
   ++counters_.lost;
@@ -619,7 +626,7 @@ time_point key_machine::next_deadline_of(const key_state& key, time_point now) c
       settings_.idle_timeout != duration{} && key.open_tenure && !key.is_kept_active;
   return earliest_after(
       now, {retry.until, handler_deadline(tenure), tenure.release_backoff.until,
-            tenure.stage == stage::draining ? next_guard_poll(tenure.since, now) : base::never,
+            tenure.stage == stage::draining ? next_drain_poll(tenure.since, now) : base::never,
             may_become_idle ? now + settings_.idle_timeout / 6 : base::never});
 }
 
@@ -656,10 +663,11 @@ void key_machine::call_handler(key_state& key, stage next, time_point now) {
 /// Called when `acquire` or `start` has failed.
 void key_machine::note_start_failure(key_state& key, const result<>& error, time_point now) {
   key.start_backoff.note_failure(now, start_pause_min, start_pause_max);
-  // If we have asked the handler to stop, that explains its error, so the requests keep waiting.
+  // Waiting requests get the handler's error, unless we had asked the handler to stop. In that case
+  // we have probably caused the error ourselves, so the requests wait for the next attempt.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
-  // Once any `acquire` has succeeded, a failure may just mean that a client has sent a bad key.
-  // From then on, the status reports failures only for keys that the application keeps active.
+  // Decide whether the status shows this failure. It does if no `acquire` has ever succeeded, or if
+  // the application keeps the key active. Other failures may just come from a client's bad key.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
   const char* const prefix = counters_.acquired > 0
                                  ? "the job doesn't start for "
@@ -678,8 +686,8 @@ void key_machine::release_failed(key_state& key, const result<>& error, time_poi
   const bool may_be_transient = retry.failures + 1 < release_attempts_max &&
                                 (took < quick_failure_max || pace_.succeeded_at() > now - took);
   if (shard.phase == shard_phase::closing && (has_deadline() || may_be_transient))
-    return retry.note_failure(now, unserved_pause_min, unserved_pause_max);
-  retry.note_failure(now, std::max(took, served_pause_min), served_pause_max);
+    return retry.note_failure(now, blocked_pause_min, blocked_pause_max);
+  retry.note_failure(now, std::max(took, release_pause_min), release_pause_max);
   if (shard.phase == shard_phase::closing) defer_move(key, now);
   if (shard.phase == shard_phase::open)
     trouble_ = {"release fails for " + base::quoted(*key.name) + ": " + error.message,
@@ -748,11 +756,12 @@ time_point key_machine::oldest_call_hung_at(lane_id id) const {
   if (lanes_[id].running.empty()) return base::never;
   const time_point began_at = lanes_[id].running.begin()->first;
   const duration urgent_limit = static_cast<int>(settings_.calls_max) * time_per_hung_call;
-  // `stop` is urgent, because another member may be about to start the same jobs.
+  // A `stop` call counts as hung very soon, so that it can't delay the `stop` of other keys.
+  // Another member may be about to start the background jobs of those keys.
   if (id != release_lane)
     return began_at + (id == stop_lane ? urgent_limit : settings_.handler_timeout);
-  // During a leave, `release` is urgent too. If other calls succeed much faster, this call hangs
-  // and is not just queued in the database. We are more patient until the first call has hung.
+  // A `release` call normally counts as hung after `release_timeout`. During a leave we use a
+  // shorter limit if other calls keep succeeding, since that shows that the database is working.
   const duration limit_in_leave =
       lanes_[id].hung_count > 0 ? urgent_limit : std::max(urgent_limit, first_hung_call_after);
   const bool others_succeed = has_deadline() && pace_.succeeded_at() + 4 * urgent_limit > began_at;
@@ -762,14 +771,14 @@ time_point key_machine::oldest_call_hung_at(lane_id id) const {
 
 void key_machine::start_queued_calls(lane_id id, time_point now) {
   for (const priority rank : {with_requests, without_requests, release_retry}) {
-    // A retried `release` may hang, so retries leave a quarter of the capacity to the keys that are
-    // still finishing their requests.
+    // During a leave, retries of `release` may use only three quarters of the concurrent calls.
+    // They may hang, and the keys that have not had their first attempt need room too.
     const std::size_t reserved =
         rank == release_retry && has_deadline() ? settings_.calls_max / 4 : 0;
     for (auto& queue = lanes_[id].queues[rank]; !queue.empty();) {
       key_state& key = *queue.front();
-      // The key's state may have changed while it was queued. A key whose requests have timed out
-      // leaves the queue even if no call can start, so that such keys don't pile up.
+      // Check again whether the key needs this call, since its state may have changed in the queue.
+      // If it doesn't, remove it even while the lane is full, so that such keys don't pile up.
       note_use(key, now);
       const bool is_due = due_queue(key, now) == std::pair(id, rank);
       if (is_due && free_capacity(id, now) <= reserved) break;

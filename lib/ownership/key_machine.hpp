@@ -52,8 +52,8 @@ using request_id = std::uint64_t;
 struct enter_result {
   tenure_data_ptr tenure{};
   std::shared_ptr<const member> holder{};
-  /// The request was admitted while its shard was draining, so the shard's move waits longer for
-  /// it.
+  /// The request was admitted after its shard had begun to move to another member. The move then
+  /// waits longer for running requests, so that this one has time to finish.
   bool is_late = false;
 };
 
@@ -70,7 +70,8 @@ class key_machine {
     duration release_timeout{};
     duration handler_timeout{};
     duration idle_timeout{};  ///< 0 means that idle keys are never released.
-    /// How many keys may run handlers of one kind at once; see `lane_id`.
+    /// The limit on concurrent handler calls. It applies separately to each kind of call
+    /// (`lane_id`).
     std::size_t calls_max = 0;
     /// After this many acquisitions of keys, a shard has run out of fencing tokens. It is then
     /// released and acquired again, which gives it a new range of them.
@@ -125,13 +126,15 @@ class key_machine {
 
   effects& out() { return out_; }
   const counters& statistics() const { return counters_; }
-  /// Whether a handler is running or due, apart from those that are stuck.
+  /// Whether any handler call is running or queued. Calls that have passed their timeout don't
+  /// count.
   bool has_calls() const;
   /// The keys whose handlers are running past their deadlines.
   const std::set<std::string, std::less<>>& stuck_keys() const { return stuck_keys_; }
   /// For each shard whose move is postponed, the key whose `release` has failed or hangs.
   std::vector<std::string> unreleased_keys() const;
-  /// Describes a handler that keeps failing outside a move, or is empty if there is none.
+  /// Describes a recent failure of `acquire`, `start` or `release` for the operator, or is empty.
+  /// Failures that postpone a move are reported by unreleased_keys() instead.
   std::string trouble(time_point now) const { return now < trouble_.second ? trouble_.first : ""; }
   /// Lists at most `limit` keys: first the stuck and the unreleased ones, then those that are
   /// changing their stage, then the active ones. Within each kind the oldest comes first.
@@ -146,8 +149,9 @@ class key_machine {
   /// state in memory, but the application's background job for it is stopped.
   enum class stage { acquiring, starting, active, draining, stopping, releasing, paused };
 
-  /// After a stop request, a key is served again only after the handlers `stop` and `start` have
-  /// run. It then has a new stop token.
+  /// Whether we have asked the application to stop its work on a held key, or have lost the key.
+  /// After a stop request, the key is served again only once the handlers `stop` and `start` have
+  /// run.
   enum class tenure_status : std::uint8_t { normal, stop_requested, lost };
 
   /// A *lane* is a queue of keys that limits how many of them run their handlers at once. A key
@@ -160,8 +164,8 @@ class key_machine {
     acquire_lane,  ///< Calls `acquire` and `start`.
   };
   static constexpr std::array all_lanes{stop_lane, restart_lane, release_lane, acquire_lane};
-  /// The order within a lane. Keys with waiting requests go before the others, of which there may
-  /// be thousands. Keys whose `release` has failed before go last.
+  /// The order in which queued keys get their handler calls. Keys with waiting requests go first,
+  /// since thousands of others may be queued. Keys whose `release` has failed before go last.
   enum priority : std::uint8_t { with_requests, without_requests, release_retry, priority_count };
   struct lane {
     std::array<std::deque<key_state*>, priority_count> queues;
@@ -198,9 +202,9 @@ class key_machine {
     std::optional<keys_by_time::iterator> running_entry{};
   };
 
-  /// The state of a key, which can outlast its tenures. It is erased when no longer needed.
+  /// All that we know about one key, whether we hold it or not. It is erased when no longer needed.
   struct key_state {
-    /// The key's tenure while the key admits new requests, or null. Protected by the shard's mutex.
+    /// Set only while we hold the key and it admits new requests. Guarded by the shard's mutex.
     tenure_data_ptr open_tenure;
     /// A request has come since the last check for idleness. Guarded by the shard's mutex.
     bool was_used = false;
@@ -208,7 +212,8 @@ class key_machine {
     const std::string* name = nullptr;
     shard_id shard = 0;
     bool is_kept_active = false;
-    /// In which of the lanes' queues the key is, by lane and priority.
+    /// Whether the key is waiting in each queue for handler calls, indexed by `lane_id` and
+    /// `priority`.
     std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
     std::set<request_id> requests;
     std::optional<keys_by_time::iterator> timer;  ///< The key's entry in `timers_`, if it has one.
@@ -231,8 +236,8 @@ class key_machine {
   struct shard_state {
     bool is_served() const { return phase == shard_phase::open || phase == shard_phase::deferred; }
 
-    /// Must be held to write the next five fields, and key_state::open_tenure and was_used. Only
-    /// try_enter() also needs it for reading, because all other calls are serialized. Clang's
+    /// Lock this to change the next five fields, or a key's `open_tenure` or `was_used`. Readers
+    /// need no lock, except for try_enter(), which runs on other threads. Clang's thread-safety
     /// annotations can't express this rule.
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
@@ -248,6 +253,7 @@ class key_machine {
     unsigned gate_toggles = 0;
     /// How many keys were acquired since we got the shard. It forms the low bits of fencing tokens.
     std::uint32_t tenures_begun = 0;
+    /// The high bits of the shard's fencing tokens (see leases::term()), or 0 if we don't hold it.
     std::uint64_t term = 0;
     /// The number of its keys that we hold or are acquiring, not counting lost ones.
     std::size_t tenures_held = 0;
@@ -283,14 +289,14 @@ class key_machine {
 
   // Moving shards to other members.
   time_point release_deadline() const;
-  /// Whether we must give our shards up at some time, even if their keys can't be released.
+  /// Whether there is a deadline for giving up all our shards, as during a leave.
   bool has_deadline() const { return release_deadline() != base::never; }
   void abandon_unreleased_keys(time_point now);
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
   time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
   /// For how long a move that began at `since` waits for running requests to end.
-  duration guard_wait_limit(time_point since) const;
+  duration drain_time_limit(time_point since) const;
   /// Waits for the shard's running requests to end, and returns when to check again.
   time_point drain(shard_id id, time_point now);
   /// Makes a draining shard block new requests, or admit them again.
@@ -302,7 +308,7 @@ class key_machine {
   key_state& find_or_add(std::string_view key);
   /// Does all that is due for the key, and erases it if it is no longer needed.
   void advance_key(key_state& key, time_point now);
-  /// Does what is due for a held key: opens or closes it to requests, and notices stuck handlers.
+  /// Does what is due for a held key: lets it admit requests or not, and notices stuck handlers.
   void advance_tenure(key_state& key, time_point now);
   /// Updates tenure_state::used_at, from which the idle timeout runs.
   void note_use(key_state& key, time_point now);
@@ -317,7 +323,7 @@ class key_machine {
   std::string describe_stuck(const key_state& key, time_point now) const;
   void mark_lost(key_state& key, time_point now);
   void end_tenure(key_state& key);
-  /// Notes that a key of the shard was released or lost, so that a move can end after the last.
+  /// Counts one held key less in the shard. If it was the last, the shard's move can now finish.
   void note_tenure_gone(shard_id id);
   time_point next_deadline_of(const key_state& key, time_point now) const;
 
@@ -326,6 +332,7 @@ class key_machine {
   static std::optional<handler_kind> handler_in(stage current);
   time_point handler_deadline(const tenure_state& tenure) const;
   void call_handler(key_state& key, stage next, time_point now);
+  /// Sets the backoff, and the error for waiting requests, after `acquire` or `start` has failed.
   void note_start_failure(key_state& key, const result<>& error, time_point now);
   void release_failed(key_state& key, const result<>& error, time_point now);
   void release_succeeded(key_state& key, time_point now);
@@ -333,21 +340,23 @@ class key_machine {
   // The lanes: queues that limit how many handlers run at once.
   /// The queue in which the key should wait for its next handler call, if one is due.
   std::optional<std::pair<lane_id, priority>> due_queue(const key_state& key, time_point now) const;
-  /// How many more keys may start their handlers in this lane now.
+  /// How many more handler calls the queue `id` may start now without exceeding its limit.
   std::size_t free_capacity(lane_id id, time_point now);
-  /// When the lane's oldest running handler call will count as hung.
+  /// When the oldest running handler call from the queue `id` will count as hung.
   time_point oldest_call_hung_at(lane_id id) const;
   void start_queued_calls(lane_id id, time_point now);
-  /// Starts the work that the key was queued for, and counts it against the lane's limit.
+  /// Starts the handler call for which the key has waited in the queue `id`, and counts it as
+  /// running.
   void enter_lane(key_state& key, lane_id id, time_point now);
-  /// Frees the key's place among the lane's running handlers, and enters the stage `next`.
+  /// Stops counting the key against the limit on concurrent handler calls, and sets its stage to
+  /// `next`.
   void leave_lane(tenure_state& tenure, stage next, time_point now);
 
   // Requests.
   void answer_requests(key_state& key, time_point now);
   void answer(request_id id, result<enter_result> given);
   void answer_all(key_state& key, const result<enter_result>& given);
-  /// Lets all requests that wait for the key proceed, each with a guard that keeps the key here.
+  /// Lets all requests that wait for the key proceed. The key stays on this member until they end.
   void admit_all(key_state& key);
   result<> reason_of_timeout(const key_state& key, time_point now) const;
 
@@ -357,6 +366,7 @@ class key_machine {
   effects out_;
   counters counters_;
 
+  /// Until when our lease lets us use keys. It is shared with the application's threads.
   const std::shared_ptr<lease_validity> validity_ = std::make_shared<lease_validity>();
   bool has_lease_ = false;
   /// The value of leases::revision() that follow_shards() has last applied.
@@ -367,6 +377,7 @@ class key_machine {
   /// The shards that have run out of fencing tokens, and must be released and acquired again.
   shard_set exhausted_;
 
+  /// The keys that have something to do later, ordered by that time.
   keys_by_time timers_;
   std::array<lane, all_lanes.size()> lanes_;
   /// Limits the concurrent calls of `release` to what the application's database can take.

@@ -8,7 +8,8 @@
 namespace lifering::ownership_detail {
 namespace {
 
-/// A lease lasts this many times as long as the slowest recent store call. Three is the minimum.
+/// The lease is made this many times as long as the slowest recent store call. It must be at least
+/// three, since we renew three times per lease.
 constexpr int requests_per_lease = 6;
 /// A slow store lengthens a lease at most by this factor, and not beyond this time.
 constexpr int lengthening_max = 5;
@@ -18,7 +19,7 @@ constexpr milliseconds lengthened_lease_max = std::chrono::seconds{20};
 
 own_session::own_session(std::string member, std::uint64_t process, milliseconds lease,
                          unsigned shard_bits)
-    : least_lease_(lease) {
+    : base_lease_(lease) {
   acknowledged_.member = std::move(member);
   acknowledged_.process = process;
   acknowledged_.lease = lease;
@@ -28,7 +29,9 @@ own_session::own_session(std::string member, std::uint64_t process, milliseconds
 
 lease_record own_session::write(offer offered, shard_set requested, std::uint64_t reached_count,
                                 time_point now, wall_time wall, base::rng& random) {
-  if (!exists()) {  // Each attempt has a new name, so that a delayed write can't revive a session.
+  // Each attempt to create our record uses a new name. An earlier attempt that the store applies
+  // late then can't bring back a record that others have revoked.
+  if (!exists()) {
     key_ = session_name(wall, random.next());
     began_at_ = now;
   }
@@ -54,12 +57,13 @@ void own_session::acknowledge(const std::string& version, time_point sent, time_
   written_at_ = now;
   slowest_answer_ -= slowest_answer_ / 8;
   if (!lists_fail) slowest_failure_ = {};
-  // Our next write may state a shorter lease than this one did, and may take effect without a
-  // reply. So we rely only on the shorter of the two.
+  // Rely on the shorter of two lease durations: the one just written, and the one that we will
+  // write next. The next write may take effect without our getting a reply, and other members would
+  // then go by its shorter duration.
   used_lease_ = std::min(acknowledged_.lease, wanted_lease());
   lease_end_ = sent + used_lease_;
   // Leave a gap between two renewals, so that there is time to read even from a slow store.
-  renew_at_ = std::max(sent + duration(used_lease_) / 3, now + duration(least_lease_) / 24);
+  renew_at_ = std::max(sent + duration(used_lease_) / 3, now + duration(base_lease_) / 24);
 }
 
 bool own_session::refuse() {
@@ -68,16 +72,16 @@ bool own_session::refuse() {
 }
 
 void own_session::note_request(duration took, bool was_answered) {
-  // The read after a failed write may have been slow only because of an outage, so it is counted
-  // with the failures, which are soon forgotten. If the store is really slow, the next write shows
-  // it.
+  // A successful call normally counts in `slowest_answer_`. The exception is the read after a
+  // failed write, which may have been slow only because of an outage. It counts in
+  // `slowest_failure_`, which is forgotten sooner.
   duration& slowest = was_answered && !is_version_unknown_ ? slowest_answer_ : slowest_failure_;
   // Cap the time at the timeout, since a longer one means that this process was frozen.
   slowest = std::max(slowest, std::min<duration>(took, timeout()));
 }
 
 bool own_session::note_failure(time_point now) {
-  return now >= lease_end_ + least_lease_ / 2 && !std::exchange(may_be_revoked_, true);
+  return now >= lease_end_ + base_lease_ / 2 && !std::exchange(may_be_revoked_, true);
 }
 
 void own_session::adopt(const std::string& version) {
@@ -93,8 +97,9 @@ void own_session::end() {
   lease_end_ = {};
 }
 
-// We renew at once if the store has become too slow for the lease in use. We also do if our record
-// states a far longer lease than we use, which would delay the takeover after a crash.
+// The renewal is due at once if the lease duration needs to change. Either the store has become too
+// slow for the present duration, or our record states a far longer one than we need, which would
+// delay the takeover if we crashed.
 time_point own_session::renew_at() const {
   const bool has_lease_changed =
       wanted_lease() > used_lease_ * 4 / 3 || acknowledged_.lease > 2 * wanted_lease();
@@ -104,13 +109,14 @@ time_point own_session::renew_at() const {
 milliseconds own_session::wanted_lease() const {
   const auto needed = std::chrono::ceil<milliseconds>(requests_per_lease *
                                                       std::max(slowest_answer_, slowest_failure_));
-  return std::max(least_lease_,
-                  std::min({needed, lengthening_max * least_lease_, lengthened_lease_max}));
+  return std::max(base_lease_,
+                  std::min({needed, lengthening_max * base_lease_, lengthened_lease_max}));
 }
 
-// The timeout is twice the slowest recent request, until the lease has reached its maximum.
+// The timeout is about twice the time of the slowest recent store call. It has a lower bound, and
+// stops growing when the lease does.
 milliseconds own_session::timeout() const {
-  return std::max({milliseconds(1000), least_lease_ / 2, 2 * wanted_lease() / requests_per_lease});
+  return std::max({milliseconds(1000), base_lease_ / 2, 2 * wanted_lease() / requests_per_lease});
 }
 
 }  // namespace lifering::ownership_detail

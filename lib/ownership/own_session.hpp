@@ -1,11 +1,11 @@
 // Our own record in the store, the writes to it, and the lease that they give us. This is rule 1 of
 // leases.hpp.
 //
-// The lease adapts to the store: each write states a lease with room for the slowest recent
-// requests. Other members revoke a session after the lease of the version that they erase, and any
-// write may take effect late or without a reply. Hence the invariant: no write states a lease that
-// ends before the one in use. This is true because wanted_lease() falls only when a write is
-// acknowledged, and because from then on we use no more than wanted_lease().
+// The lease gets longer while the store is slow, and each write states its duration. Other members
+// go by the duration in the stored record, which may come from a write whose reply we never got. So
+// no write may state a lease that ends before the one that we rely on. To ensure that,
+// wanted_lease() falls only when a write is acknowledged, and we then rely on no more than
+// wanted_lease().
 #pragma once
 
 #include <cstdint>
@@ -27,8 +27,9 @@ class own_session {
   /// Returns the next write, which must be sent now. If there is no session, the write begins one.
   lease_record write(offer offered, shard_set requested, std::uint64_t reached_count,
                      time_point now, wall_time wall, base::rng& random);
-  /// Reports that the write sent at `sent` has succeeded. Earlier slow failures then no longer
-  /// lengthen the lease and the timeout, unless `lists_fail` says that listings are still failing.
+  /// Reports that the write sent at `sent` has succeeded, which extends our lease. It also forgets
+  /// how slow earlier failed calls were, unless `lists_fail` says that listings of the store still
+  /// fail.
   void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
   /// Reports that the write was refused. Returns whether the write before it was refused too.
   bool refuse();
@@ -38,7 +39,8 @@ class own_session {
   bool note_failure(time_point now);
   /// While this is set, our record may have a version that we don't know, so it must be read.
   void set_version_unknown(bool is_unknown) { is_version_unknown_ = is_unknown; }
-  /// Takes the version from a read of our record. It may come from a write that got no reply.
+  /// Sets our record's version to the one just read from the store. It differs from the version
+  /// that we knew if a write has taken effect without our getting its reply.
   void adopt(const std::string& version);
   /// Reports that our record no longer exists in the store.
   void end();
@@ -70,7 +72,7 @@ class own_session {
   time_point lease_end() const { return lease_end_; }
 
  private:
-  const milliseconds least_lease_;
+  const milliseconds base_lease_;
   std::string key_;
   std::string version_;
   session_record acknowledged_;
@@ -86,8 +88,8 @@ class own_session {
   milliseconds used_lease_{};
   /// The slowest successful request. It decays with each acknowledged write.
   duration slowest_answer_{};
-  /// The slowest failed request. An acknowledged write resets it, so that an outage leaves no long
-  /// lease behind.
+  /// The time of the slowest failed store call. It lengthens the lease, but only until the next
+  /// successful write, so that the lease is soon back to normal after an outage.
   duration slowest_failure_{};
 };
 

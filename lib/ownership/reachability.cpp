@@ -12,12 +12,13 @@ namespace {
 
 /// The longest time for which a member that keeps crashing gets no shards after a restart.
 constexpr milliseconds probation_max = std::chrono::minutes{10};
-/// How many peers we ask whether they hold shards although our store has no record of them. One is
-/// not enough, since our link to it may be broken.
+/// The most peers that we ask to confirm that they hold shards, if gossip says so but our store has
+/// no record of them. We ask several, since our link to one of them may be broken.
 constexpr std::size_t holders_asked_max = 3;
 
-/// A sort key that puts older members first. If members use different stores, the first member's
-/// store wins. Established members come first, so that a new one with a wrong clock can't win.
+/// A sort key that puts older members first. If members use different stores, all must follow the
+/// store of the first. Members that have fully joined come before new ones, whatever their clocks
+/// say.
 auto seniority(const announcement& announced, const std::string& name) {
   return std::tuple(!announced.is_established, announced.since, std::string_view(name));
 }
@@ -42,9 +43,9 @@ bool reachability::set_view(gossip_view view) {
                a.contact->phase == b.contact->phase;
       });
   view_ = std::move(view);
-  established_.clear();
+  serving_peers_.clear();
   for (const peer& each : view_.peers) {
-    if (each.serves() && each.announced.is_established) established_.push_back(each.contact);
+    if (each.serves() && each.announced.is_established) serving_peers_.push_back(each.contact);
   }
   return !is_same;
 }
@@ -71,7 +72,8 @@ std::string reachability::find_conflict(const session_table& sessions,
   auto oldest = seniority(announced_, member_);
   std::uint64_t store_of_oldest = announced_.store_id;
   for (const peer& each : view_.peers) {
-    // A member that can't reach the store doesn't know yet that the store was wiped.
+    // Ignore a peer that announces our store's former id and has no lease. That peer can't reach
+    // the store, so it just hasn't learned yet that the store was wiped.
     const bool is_out_of_date =
         each.announced.store_id == former_store_id_ && each.announced.has_no_lease;
     const auto rank = seniority(each.announced, each.contact->name);
@@ -94,9 +96,9 @@ std::string reachability::find_conflict(const session_table& sessions,
   return {};
 }
 
-// Returns a text for the operator if a peer uses a copy of our store. A copy has the same id, so it
-// shows only in a peer that holds shards without a record in our store. Gossip can say that of a
-// dead member for a long time, so only a direct answer from the peer counts as proof.
+// Returns a text for the operator if a peer uses a copy of our store. A copy has the same store id,
+// so the only sign is a peer that holds shards but has no record in our store. Stale gossip about a
+// dead member looks the same, so the peer must confirm it directly.
 std::string reachability::find_store_copy(const session_table& sessions, time_point listed_at) {
   // Whether each process has missed a lease renewal, judged by its latest record.
   std::map<std::uint64_t, bool> is_overdue;
@@ -104,10 +106,11 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
     is_overdue[each.record.process] = each.is_overdue;
   sees_holder_without_lease_ = false;
   auto oldest = seniority(announced_, member_);
-  // The oldest holder, if it has no session in our store.
+  // The oldest member that holds shards, if it has no lease record in our store; otherwise null.
   const peer* absent_oldest_holder = nullptr;
   std::vector<std::string> absent;
-  // An unreadable record could be the session of any member.
+  // If a record is unreadable (its `shard_bits` is 0), it could belong to any peer. We then can't
+  // tell which peers have no record.
   const bool is_readable = !sessions.has_session_with(0);
   for (const peer& each : view_.peers) {
     if (!is_readable || !each.is_alive || !each.announced.holds_shards) continue;
@@ -120,14 +123,15 @@ std::string reachability::find_store_copy(const session_table& sessions, time_po
       absent_oldest_holder = is_absent ? &each : nullptr;
     }
   }
-  // Update the list only after a new listing. An older one may predate a peer's record.
+  // Update `absent_holders_` only after a new listing of the store. A peer may be missing from an
+  // old listing just because it has joined since.
   if (std::exchange(listed_at_, listed_at) != listed_at) absent_holders_ = std::move(absent);
   if (absent_oldest_holder == nullptr) {
     absent_holders_.clear();
     proves_copy_after_ = base::never;
-    is_store_copy_ = false;
+    has_found_store_copy_ = false;
   }
-  if (!is_store_copy_) return {};
+  if (!has_found_store_copy_) return {};
   return "the older member " + base::quoted(absent_oldest_holder->contact->name) +
          " holds keys, but has no lease in our store, so one store is a copy; give all members the "
          "same store";
@@ -143,11 +147,12 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
   for (const auto& [key, each] : sessions.all()) {
     const bool is_ours = each.record.process == announced_.process;
     if (!sessions.has_our_shard_bits(each) || each.record.age == milliseconds(0)) continue;
-    // Skip members that have missed a renewal, unless we are new. A new member must not conclude
-    // from a late renewal that the running members are gone.
+    // A member that has missed a lease renewal is probably dead, so it doesn't count towards the
+    // size of the group. While we are still joining we do count it, since the renewal may just be
+    // late.
     if (each.is_overdue && announced_.is_established) continue;
-    // Skip members without a weight, so that new members which can't reach the running ones don't
-    // form a majority against them.
+    // Members with weight 0, such as those still joining, don't count. Otherwise a few new members
+    // that can't reach the running ones could outvote them.
     if (!is_ours && each.record.offered.weight.owns_nothing()) continue;
     const peer* known = peer_of(each);
     const bool is_reached = known != nullptr && known->is_alive;
@@ -157,12 +162,13 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
     reached_count_ += is_reached;
     cut_off_delay_ = std::max<duration>(cut_off_delay_, each.record.lease);
   }
-  // Check for a majority. Of two equal halves, the one with the oldest member wins. Only one may go
-  // on, since neither can forward requests to the other.
+  // Check whether we reach a majority. If the group is split into equal halves, the half with the
+  // oldest member counts as the majority, so that exactly one half keeps the shards.
   if (2 * reached_count_ + reaches_oldest.value_or(true) > others.size() + 1) {
     minority_since_.reset();
   } else if (!announced_.is_established) {
-    // A new member has no keys that would move needlessly, so it counts as cut off at once.
+    // A member that is still joining counts as cut off at once. The usual delay avoids needless
+    // moves of keys, and this member has none.
     minority_since_ = now - cut_off_delay_;
   } else if (!minority_since_) {
     minority_since_ = now;
@@ -175,7 +181,7 @@ void reachability::count_reached_sessions(const session_table& sessions, time_po
 void reachability::note_holder_answer(duration lease, time_point now) {
   if (absent_holders_.empty()) return;
   proves_copy_after_ = std::min(proves_copy_after_, now + lease);
-  is_store_copy_ |= listed_at_ > proves_copy_after_;
+  has_found_store_copy_ |= listed_at_ > proves_copy_after_;
 }
 
 bool reachability::is_cut_off(time_point now) const {
@@ -199,7 +205,7 @@ const peer* reachability::peer_of(const session& other) const {
 }
 
 std::shared_ptr<const member> reachability::any_peer(std::size_t choice) const {
-  return established_.empty() ? nullptr : established_[choice % established_.size()];
+  return serving_peers_.empty() ? nullptr : serving_peers_[choice % serving_peers_.size()];
 }
 
 }  // namespace lifering::ownership_detail

@@ -31,7 +31,8 @@ struct peer {
 /// What gossip says about this member and its peers at one moment.
 struct gossip_view {
   lifering::weight weight{0};  ///< This member's weight, or 0 unless its phase is `serving`.
-  ring_claims claims{};  ///< This member's pinned keys and claimed segments on the group's ring.
+  /// The keys that are pinned to this member, and the ring segments that the balancer has given it.
+  ring_claims claims{};
   std::vector<peer> peers{};
 };
 
@@ -49,8 +50,8 @@ class reachability {
   void reassess(const session_table& sessions, const std::optional<group_record>& group,
                 time_point listed_at, time_point now);
 
-  /// Backdates the loss of the majority to when a peer was last heard, since gossip takes some
-  /// seconds to report isolation.
+  /// Reports that we have heard no peer since that time. Gossip notices isolation some seconds
+  /// late, so this moves back the time since which we count as being in a minority.
   void set_isolated_since(time_point since) {
     if (minority_since_) minority_since_ = std::min(*minority_since_, since);
   }
@@ -67,16 +68,17 @@ class reachability {
   /// existed.
   offer offered(duration age, time_point now, wall_time wall) const;
 
-  /// Whether we have reached only a minority for a long time, while other members reach more.
+  /// Whether gossip has reached only a minority of the group for a long time, while some other
+  /// member reaches more members than we do.
   bool is_cut_off(time_point now) const;
 
   /// Why we must not take part in this group, for the operator. Empty if we may.
   const std::string& conflict() const { return conflict_; }
   /// Whether a peer says that it holds shards, but we don't see it renew a lease in our store.
   bool sees_holder_without_lease() const { return sees_holder_without_lease_; }
-  /// A few peers that announce that they hold shards, but have no session in our last listing. It
-  /// is empty unless the oldest holder is such a peer. They are either dead or use a copy of the
-  /// store, so we have to ask them.
+  /// The names of a few peers that say by gossip that they hold shards, but have no record in our
+  /// store. They are dead or use a copy of the store, so we have to ask them. The list is empty if
+  /// the oldest holder has a record, since our store is then the right one.
   const std::vector<std::string>& absent_holders() const { return absent_holders_; }
   /// How many members we reach, including ourselves, if that is a minority; otherwise 0.
   std::uint64_t reached_count() const { return minority_since_ ? reached_count_ : 0; }
@@ -99,24 +101,24 @@ class reachability {
   announcement announced_;
   gossip_view view_;  ///< Its peers are sorted by announcement::process.
   std::vector<std::shared_ptr<const member>>
-      established_;  ///< The peers that any_peer() chooses from.
+      serving_peers_;  ///< The peers that any_peer() chooses from.
 
   /// The id that our store had before it was wiped or replaced.
   std::uint64_t former_store_id_ = 0;
   std::string conflict_;
   bool sees_holder_without_lease_ = false;
   std::vector<std::string> absent_holders_;
-  /// If a peer still says that it holds shards, and a listing after this time has no record of it,
-  /// then it uses a copy of our store.
+  /// A peer without a record in our store has confirmed that it holds shards. If that is still so
+  /// after this time, when any old lease has ended, the peer must be using a copy of our store.
   time_point proves_copy_after_ = base::never;
-  bool is_store_copy_ = false;
+  bool has_found_store_copy_ = false;
   time_point listed_at_{};
   /// This member's own recent crashes, from the group record.
   std::optional<crash_history> crashes_;
   std::uint64_t reached_count_ = 1;
   std::optional<time_point> minority_since_;
-  /// For how long we must reach only a minority to count as cut off. It is `cut_off_after_`, or the
-  /// peers' longest lease if that is longer, since the store takes that long to show their death.
+  /// For how long we must reach only a minority before we count as cut off. It is at least the
+  /// longest lease of any peer, because a dead peer stays in the store for that long.
   duration cut_off_delay_ = cut_off_after_;
   bool has_better_connected_peer_ = false;
 };

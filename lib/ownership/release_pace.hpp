@@ -22,10 +22,10 @@ class release_pace {
   /// Records a call that has succeeded after the time `took`.
   void note_success(base::duration took, base::time_point now) {
     if (took >= trivial_max) quickest_ = std::min(took, quickest_.value_or(took));
-    // Calls are weighted by their duration. Otherwise calls with nothing to store would raise the
-    // limit, and the real writes would queue up.
-    ended_.push_back({now, std::min(took, period())});
-    work_ += ended_.back().work;
+    // We sum the calls' durations instead of counting calls. Otherwise many quick calls that had
+    // nothing to save would raise the limit, and the slow calls would then overload the database.
+    recent_.push_back({now, std::min(took, period())});
+    total_time_ += recent_.back().work;
     forget_old(now);
     slowest_ = std::max(took, slowest_ - (now - succeeded_at_) / 2);
     succeeded_at_ = now;
@@ -42,19 +42,20 @@ class release_pace {
     std::size_t keys = 0;
   };
 
-  /// The current limits, which allow twice as much work as was completed in the last period(). So
-  /// they grow while the database keeps up. If it doesn't, a call waits for about two periods (by
-  /// Little's law), which is usually a second.
+  /// The current limits. They allow twice the work that was completed in the last period(), so they
+  /// grow as long as the database keeps up. If it can't, a call waits for about two periods, which
+  /// is usually a second.
   limits limit(base::time_point now) {
     forget_old(now);
-    return {.calls = limit_min + static_cast<std::size_t>(2 * work_ / period()),
-            .keys = limit_min + 2 * ended_.size()};
+    return {.calls = limit_min + static_cast<std::size_t>(2 * total_time_ / period()),
+            .keys = limit_min + 2 * recent_.size()};
   }
 
  private:
   static constexpr std::size_t limit_min = 8;
   static constexpr base::duration period_min = std::chrono::milliseconds{500};
-  /// A call shorter than this may not have used the database, so it doesn't count for `quickest_`.
+  /// A call shorter than this probably had nothing to save, so it says nothing about the database's
+  /// speed.
   static constexpr base::duration trivial_max = period_min / 10;
 
   struct call {
@@ -67,13 +68,13 @@ class release_pace {
   base::duration period() const { return std::max(period_min, quickest_.value_or(period_min)); }
 
   void forget_old(base::time_point now) {
-    for (; !ended_.empty() && now > ended_.front().ended_at + period(); ended_.pop_front())
-      work_ -= ended_.front().work;
+    for (; !recent_.empty() && now > recent_.front().ended_at + period(); recent_.pop_front())
+      total_time_ -= recent_.front().work;
   }
 
   std::optional<base::duration> quickest_;  ///< The quickest call that took at least `trivial_max`.
-  std::deque<call> ended_;                  ///< The calls that have succeeded in the last period.
-  base::duration work_{};                   ///< The total duration of the calls in `ended_`.
+  std::deque<call> recent_;                 ///< The calls that have succeeded in the last period.
+  base::duration total_time_{};             ///< The total duration of the calls in `recent_`.
   base::duration slowest_{};
   base::time_point succeeded_at_{};
 };

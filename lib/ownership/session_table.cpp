@@ -13,8 +13,8 @@ namespace {
 constexpr duration ended_remembered_for = std::chrono::hours{24};
 constexpr std::size_t ended_remembered_max = 4096;
 
-/// How many candidates for a shard we consider. Even while a quarter of the members are leaving,
-/// one of this many nearly always stays.
+/// How many members are ranked as the holder and the successors of a shard. With this many, one of
+/// them nearly always stays even if a quarter of the group leaves at once.
 constexpr std::size_t preference_list_size = 8;
 
 /// A 64-bit hash made of two CRCs. That is good enough, since no attacker chooses the text, and a
@@ -95,8 +95,8 @@ void session_table::assign_targets(const std::string& own_key) {
   digest_ = digest_of(std::move(offers));
 
   drop_unfit(candidates, 1, [](const offer& offered) { return offered.is_cut_off; });
-  // Exclude members that keep crashing, but only if half of all remain. If most members crash, the
-  // cause may be their load, which the rest would not survive.
+  // Leave members that keep crashing out of the ring, provided that at least half of the members
+  // remain. If most members crash, the cause may be overload, and the few others would crash too.
   drop_unfit(candidates, (candidates.size() + 1) / 2,
              [](const offer& offered) { return offered.is_on_probation; });
 

@@ -85,11 +85,11 @@ class session_table {
   /// Whether our session is in the ring.
   bool includes_us() const { return includes_us_; }
   const shard_set& assigned_to_us() const { return assigned_to_us_; }
-  /// The shards that other members hold or wait for. To be safe it has all shards if a record is
-  /// unreadable, or requests shards under a different `shard_bits`.
+  /// The shards that other members hold or wait for. If a member's record is unreadable or uses
+  /// another number of shards, we can't tell which it means, so the set then has all shards.
   const shard_set& requested_by_others() const { return requested_by_others_; }
-  /// The shards that an old holder may release: their next holder has requested them, or there is
-  /// none.
+  /// The shards that their present holder may release: the next holder has asked for them in its
+  /// record, or there is no next holder.
   const shard_set& ready_to_move() const { return ready_to_move_; }
   /// Whether no shard is moving: each is requested by the member that should hold it, and no other.
   bool is_stable() const { return is_stable_; }

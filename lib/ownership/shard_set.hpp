@@ -19,8 +19,8 @@ inline std::uint32_t hash_of(std::string_view key) noexcept {
   return mix32(crc32(key));
 }
 
-/// The key's shard, which is its segment in a ring with the placement `slots(bits)`. It doesn't
-/// depend on the cluster's placement, so all members that share a store agree on it.
+/// The key's shard, which is given by the top `bits` bits of its hash. It doesn't depend on how the
+/// cluster's ring is configured, so all members that share a store agree on it.
 inline shard_id shard_of(std::string_view key, unsigned bits) noexcept {
   return hash_of(key) >> (32 - bits);
 }

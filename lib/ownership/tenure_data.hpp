@@ -39,8 +39,8 @@ class lease_validity {
     return false;
   }
 
-  /// Makes the lease valid again after it has expired. `is_live` must be false for all keys by
-  /// then.
+  /// Makes the lease valid again after it has expired. The caller must first have cleared
+  /// tenure_data::is_live for all keys, so that they don't become valid again by themselves.
   void restart(base::time_point until) noexcept { end_ = until; }
 
  private:
@@ -52,8 +52,9 @@ struct tenure_data {
   tenure_data(std::string name, std::uint64_t number, std::shared_ptr<lease_validity> of_member)
       : key(std::move(name)), fencing_token(number), validity(std::move(of_member)) {}
 
-  /// Whether the key may be used. The order of the two checks matters: `is_live` is cleared before
-  /// `validity` is restarted, so reading it first could combine an old `true` with a new lease.
+  /// Whether the key may be used now. The lease must be checked before `is_live`. In the other
+  /// order, we could read `is_live` just before the lease expires, and the lease just after it is
+  /// renewed.
   bool is_valid(base::time_point now) const noexcept { return validity->covers(now) && is_live; }
 
   /// Whether requests are running on the key, and may still use it.
@@ -85,6 +86,8 @@ struct tenure_data {
   const std::shared_ptr<lease_validity> validity;
   /// False once the key is released or lost, and from the end of the lease until the key resumes.
   std::atomic<bool> is_live{true};
+  /// Cleared when we stop waiting for the key's running requests. They may then no longer use the
+  /// key.
   std::atomic<bool> are_guards_valid{true};
   /// The number of requests running on the key. Each holds a lifering::guard.
   std::atomic<std::size_t> guards{0};

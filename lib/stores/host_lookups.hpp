@@ -23,8 +23,8 @@ struct host_addresses {
   deadline_type expiry{};
 };
 
-/// Each name has at most one lookup running, so a name server that hangs costs one thread per name.
-/// A result that comes too late for one call is used by the next. It is thread-safe.
+/// Looks up host names in the background. Each name has at most one lookup running, so a name
+/// server that hangs costs only one thread per name. It is thread-safe.
 class host_lookups {
  public:
   static constexpr std::chrono::milliseconds poll_interval{2};
@@ -56,8 +56,8 @@ class host_lookups {
   /// For how long a DNS answer that nobody has collected stays usable.
   static constexpr std::chrono::seconds answer_lifetime{30};
 
-  // We can't use base::resolve_host(). On a host that has only IPv6 it omits 127.0.0.1 from
-  // "localhost", where a connection pooler may listen.
+  // Calls getaddrinfo() directly. base::resolve_host() would omit 127.0.0.1 for "localhost" on an
+  // IPv6-only host, and a connection pooler may listen at that address.
   static host_addresses resolve(const std::string& host, int flags) {
     addrinfo hints{}, *first = nullptr;
     hints.ai_flags = flags;

@@ -66,8 +66,8 @@ class postgres_connection {
     return finish(PQsendQuery(handle_.get(), statements.c_str()), deadline);
   }
 
-  /// Runs one statement, which is prepared on its first use if is_direct(). Parameters and results
-  /// are binary, so give each parameter its type, as in `$1::bytea`.
+  /// Runs one statement. Unless we are connected through a pooler, it is prepared on its first use.
+  /// Parameters and results are binary, so give each parameter its type, as in `$1::bytea`.
   postgres_answer execute(const std::string& statement,
                           std::span<const std::string_view> parameters, deadline_type deadline) {
     constexpr int binary = 1;
@@ -84,21 +84,21 @@ class postgres_connection {
                                       values.data(), sizes.data(), formats.data(), binary),
                     deadline);
     }
-    auto prepared = names_.find(statement);
-    if (prepared == names_.end()) {
-      const std::string name = "lifering_" + std::to_string(names_.size());
+    auto prepared = prepared_names_.find(statement);
+    if (prepared == prepared_names_.end()) {
+      const std::string name = "lifering_" + std::to_string(prepared_names_.size());
       postgres_answer got = finish(
           PQsendPrepare(handle_.get(), name.c_str(), statement.c_str(), count, nullptr), deadline);
       if (!got.error.empty()) return got;
-      prepared = names_.emplace(statement, name).first;
+      prepared = prepared_names_.emplace(statement, name).first;
     }
     return finish(PQsendQueryPrepared(handle_.get(), prepared->second.c_str(), count, values.data(),
                                       sizes.data(), formats.data(), binary),
                   deadline);
   }
 
-  /// Whether we are connected without a pooler, which would report a made-up process id at login.
-  /// The first call asks the server.
+  /// Whether we are connected to the server itself, and not through a pooler. The first call finds
+  /// out by comparing the server's process id with the one from the login, which a pooler makes up.
   bool is_direct(deadline_type deadline) {
     if (!is_direct_) {
       const postgres_answer got = query("SELECT pg_backend_pid()", deadline);
@@ -161,7 +161,7 @@ class postgres_connection {
 
   const postgres_handle handle_;
   /// The names of the prepared statements, by their text.
-  std::map<std::string, std::string> names_;
+  std::map<std::string, std::string> prepared_names_;
   /// Whether we are connected without a pooler. Empty until is_direct() has asked.
   std::optional<bool> is_direct_;
   bool is_new_ = true;
@@ -184,13 +184,15 @@ class postgres_pool {
     const auto work = [&](postgres_connection& server) {
       postgres_answer got = execute(server);
       if (got.state == undefined_table) {
-        // If several members create the table at once, all but one may fail although it now exists.
+        // Ignore an error from creating the table if the statement works afterwards. Another member
+        // may have created the table at the same time.
         const std::string error = create_table(server).error;
         got = execute(server);
         if (got.state == undefined_table && !error.empty())
           got.error = "can't create the table " + table_ + ": " + error;
       }
-      // After a failover the old server may refuse all writes, so any error ends the connection.
+      // Close the connection after any error, so that the next call looks for the writable server
+      // again. After a failover, this server may refuse all writes.
       if (!got.error.empty()) server.fail(errc::unreachable, got.error);
       return got;
     };

@@ -1,8 +1,8 @@
 // Finds the PostgreSQL server that accepts writes, among those of a connection string.
 //
-// libpq tries them one after another, and waits at least 2 s for each that is silent. A member that
-// has just lost a call to a timeout doesn't have that long. So the attempts overlap here, as in
-// "Happy Eyeballs" (RFC 8305).
+// libpq tries the servers one after another, and waits at least 2 s for each that is silent. Our
+// lease could run out in that time. So the attempts overlap here, as in "Happy Eyeballs" (RFC
+// 8305).
 #pragma once
 
 #include <libpq-fe.h>
@@ -32,7 +32,7 @@ inline std::string server_of(const postgres_handle& link) {
 /// Opens connections to the writable server among those of a connection string. It is thread-safe.
 class postgres_connector {
  public:
-  explicit postgres_connector(std::string connection) : connection_(std::move(connection)) {}
+  explicit postgres_connector(std::string connection) : connection_string_(std::move(connection)) {}
 
   /// Returns a connection that doesn't block, or throws a store_error that names every server.
   postgres_handle connect(deadline_type deadline) {
@@ -97,7 +97,8 @@ class postgres_connector {
 
   /// Starts a nonblocking connection to that server.
   postgres_handle start(const server& at, const char* ssl_mode = "") const {
-    // If a parameter occurs twice, libpq uses the later value, unless that is empty.
+    // libpq expands the connection string at "dbname". The parameters before it are thus defaults,
+    // and those after it override the string, unless they are empty.
     const char* const names[] = {"target_session_attrs",
                                  "fallback_application_name",
                                  "dbname",
@@ -108,7 +109,7 @@ class postgres_connector {
                                  nullptr};
     const char* const values[] = {"read-write",
                                   "lifering",
-                                  connection_.c_str(),
+                                  connection_string_.c_str(),
                                   at.host.c_str(),
                                   at.address.c_str(),
                                   at.port.c_str(),
@@ -155,8 +156,8 @@ class postgres_connector {
     return made;
   }
 
-  /// Ends the attempt for a host name once DNS has answered, and queues an attempt for each
-  /// address. libpq itself would keep waiting for a silent address.
+  /// Once DNS has answered, replaces the attempt for a host name by one waiting attempt for each of
+  /// its addresses. That way a silent address can't hold up the others.
   void look_up(attempt& named, std::deque<server>& waiting) {
     const std::optional<host_addresses> found = lookups_.take(named.at.host);
     if (!found) return;
@@ -180,8 +181,9 @@ class postgres_connector {
       running[i].is_ready = sockets[i].revents != 0;
   }
 
-  /// A pooler such as PgBouncer answers a login by itself, even if its server is dead or read-only.
-  /// So if there are other servers to try, an attempt succeeds only when it has answered a query.
+  /// Continues a connection attempt whose socket is ready. If there are other servers to try, it
+  /// also checks by a query that this one is writable. The login doesn't prove that, since a pooler
+  /// such as PgBouncer accepts logins even if its server is dead or read-only.
   static void advance(attempt& each, bool has_other_servers) {
     PGconn* const link = each.link.get();
     each.is_ready = false;
@@ -205,7 +207,7 @@ class postgres_connector {
     }
   }
 
-  const std::string connection_;
+  const std::string connection_string_;
   host_lookups lookups_;
   std::atomic<std::size_t> last_used_{0};  ///< The index of the host to which we last connected.
 };

@@ -8,14 +8,16 @@
 namespace lifering::tenants_detail {
 namespace {
 
-/// How many redirects or requests for a ticket we follow at once, before we pause.
+/// How many times in a row we resend a request without a pause, because the reply was a redirect or
+/// demanded a new ticket (the holder's permission to send changes).
 constexpr unsigned hops_max = 6;
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
 /// The pending requests of all tenants together may take this many times `queue_max` bytes.
 constexpr std::uint64_t full_queues_max = 64;
-/// For how long we reuse a holder's ticket. It is far shorter than the holder keeps its answers
-/// (receipts). With an older ticket, a new change could be refused as possibly applied already.
+/// For how long we reuse a ticket, the holder's permission to send changes. The holder refuses a
+/// change whose ticket is older than the answers that it still remembers, so this is far shorter
+/// than the minute for which it remembers them.
 constexpr milliseconds ticket_cache_time{10'000};
 constexpr std::size_t tickets_max = 65536;
 
@@ -32,10 +34,10 @@ result<std::string> result_of(reply last) {
 std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now) {
   const std::uint64_t number = ++last_number_;
   const auto waiting = queues_.find(asked.key);
-  const bool is_long =
+  const bool is_queue_full =
       waiting != queues_.end() && waiting->second.bytes + queued_size_of(asked) > queue_max_;
-  if (is_long || bytes_ >= full_queues_max * queue_max_) {
-    const std::string subject = is_long ? base::quoted(asked.key) : "all tenants together";
+  if (is_queue_full || pending_bytes_ >= full_queues_max * queue_max_) {
+    const std::string subject = is_queue_full ? base::quoted(asked.key) : "all tenants together";
     out_.results.push_back({number,
                             {{errc::busy, "too many requests wait for " + subject +
                                               "; queue_max is " + std::to_string(queue_max_)},
@@ -52,16 +54,16 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
     asked.slot = slot;
   }
   usage.bytes += queued_size_of(asked);
-  bytes_ += queued_size_of(asked);
+  pending_bytes_ += queued_size_of(asked);
   asked.caller = id_;
   asked.number = number;
   const time_point deadline =
       now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
   call& pending = calls_.emplace(number, call{std::move(asked), deadline}).first->second;
 
-  if (now >= tickets_cleared_ + ticket_cache_time || tickets_.size() >= tickets_max) {
+  if (now >= tickets_cleared_at_ + ticket_cache_time || tickets_.size() >= tickets_max) {
     tickets_.clear();
-    tickets_cleared_ = now;
+    tickets_cleared_at_ = now;
   }
   if (const auto known = tickets_.find(pending.asked.key); known != tickets_.end())
     use_ticket(pending, known->second);
@@ -70,14 +72,14 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
 }
 
 void caller::use_ticket(call& pending, const dated_ticket& latest) {
-  // Translates our deadline to the holder's clock, by the timestamp in its ticket. That was taken
-  // before we received it, so the result errs on the early side. 1/64 is subtracted for clock
-  // drift.
+  // Express the request's deadline on the holder's clock: the timestamp in the holder's ticket,
+  // plus the time from the ticket's arrival to our deadline, minus 1/64 for clock drift. The result
+  // is a little early, which is the safe side.
   const auto left =
       std::max<std::int64_t>((pending.deadline - latest.received) / milliseconds(1), 0);
   ticket& change_ticket = pending.asked.change_ticket;
-  // Keep the save number from the request's first ticket. The change may have been applied in any
-  // later save, and the holder must be able to tell whether it still remembers all of those.
+  // Take `sequence`, the tenant's count of saves, only from the request's first ticket. It tells
+  // the holder how far back an earlier attempt of this change could have been applied.
   if (change_ticket.load_id == 0) change_ticket.sequence = latest.given.sequence;
   change_ticket.load_id = latest.given.load_id;
   change_ticket.time = latest.given.time + static_cast<std::uint64_t>(left - left / 64);
@@ -103,8 +105,8 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   const auto found = calls_.find(number);
   if (found == calls_.end()) return;
   call& pending = found->second;
-  // A reply must carry this request's caller id and number, unless it only asks for a retry, which
-  // is harmless.
+  // A reply from another member must carry our caller id and this request's number. If it doesn't,
+  // ignore its content and retry.
   const bool names_this_request = address.empty() || (got.caller == id_ && got.number == number);
   if (!names_this_request && got.type != reply_type::retry)
     got = {reply_type::retry, address + " has sent the reply to another request"};
@@ -133,7 +135,7 @@ void caller::end(std::uint64_t number, result<std::string> outcome) {
   queue& usage = queues_.at(asked.key);
   if (asked.type != operation::read) usage.slots[static_cast<std::size_t>(asked.slot)] = false;
   usage.bytes -= queued_size_of(asked);
-  bytes_ -= queued_size_of(asked);
+  pending_bytes_ -= queued_size_of(asked);
   if (usage.bytes == 0) queues_.erase(asked.key);
   out_.results.emplace_back(number, std::move(outcome));
 }

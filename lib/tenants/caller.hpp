@@ -65,7 +65,7 @@ class caller {
   effects& out() { return out_; }
 
  private:
-  /// A holder's ticket, and when we received it.
+  /// A holder's permission to send changes (its ticket), and when we received it.
   struct dated_ticket {
     ticket given{};
     time_point received{};
@@ -76,18 +76,21 @@ class caller {
     time_point deadline;
     time_point due{};       ///< When the next attempt is made, or the request times out.
     std::string address{};  ///< Where the next attempt goes.
-    /// How many redirects or requests for a ticket we have followed without a pause.
+    /// How many times in a row the request was resent at once, after a redirect or with a new
+    /// ticket.
     unsigned hops = 0;
     unsigned failures = 0;
     std::string last_error{};
   };
-  /// The pending requests for one tenant: which values of request::slot they use, and their size.
+  /// The pending requests for one tenant: their total size, and which of the holder's slots for
+  /// stored answers (request::slot) they occupy.
   struct queue {
     std::vector<bool> slots;
     std::size_t bytes = 0;
   };
 
   void make_attempt(call& pending, time_point now);
+  /// Sets when the request's next attempt is made, and the address to which it goes.
   void schedule(call& pending, time_point due, std::string address);
   /// Attaches the holder's ticket, its permission to send changes, to the request.
   static void use_ticket(call& pending, const dated_ticket& latest);
@@ -95,7 +98,7 @@ class caller {
   const std::uint64_t id_;
   const std::size_t queue_max_;
   std::uint64_t last_number_ = 0;
-  std::uint64_t bytes_ = 0;  ///< The size of all pending requests.
+  std::uint64_t pending_bytes_ = 0;  ///< The size of all pending requests.
   std::map<std::uint64_t, call> calls_;
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;
@@ -103,7 +106,7 @@ class caller {
   /// The latest ticket (permission to send changes) from each tenant's holder. Reusing it saves the
   /// next change a round trip.
   std::unordered_map<std::string, dated_ticket> tickets_;
-  time_point tickets_cleared_{};
+  time_point tickets_cleared_at_{};
   effects out_;
 };
 

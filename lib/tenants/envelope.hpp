@@ -25,7 +25,7 @@ class envelope {
  public:
   /// A message is valid only in this cluster and group. `keys` may be null.
   envelope(std::shared_ptr<keyring> keys, const std::string& cluster, const std::string& group)
-      : keys_(keys ? std::move(keys) : std::make_shared<keyring>()) {
+      : keyring_(keys ? std::move(keys) : std::make_shared<keyring>()) {
     LIFERING_CHECK(sodium_init() >= 0);
     put(scope_, cluster);
     put(scope_, group);
@@ -36,8 +36,8 @@ class envelope {
     std::string id;
     secret key;
     do {  // Repeat if the key was removed from the keyring between ids() and derive().
-      const auto ids = keys_->ids();
-      id = ids.empty() || keys_->mode() == encryption_mode::off ? "" : ids.front();
+      const auto ids = keyring_->ids();
+      id = ids.empty() || keyring_->mode() == encryption_mode::off ? "" : ids.front();
     } while (!derive(id, key));
 
     const std::string plain = encode(message), scope = scope_of<Message>();
@@ -58,7 +58,7 @@ class envelope {
     std::string id;
     secret key;
     if (!take(in, id) || in.size() < nonce_size + tag_size || !derive(id, key)) return std::nullopt;
-    if (id.empty() && keys_->mode() == encryption_mode::require) return std::nullopt;
+    if (id.empty() && keyring_->mode() == encryption_mode::require) return std::nullopt;
     const std::string scope = scope_of<Message>();
     std::string plain(in.size() - nonce_size - tag_size, '\0');
     const int failure = crypto_aead_xchacha20poly1305_ietf_decrypt(
@@ -79,7 +79,7 @@ class envelope {
 
   /// Derives the message key from the encryption key `id`. Returns false if that is unknown.
   bool derive(const std::string& id, secret& key) const {
-    return id.empty() || keys_->derive(id, "tenants", key.bytes);
+    return id.empty() || keyring_->derive(id, "tenants", key.bytes);
   }
 
   /// The associated data for the AEAD cipher. It differs by direction, so that an echoed request
@@ -94,7 +94,7 @@ class envelope {
     return reinterpret_cast<const unsigned char*>(text);
   }
 
-  const std::shared_ptr<keyring> keys_;
+  const std::shared_ptr<keyring> keyring_;
   std::string scope_;  ///< The cluster and group names, which are authenticated with each message.
 };
 

@@ -40,8 +40,8 @@ struct request {
   /// The slot in which the holder stores the answer, to recognize a repeat of this request. The
   /// changes that one caller has pending for one tenant all have different slots.
   std::uint64_t slot = 0;
-  /// The holder's permission for this change. Its `sequence` comes from the first ticket that the
-  /// request had, and its `time` is the request's deadline on the holder's clock.
+  /// The holder's permission for this change. Here `time` is the request's deadline on the holder's
+  /// clock, and `sequence` is the tenant's count of saves from before the first attempt.
   ticket change_ticket{};
 
   static auto fields(auto& self) {
@@ -81,17 +81,19 @@ struct reply {
 
 /// The stored answer to a change. A repeat of the request gets it, and is not applied again.
 struct receipt {
-  /// Identifies the request: by its number, or in record::by_key by the hash of its body.
+  /// Identifies the request that was answered. It is the request's number, or the hash of its body
+  /// if the receipt is stored under an idempotency key.
   std::uint64_t request = 0;
   /// The number of the save (record::sequence) that first stored this receipt.
   std::uint64_t sequence = 0;
-  std::uint64_t clock = 0;  ///< record::clock when the change was applied.
-  std::uint64_t wall = 0;   ///< The holder's wall clock when the change was applied.
+  /// The tenant's record::uptime when the change was applied.
+  std::uint64_t uptime = 0;
+  std::uint64_t wall = 0;  ///< The holder's wall clock when the change was applied.
   reply_type type = reply_type::answered;
   std::string text{};
 
   static auto fields(auto& self) {
-    return std::tie(self.request, self.sequence, self.clock, self.wall, self.type, self.text);
+    return std::tie(self.request, self.sequence, self.uptime, self.wall, self.type, self.text);
   }
 };
 using receipts = std::map<std::string, receipt>;
@@ -99,16 +101,19 @@ using receipts = std::map<std::string, receipt>;
 /// What the state store keeps for one tenant.
 struct record {
   std::uint64_t sequence = 0;  ///< Counts the saves.
-  /// The newest save whose stored answers may have been dropped from `by_slot`. A change that began
-  /// before that save is refused, since we can't tell whether it was applied.
+  /// Answers that were stored up to this save (a value of `sequence`) may have been dropped. A
+  /// change that was first sent before that save is refused, since we can't tell whether it was
+  /// applied.
   std::uint64_t horizon = 0;
-  std::uint64_t clock = 0;  ///< The milliseconds that the tenant has spent in memory.
+  /// The total milliseconds for which the tenant has been loaded on any member. Stored answers
+  /// expire by this measure, which needs no synchronized clocks.
+  std::uint64_t uptime = 0;
   receipts by_slot{};  ///< The answers to recent changes, by request::caller and request::slot.
   receipts by_key{};   ///< The answers to changes that had an idempotency key, by that key.
   std::string state{};
 
-  static auto fields(auto& self) {
-    return std::tie(self.sequence, self.horizon, self.clock, self.by_slot, self.by_key, self.state);
+  static auto fields(auto& it) {
+    return std::tie(it.sequence, it.horizon, it.uptime, it.by_slot, it.by_key, it.state);
   }
 };
 

@@ -11,9 +11,9 @@
 namespace lifering::tenants_detail {
 namespace {
 
-/// In milliseconds. The stored answer to a change (its receipt) is dropped after the tenant has
-/// spent a minute in memory. For tenants that are seldom in memory, it is also dropped after a day
-/// by the wall clock, or after a minute if the answers have reached `answers_max`.
+/// For how many milliseconds the answer to a change is stored, to recognize a repeat of the
+/// request. The first limit counts only the time for which the tenant is loaded. The second is by
+/// the wall clock, for tenants that are seldom loaded.
 constexpr std::uint64_t receipt_lifetime = 60'000;
 constexpr std::uint64_t receipt_wall_lifetime = 24 * 3600'000;
 constexpr const char* lease_ended_text = "the holder's lease has run out";
@@ -72,7 +72,7 @@ holder::need holder::loaded(result<state_record> found, const member_snapshot& n
   known_.sequence = record_.sequence;
   load_id_ = rng_.next() | 1;
   rollbacks_ = rollbacks_at_begin_;
-  clock_offset_ = record_.clock - now.steady;
+  uptime_offset_ = record_.uptime - now.steady;
   return run_batch(now);
 }
 
@@ -88,8 +88,8 @@ void holder::saved(const result<bool>& was_made, const member_snapshot& now) {
     known_.sequence = record_.sequence;
     known_.version = new_version_;
     notices_.push_back({notice::kind::saved});
-    // If our lease has ended, don't confirm the changes. The next holder may have loaded the tenant
-    // before this save, and would then lack them.
+    // If our lease has ended, tell the callers to retry although the save has succeeded. The next
+    // holder may have loaded the tenant before this save, and so may not have these changes.
     now.is_held ? finish_batch(now) : refuse_all(reply_type::retry, lease_ended_text);
   }
 }
@@ -104,12 +104,12 @@ holder::need holder::run_batch(const member_snapshot& now) {
   pass careful{now, true};
   const result<> ran = base::run_catching([&] {
     run(quick);
-    if (!quick.has_failed) return;
+    if (!quick.must_rerun) return;
     restore();
     run(careful);
   });
   if (!ran) return fail_and_unload(notice::kind::undecodable, ran.message);
-  if (!(quick.has_failed ? careful : quick).has_receipts) return finish_batch(now);
+  if (!(quick.must_rerun ? careful : quick).has_receipts) return finish_batch(now);
   record_.sequence = known_.sequence + 1;
   unsaved_ = encode(record_);
   new_version_ = static_cast<std::int64_t>(rng_.next() >> 1 | 1);
@@ -122,9 +122,9 @@ void holder::run(pass& current) {
     drop_old_receipts(current);
   for (const request& asked : batch_) {
     replies_.push_back(asked.type == operation::read ? read(asked.body) : serve(asked, current));
-    if (current.has_failed) return;
+    if (current.must_rerun) return;
   }
-  current.has_failed = current.has_changes && encode_state(current);
+  current.must_rerun = current.has_changes && encode_state(current);
 }
 
 reply holder::serve(const request& asked, pass& current) {
@@ -175,7 +175,7 @@ reply holder::execute(const request& asked, pass& current) {
 }
 
 receipt holder::receipt_for(std::uint64_t asked, const reply& made, const pass& current) const {
-  return {asked, known_.sequence + 1, record_.clock, current.now.wall, made.type, made.text};
+  return {asked, known_.sequence + 1, record_.uptime, current.now.wall, made.type, made.text};
 }
 
 reply holder::receipts_full() const {
@@ -201,7 +201,7 @@ reply holder::change(const request& asked, pass& current) {
     made = encode_state(current).value_or(made);
 
   if (made.type == reply_type::answered) return made;
-  current.has_failed = !current.is_careful;
+  current.must_rerun = !current.is_careful;
   if (current.is_careful) make_object();
   return made;
 }
@@ -219,8 +219,8 @@ reply holder::erase(pass& current) {
   for (auto& [slot, each] : record_.by_slot) {
     if (!each.text.empty()) blank(each);
   }
-  // Erase the hashes of the requests too, since a short request could be guessed from its hash. An
-  // entry with the hash 0 needs no change: it is blank already, or belongs to an earlier erasure.
+  // Erase the stored hashes of the requests too, since a short request could be guessed from its
+  // hash. Entries whose hash is already 0 hold no data of the tenant.
   for (auto& [key, each] : record_.by_key) {
     if (std::exchange(each.request, 0) != 0) blank(each);
   }
@@ -232,8 +232,8 @@ std::optional<reply> holder::encode_state(pass& current) {
   std::string state;
   const result<> ran = base::run_catching([&] { state = object_->encode(); });
   if (!ran) return reply{reply_type::rejected, ran.message.substr(0, options_.request_max)};
-  // Allow a state above `state_max` as long as it doesn't grow. A member with a higher limit may
-  // have stored it, and it must still be able to shrink.
+  // Refuse a state above `state_max` only if it has grown. A member with a higher limit may have
+  // stored a larger state, and changes that shrink it must still work.
   if (state.size() > std::max(options_.state_max, record_.state.size()))
     return too_large("the state", state.size(), "state_max", options_.state_max);
   record_.state = std::move(state);
@@ -242,20 +242,20 @@ std::optional<reply> holder::encode_state(pass& current) {
 }
 
 void holder::drop_old_receipts(pass& current) {
-  const std::uint64_t clock = record_.clock = current.now.steady + clock_offset_;
+  const std::uint64_t now = record_.uptime = current.now.steady + uptime_offset_;
   const std::uint64_t wall = current.now.wall;
   const std::uint64_t wall_lifetime =
       size_of(record_.by_slot) >= options_.answers_max ? receipt_lifetime : receipt_wall_lifetime;
   std::erase_if(record_.by_slot, [&](const auto& named) {
     const receipt& each = named.second;
-    const bool is_old = each.clock + receipt_lifetime <= clock || each.wall + wall_lifetime <= wall;
+    const bool is_old = each.uptime + receipt_lifetime <= now || each.wall + wall_lifetime <= wall;
     if (is_old) record_.horizon = std::max(record_.horizon, each.sequence);
     return is_old;
   });
   const auto time = static_cast<std::uint64_t>(options_.idempotency_time.count());
   const bool is_full = size_of(record_.by_key) >= options_.answers_max;
   std::erase_if(record_.by_key, [&](const auto& named) {
-    return named.second.clock + time <= clock || (is_full && named.second.wall + time <= wall);
+    return named.second.uptime + time <= now || (is_full && named.second.wall + time <= wall);
   });
   current.bytes_by_slot = size_of(record_.by_slot);
   current.bytes_by_key = size_of(record_.by_key);
@@ -271,7 +271,7 @@ void holder::restore() {
 
 void holder::make_object() {
   object_.reset();
-  object_ = make_(known_.key, record_.state);
+  object_ = factory_(known_.key, record_.state);
   if (!object_) throw std::runtime_error("the tenant_factory has returned null");
 }
 

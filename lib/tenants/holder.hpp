@@ -45,13 +45,14 @@ class holder {
   struct notice {
     enum class kind { saved, conflict, store_error, undecodable, rollback, count_ } type;
     std::string text{};
-    /// For `rollback`: how many losses of writes the member had seen when the tenant was loaded.
+    /// For `rollback`: the member's count of detected store rollbacks when this tenant was loaded.
+    /// It keeps several tenants from counting the same rollback.
     std::uint64_t rollbacks = 0;
   };
 
   /// The options and the factory must outlive all calls.
   holder(std::string key, const tenants_options& options, const tenant_factory& make, base::rng rng)
-      : options_(options), make_(make), rng_(rng), known_{std::move(key)} {}
+      : options_(options), factory_(make), rng_(rng), known_{std::move(key)} {}
 
   /// Answers a read-only request from memory, while no other requests are being processed. Returns
   /// nothing if the tenant has to be loaded first, or the lease has ended.
@@ -83,7 +84,7 @@ class holder {
     bool has_receipts = false;        ///< An answer was added to the record, so it has to be saved.
     bool has_changes = false;         ///< The tenant object has changes that record::state lacks.
     /// A change has failed while `is_careful` was off, so the batch must be run again with it on.
-    bool has_failed = false;
+    bool must_rerun = false;
   };
 
   /// Whether the tenant is loaded, and the store has not been seen to lose writes since.
@@ -114,17 +115,19 @@ class holder {
   need fail_and_unload(notice::kind why, const std::string& text);
 
   const tenants_options& options_;
-  const tenant_factory& make_;
+  const tenant_factory& factory_;
   base::rng rng_;
 
   record_version known_;       ///< The version that was loaded or saved last.
   std::string stored_;         ///< The encoded record that `known_` identifies.
   std::uint64_t load_id_ = 0;  ///< See ticket::load_id. It is 0 if the tenant has to be loaded.
-  /// How many losses of writes the member had seen before the load. After another, we load again.
+  /// How often the store had been found to lose writes when we loaded the tenant. If the member's
+  /// count has risen since, the tenant must be loaded again.
   std::uint64_t rollbacks_ = 0;
+  /// The same count when the current batch began. It becomes `rollbacks_` if the batch loads.
   std::uint64_t rollbacks_at_begin_ = 0;
-  /// Added to the monotonic clock, this gives the tenant's total time in memory (record::clock).
-  std::uint64_t clock_offset_ = 0;
+  /// Added to the monotonic clock, this gives the tenant's total time in memory (record::uptime).
+  std::uint64_t uptime_offset_ = 0;
   record record_;
   std::unique_ptr<tenant> object_;
 

@@ -1,7 +1,7 @@
 // Detects that the state store has lost writes, even if no request reads an affected record. A
-// database loses its newest writes first, so it is enough to read back (probe) one of our latest
-// saves. Each probe checks a save from before the previous probe, since a save made after the loss
-// would prove nothing.
+// database loses its newest writes first, so it is enough to read back (probe) one recent save at
+// regular intervals. We choose a save from before the previous probe, because a save that was made
+// after the loss would still be there.
 #pragma once
 
 #include <chrono>
@@ -22,8 +22,8 @@ class rollback_watch {
     latest_ = latest;
     if (!next_probed_) next_probed_ = latest;
   }
-  /// Reports an error of the store. A failover may lose only the last save before such an error, so
-  /// the next probe looks for that save.
+  /// Reports an error of the store, which may mean a failover. The last save before the error is
+  /// the most likely to be lost, so the next probe reads that save back.
   void failed() {
     if (!std::exchange(has_store_failed_, true)) next_probed_ = latest_;
   }
@@ -38,7 +38,8 @@ class rollback_watch {
     return next_probed_;
   }
 
-  /// Returns whether the store has lost that record.
+  /// Takes the result of reading `probed_save` back, and returns whether the store has lost that
+  /// save.
   bool probed(const record_version& probed_save, const result<state_record>& found,
               base::time_point now) {
     next_probe_at_ = now + interval;

@@ -25,7 +25,7 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
              tenants_options options)
     : cluster_(members),
       options_(std::move(options)),
-      make_(std::move(make)),
+      factory_(std::move(make)),
       envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
                 options_.name),
       callbacks_(extension(members).callbacks()),
@@ -40,7 +40,7 @@ void shell::start(std::shared_ptr<lease_store> leases) {
   // there is no `release` handler, and a move waits only for the running requests.
   const auto acquire = [this](const tenure& held) {
     held.state() = std::make_shared<held_tenant>(
-        holder(held.key(), options_, make_, base::rng(base::random_seed())));
+        holder(held.key(), options_, factory_, base::rng(base::random_seed())));
   };
   keys_.emplace(cluster_, std::move(leases), ownership_handlers{.acquire = acquire},
                 ownership_options{.name = options_.name,
@@ -89,7 +89,8 @@ void shell::drive(auto input) {
     timer_wakeup_.notify_one();
   }
   caller::effects effects = std::exchange(caller_.out(), {});
-  // This happens under the lock, so that stop() finds every callback either pending or posted.
+  // Call the result handlers under the lock. They only post the application's callbacks, and this
+  // way stop() can't miss a request that has ended but whose callback isn't posted yet.
   for (auto& [number, outcome] : effects.results) {
     status_.timeouts += outcome.error == errc::timed_out;
     result_handlers_.extract(number).mapped()(std::move(outcome));
@@ -223,13 +224,13 @@ void shell::admit(admitted_request entered) {
     lock.unlock();
     return entered.done({reply_type::retry, "its queue at the holder has reached queue_max"});
   }
-  if (!state->admitted.emplace(entered.asked.caller, entered.asked.number).second) {
+  if (!state->request_ids.emplace(entered.asked.caller, entered.asked.number).second) {
     lock.unlock();
     return entered.done({reply_type::in_progress});
   }
   state->queued_bytes += queued_size_of(entered.asked);
   state->queue.push_back(std::move(entered));
-  if (state->queue.size() == state->expected) state->has_gathered.notify_one();
+  if (state->queue.size() == state->expected) state->batch_gathered.notify_one();
   if (std::exchange(state->is_busy, true)) return;
   lock.unlock();
   start_next_batch(state);
@@ -248,9 +249,9 @@ void shell::start_next_batch(const held_tenant_ptr& state) {
 void shell::begin_batch(const held_tenant_ptr& state) {
   std::vector<request> requests;
   base::unique_lock lock(state->mutex);
-  // Wait briefly for more requests, since clients that have just got their answers often send again
-  // at once. Otherwise they would split into two groups that each wait for the other's save.
-  state->has_gathered.wait_for(
+  // Wait briefly for more requests, so that they share one save. Clients that have just got their
+  // answers often send again at once, and would otherwise have to wait for the following save.
+  state->batch_gathered.wait_for(
       lock, state->gather_until - boot_time(),
       [&]() LIFERING_REQUIRES(state->mutex) { return state->queue.size() >= state->expected; });
   for (; !state->queue.empty() && requests.size() < batch_max; state->queue.pop_front()) {
@@ -287,12 +288,12 @@ void shell::end_batch(const held_tenant_ptr& state) {
   base::unique_lock lock(state->mutex);
   state->expected = std::min(state->batch.size() + state->queue.size(), batch_max);
   for (const admitted_request& each : state->batch)
-    state->admitted.erase({each.asked.caller, each.asked.number});
+    state->request_ids.erase({each.asked.caller, each.asked.number});
   lock.unlock();
   std::vector<admitted_request> batch = std::exchange(state->batch, {});
   std::vector<reply> replies = std::exchange(state->machine.replies(), {});
-  // Do this before sending the replies, so that a client's read right after its change finds the
-  // tenant idle and is answered at once.
+  // Start the next batch, or mark the tenant as idle, before sending the replies. A client that
+  // reads right after its change then finds the tenant idle, and is answered at once.
   start_next_batch(state);
   for (std::size_t i = 0; i < batch.size(); ++i) {
     if (replies[i].type < reply_type::needs_ticket) call_on_request(batch[i].held->key());
@@ -333,8 +334,8 @@ void shell::take_notice(const holder::notice& found, const record_version& known
     rollback_watch_.failed();
   }
   if (found.type == rollback) {
-    // Raising `rollbacks_` makes every tenant load again. Other tenants may then report the same
-    // loss of writes, but with the old count, so it is not counted twice.
+    // Count the loss of writes, which makes every tenant load again. Other tenants may then notice
+    // the same loss. Their notices carry the old count, so they are not counted again.
     if (found.rollbacks == rollbacks_) {
       status_.rollbacks = ++rollbacks_;
       rollback_watch_.reset();
@@ -386,10 +387,10 @@ void shell::report() {
     extension(cluster_).report(
         *this, component_report{
                    .settled_in = cluster_.self().phase, .summary = trouble, .degraded = true});
-  } else if (has_report_) {
+  } else if (has_reported_trouble_) {
     extension(cluster_).report(*this, std::nullopt);
   }
-  has_report_ = !trouble.empty();
+  has_reported_trouble_ = !trouble.empty();
 }
 
 void shell::add_metrics(std::vector<metric>& all) {

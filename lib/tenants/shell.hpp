@@ -68,18 +68,18 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     // Only the thread that has set `is_busy` uses these.
     holder machine;
     std::vector<admitted_request> batch;  ///< The requests being processed, which share one save.
-    /// Its last store call has failed, so it gets calls of its own until a save succeeds.
+    /// A store call for this tenant has failed. Until a save succeeds, its saves are not combined
+    /// with those of other tenants, so that it can't make theirs fail too.
     bool is_suspect = false;
     /// Until when we wait for more requests, so that they can share the next save.
     time_point gather_until{};
 
     base::mutex mutex;
-    std::condition_variable has_gathered;  ///< Signaled when `queue` has `expected` requests.
+    std::condition_variable batch_gathered;  ///< Signaled when `queue` has `expected` requests.
     std::deque<admitted_request> queue LIFERING_GUARDED_BY(mutex);
-    /// The caller and number of each request in `queue` and `batch`, to recognize retries. If those
-    /// were queued too, a tenant that is a second behind would get ever more work, and never catch
-    /// up.
-    std::set<std::pair<std::uint64_t, std::uint64_t>> admitted LIFERING_GUARDED_BY(mutex);
+    /// The caller id and request number of each request in `queue` and `batch`. A retry of such a
+    /// request is not queued again, since retries would otherwise swamp a slow tenant.
+    std::set<std::pair<std::uint64_t, std::uint64_t>> request_ids LIFERING_GUARDED_BY(mutex);
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
     /// How many requests we wait for, until `gather_until`, before we process them together.
     std::size_t expected LIFERING_GUARDED_BY(mutex) = 0;
@@ -105,6 +105,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   /// Makes the load or save that the tenant's state machine needs next, or ends the batch.
   void proceed(const held_tenant_ptr& state, holder::need next);
   void end_batch(const held_tenant_ptr& state);
+  /// The current clocks and lease state, as an input for the state machine of the tenant in `held`.
   member_snapshot snapshot_for(const guard& held) const;
   /// Calls the application's hook tenants_options::on_request.
   void call_on_request(const std::string& key) const;
@@ -119,7 +120,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
 
   cluster& cluster_;
   const tenants_options options_;
-  const tenant_factory make_;
+  const tenant_factory factory_;
   const envelope envelope_;
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
@@ -127,14 +128,14 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   std::atomic<bool> is_stopped_{false};
   /// How often the state store was found to have lost writes.
   std::atomic<std::uint64_t> rollbacks_{0};
-  /// The number of tenants that are processing requests. stop() waits until it is 0.
+  /// The number of batches of requests that are being processed. stop() waits until it is 0.
   std::atomic<unsigned> running_batches_{0};
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   store_queue store_;
   base::thread_pool workers_{"lifering-change"};
   std::jthread timer_thread_;
   /// We have reported trouble to the cluster. Only the timer thread uses it.
-  bool has_report_ = false;
+  bool has_reported_trouble_ = false;
 
   base::mutex mutex_;
   std::condition_variable timer_wakeup_;

@@ -22,8 +22,8 @@ class store_queue {
  public:
   struct job {
     state_write write;  ///< If `write.new_version` is 0, the job loads `write.key` instead.
-    /// The tenant was part of a failed call, and may have caused the failure. So the job gets a
-    /// call of its own, and all such jobs together may use only half of the threads.
+    /// An earlier store call that included this tenant has failed, perhaps because of this tenant.
+    /// So this job is not combined with others, and such jobs may use only half of the threads.
     bool is_suspect = false;
     /// Called with the loaded record. After a save only `version` is set, to 0 if the save was
     /// refused.
@@ -57,7 +57,7 @@ class store_queue {
                                                          : loads;
     queues_[job_kind].push_back(std::move(added));
     const std::size_t size = queues_[job_kind].size();
-    if (job_kind != saves || size == 1 || size == writes_enough) has_job_.notify_one();
+    if (job_kind != saves || size == 1 || size == writes_to_gather) has_job_.notify_one();
   }
 
  private:
@@ -65,17 +65,18 @@ class store_queue {
   /// The most writes, and roughly the most bytes, that share one call of the store.
   static constexpr std::size_t writes_per_call_max = 64;
   static constexpr std::size_t bytes_per_call_max = 1 << 20;
-  /// A call costs the database far more than one more write in a call. So while a save is running,
-  /// the next save waits until that one ends, this many writes are queued, or this time has passed.
-  static constexpr std::size_t writes_enough = 16;
+  /// While one save call is running, further writes are collected for the next, since one large
+  /// call is cheaper than many small ones. That call starts early once this many writes are queued,
+  /// or once the first has waited for `gather_time`.
+  static constexpr std::size_t writes_to_gather = 16;
   static constexpr std::chrono::milliseconds gather_time{2};
 
   /// Whether a thread may start a store call for the jobs in that queue now.
   bool may_begin(kind from) const LIFERING_REQUIRES(mutex_) {
     const std::deque<job>& jobs = queues_[from];
     if (jobs.empty()) return false;
-    if (from == suspects) return calls_[from] * 2 < options_.store_threads;
-    return from == loads || calls_[from] == 0 || jobs.size() >= writes_enough ||
+    if (from == suspects) return running_calls_[from] * 2 < options_.store_threads;
+    return from == loads || running_calls_[from] == 0 || jobs.size() >= writes_to_gather ||
            base::boot_time() >= jobs.front().queued + gather_time;
   }
 
@@ -104,12 +105,12 @@ class store_queue {
         queues_[from].pop_front();
       } while (from == saves && !queues_[from].empty() && jobs.size() < writes_per_call_max &&
                bytes < bytes_per_call_max);
-      ++calls_[from];
+      ++running_calls_[from];
       if (!queues_[saves].empty()) has_job_.notify_one();
       lock.unlock();
       perform(std::move(jobs));
       lock.lock();
-      --calls_[from];
+      --running_calls_[from];
     }
   }
 
@@ -129,7 +130,8 @@ class store_queue {
       for (std::size_t i = 0; i < jobs.size(); ++i)
         records[i].version = made.at(i) ? writes[i].new_version : 0;
     };
-    // While the store hangs, the queued jobs must time out too.
+    // Fail jobs that have been queued for longer than `store_timeout` without calling the store.
+    // Otherwise they would pile up while the store hangs.
     const bool is_late = base::boot_time() > jobs.back().queued + options_.store_timeout;
     const result<> ended =
         is_late ? result<>{errc::unreachable,
@@ -144,8 +146,8 @@ class store_queue {
   base::mutex mutex_;
   std::condition_variable has_job_;
   std::array<std::deque<job>, none> queues_ LIFERING_GUARDED_BY(mutex_);
-  /// The running calls of each kind.
-  std::array<unsigned, none> calls_ LIFERING_GUARDED_BY(mutex_){};
+  /// The number of running store calls for each queue.
+  std::array<unsigned, none> running_calls_ LIFERING_GUARDED_BY(mutex_){};
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::vector<std::jthread> threads_;
 };

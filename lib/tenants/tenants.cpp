@@ -74,8 +74,8 @@ std::optional<problem> tenants_options::validate() const {
            "tenants::receive() of another member";
   });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
-  // A change needs two round trips to a tenant that stays loaded: one for a ticket (a permission
-  // from the holder), and one for the change. So idle tenants must not be unloaded too quickly.
+  // The minimum is 2 s because a change may need two round trips to the tenant's holder, and it can
+  // succeed only if the tenant stays loaded between them.
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("request_max", request_max, 1 << 10, 256 << 20);

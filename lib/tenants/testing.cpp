@@ -73,7 +73,7 @@ struct checked_client {
 };
 
 /// Four threads on two clients increment one counter. Returns whether no successful write was lost.
-bool has_one_winner(const checked_client& a, const checked_client& b, const std::string& key,
+bool loses_no_write(const checked_client& a, const checked_client& b, const std::string& key,
                     int rounds) {
   std::atomic<std::size_t> wins = 0, errors = 0;
   const auto race = [&](const checked_client& client) {
@@ -150,9 +150,9 @@ std::vector<std::string> check_state_store(
     return holds;
   });
   check("of concurrent writes with one old version, only one may be made", [](client a, client b) {
-    bool holds = has_one_winner(a, b, "k", 60);
+    bool holds = loses_no_write(a, b, "k", 60);
     for (int key = 0; key < 40; ++key)
-      holds = holds && has_one_winner(a, b, std::to_string(key), 1);
+      holds = holds && loses_no_write(a, b, std::to_string(key), 1);
     return holds;
   });
   return faults;

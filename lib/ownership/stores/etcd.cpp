@@ -82,8 +82,9 @@ std::string password_of(const etcd_options& settings) {
   return first_line(text);
 }
 
-/// An authenticated connection to a server that has a leader. Any failure discards the auth token,
-/// because after a restore from a snapshot etcd never answers a request with an older auth token.
+/// An authenticated connection to an etcd server that has a leader. After any failure we log in
+/// again, because an etcd that was restored from a snapshot never answers requests with an old auth
+/// token.
 class etcd_connection : public http_connection {
  public:
   etcd_connection(http_servers& servers, const etcd_options& settings, deadline_type deadline)
@@ -99,7 +100,8 @@ class etcd_connection : public http_connection {
   }
 
   http_response post(const char* call, const json& body, deadline_type deadline) {
-    // Bytes that are not UTF-8 are replaced, because the exception would quote from a password.
+    // Replace bytes that are not UTF-8. Otherwise dump() would throw an exception whose message
+    // could reveal part of the password.
     const std::string text = body.dump(-1, ' ', false, json::error_handler_t::replace);
     return send({"POST", call, text, auth_token_}, deadline);
   }
@@ -188,7 +190,9 @@ class etcd_store final : public lease_store {
       try {
         return connections_.use(attempt, servers_, settings_, deadline);
       } catch (const http_failure& failure) {
-        // A write that may have taken effect is not repeated, since it would seem refused then.
+        // Repeat the request once after a login error or a broken connection. Don't repeat a write
+        // that may have taken effect: it has changed the version, so the repeat would be reported
+        // as refused.
         const http_response& last = failure.responses.back();
         const bool may_repeat = wants_login(last) || (last.is_broken() && !may_have_written);
         if (!is_first || !may_repeat || milliseconds_until(deadline) == 0) fail(failure.responses);

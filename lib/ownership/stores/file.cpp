@@ -89,7 +89,8 @@ class file_store final : public lease_store {
     return names;
   }
 
-  /// Renaming a folder fails if the target has files, so only one member can create a group.
+  /// Creates the group's folder by renaming a temporary one. That fails if the folder already has
+  /// files, so only one of several concurrent members succeeds.
   void create(const fs::path& folder) const {
     const fs::path draft = root_ / (".new." + random_version());
     std::error_code error;
@@ -114,7 +115,8 @@ class file_store final : public lease_store {
       for (lease_record each;
            in >> each.key >> each.version && std::getline(in.ignore(), each.value);)
         found.records.push_back(each);
-      // If the file of records is missing, a writer has just replaced it, unless the group is new.
+      // Return the records, unless a writer has replaced their file while we read; then try again.
+      // A new group has no file of records yet, but its `current` file is still there.
       if (std::error_code ignored;
           !error || fs::exists(folder / (current_prefix + found.name), ignored))
         return found;
@@ -156,7 +158,7 @@ class file_store final : public lease_store {
       if (error != std::errc::no_such_file_or_directory) fail(folder, error);
       return false;
     }
-    // This also removes the drafts of writers that have crashed, which can never become current.
+    // Remove the older files of records, including those that crashed writers have left behind.
     for (const std::string& other : names_in(folder, records_prefix)) {
       if (other != name && number_of(other) <= number)
         fs::remove(folder / (records_prefix + other), ignored);

@@ -22,7 +22,7 @@ namespace lifering::ownership_detail {
 
 using namespace stores;
 
-/// The servers of one store, which are all equally good.
+/// The servers of one store, any of which can take any request, and the TLS files for them.
 struct http_servers {
   std::vector<std::string> urls;  ///< Each is `SCHEME://HOST:PORT`.
   // Paths of PEM files, each of which may be empty. Without `ca` the system's authorities apply.
@@ -72,9 +72,10 @@ struct http_failure {
 /// A connection to one address of one server, for a connection_pool. It is not thread-safe.
 class http_connection {
  public:
-  /// Sends `probe` to all addresses of all servers at once, and keeps the first whose response
-  /// `is_good`. Trying them in turn would cost a timeout for each silent one, and a mere connection
-  /// may end at a proxy. A single address is used without a probe. Throws an http_failure.
+  /// Connects by sending the request `probe` to all addresses of all servers at once, and keeps the
+  /// first server whose response `is_good`. Trying them in turn would cost a timeout for each dead
+  /// one. If there is only one address, no probe is sent. Throws an http_failure if no server is
+  /// good.
   http_connection(http_servers& servers, const http_request& probe,
                   bool (*is_good)(const http_response&), deadline_type deadline)
       : servers_(servers) {
@@ -116,7 +117,8 @@ class http_connection {
   /// libcurl connects again by itself if the server has closed the connection.
   static bool is_open() { return true; }
 
-  /// A request that has a body is sent at most once.
+  /// Sends the request and waits for the response. A request with a body is never resent
+  /// automatically.
   http_response send(const http_request& request, deadline_type deadline) {
     const base::sigpipe_suppressed no_sigpipe;
     std::list<transfer> running;
@@ -169,7 +171,8 @@ class http_connection {
       if (!files.key.empty()) set(CURLOPT_SSLKEY, files.key.c_str());
       set(CURLOPT_KEYPASSWD, "");  // Otherwise OpenSSL would ask at the terminal.
       set(CURLOPT_PROXY, "");
-      // After a timeout, HTTP/2 would go on using a connection to a server that has vanished.
+      // Use HTTP/1.1. With HTTP/2, libcurl would keep using a dead server's connection after a
+      // timeout.
       set(CURLOPT_HTTP_VERSION, static_cast<long>(CURL_HTTP_VERSION_1_1));
       set(CURLOPT_TIMEOUT_MS, static_cast<long>(std::max(milliseconds_until(deadline), 1)));
       set(CURLOPT_NOSIGNAL, 1L);
@@ -208,8 +211,8 @@ class http_connection {
     }
 
    private:
-    /// Enough for a listing of about 30,000 members. It keeps a broken server from filling our
-    /// memory.
+    /// The size limit of a response, so that a broken server can't fill our memory. It is enough
+    /// for a listing of about 30,000 members.
     static constexpr std::size_t response_max = std::size_t{64} << 20;
 
     template <class Value>

@@ -55,9 +55,10 @@ class postgres_states final : public state_store {
 
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  milliseconds timeout) override {
-    // A commit that waits for a lost standby ignores statement_timeout, and keeps its connection.
-    // So that retries don't use up the connections, this thread's later calls wait for this
-    // advisory lock instead, where the timeout works.
+    // Each save takes an advisory lock with this thread's random id. If a synchronous standby is
+    // down, a commit hangs despite statement_timeout, and keeps its connection. The thread's
+    // retries then wait for the lock, where they do time out, so they can't use up the server's
+    // connections.
     thread_local const std::string lock = as_int8(static_cast<std::int64_t>(base::random_seed()));
     return stores::as_result([&] {
       const stores::postgres_answer got = run(

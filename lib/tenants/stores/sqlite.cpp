@@ -80,8 +80,9 @@ class sqlite_states final : public state_store {
         "version INTEGER NOT NULL, record BLOB NOT NULL, PRIMARY KEY (tenant_group, key))");
   }
 
-  /// Returns the first row as a record. It waits for locks itself, because SQLite's busy handler
-  /// isn't called while several processes set up a new file.
+  /// Runs one statement, and returns its first row as a record. While the database is locked, it
+  /// retries by itself, because SQLite's busy handler isn't called while processes set up a new
+  /// file.
   state_record run(
       connection& link, const char* text,
       std::initializer_list<std::variant<std::string_view, std::int64_t>> values = {}) const {
