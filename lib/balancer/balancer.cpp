@@ -1,5 +1,5 @@
-// The balancer's I/O driver. It runs the rounds of the state machine on a thread, passes it the
-// questions of peers and new rings, and reports metrics.
+// The thread and the I/O around the balancer's state machine (machine.hpp). It runs the balancing
+// rounds, passes on the queries of peers and each new ring, and reports metrics.
 #include <algorithm>
 #include <condition_variable>
 #include <functional>
@@ -70,7 +70,8 @@ class balancer::shell : part {
     }
     wake_.notify_one();
     thread_.join();
-    // Withdraw our claims. That fails only if the member has stopped, and then they don't matter.
+    // Give back the segments that we have taken from peers. That fails only if the member has
+    // stopped, and then it no longer matters.
     if (published_claims_ != balancer_detail::wanted_claims{})
       static_cast<void>(extension(cluster_).claim(ring_name_, {}));
   }
@@ -89,6 +90,7 @@ class balancer::shell : part {
   using clock = std::chrono::steady_clock;
   static constexpr std::size_t hottest_tenants_shown = 10;
 
+  /// One of our busiest segments, for the metrics. `name` is one of the keys requested in it.
   struct tenant {
     std::uint32_t segment;
     std::string name;
@@ -152,27 +154,28 @@ class balancer::shell : part {
     return routing(cluster_, ring_name_).snapshot();
   }
 
-  /// If the application has switched to routing its keys by another ring, resets the balancer to
-  /// work on that ring, and returns true. Besides the cluster ring, that can only be the ring of
-  /// `ownership`. There each key has a single holder, so a segment is limited to one member.
+  /// If the application now routes its keys by a different ring, resets the balancer to work on
+  /// that ring, and returns true. The only ring other than the cluster's is that of
+  /// lifering::ownership. There only one member at a time may serve a key, so segments are never
+  /// shared.
   bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
     const std::string name = extension(cluster_).default_ring();
     const placement_options placement = routing(cluster_, name).snapshot().placement();
-    if (name == ring_name_ && counter_.is_for(placement)) return false;
-    // Withdraw our claims on the old ring. That fails only if the member has stopped.
+    if (name == ring_name_ && counter_.uses_placement(placement)) return false;
+    // Give back the segments that we took over on the old ring. That fails only if the member has
+    // stopped, and then it no longer matters.
     static_cast<void>(extension(cluster_).claim(ring_name_, {}));
     published_claims_ = {};
-    hottest_.clear();
+    hottest_tenants_.clear();
     ring_name_ = name;
-    counter_.change_to(placement);
+    counter_.change_placement(placement);
     machine_.change_ring(name.empty() ? max_fan_out_ : 1);
     return true;
   }
 
-  /// Pauses the state machine if the application asks for it, or if the lease store is slow. With a
-  /// slow store, `ownership` can't move keys to the members that claim them. New claims would then
-  /// send clients to the wrong member, and we would back off because the accepted load doesn't
-  /// arrive.
+  /// Pauses balancing if the application asks for it, or if the lease store of lifering::ownership
+  /// is slow. With a slow store the leases can't follow the segments that we move, so clients would
+  /// be sent to a member that can't serve their keys yet.
   void update_pause() LIFERING_REQUIRES(mutex_) {
     const auto reports = extension(cluster_).component_reports();
     const auto found = reports.find(ring_name_);
@@ -185,8 +188,9 @@ class balancer::shell : part {
     update_pause();
     const std::uint64_t accepted_before = machine_.accepted_offers();
     const auto reply = machine_.answer(ring(), query.from, query.payload);
-    // If our member record has no room for the new claim, we don't reply, so the peer keeps the
-    // segment. The state machine forgets a claim that doesn't appear in the ring.
+    // If we have just accepted a segment, we must list it in our member record before we reply. If
+    // the record is full, we send no reply, and the peer keeps the segment. The state machine then
+    // forgets the segment by itself, because the ring never assigns it to us.
     if (reply && (machine_.accepted_offers() == accepted_before || publish_claims()))
       query.respond(*reply);
   }
@@ -219,8 +223,8 @@ class balancer::shell : part {
            ", because the load of those that it took did not arrive";
   }
 
-  /// Writes the state machine's claims to our member record, and returns whether that succeeded.
-  /// The mutex keeps the writes in order.
+  /// Writes the list of segments that we ask to serve (our claims) to our member record, from where
+  /// gossip spreads it. Returns whether that succeeded. The mutex keeps the writes in order.
   bool publish_claims() LIFERING_REQUIRES(mutex_) {
     auto wanted = machine_.claims();
     if (wanted == published_claims_) return true;
@@ -236,12 +240,12 @@ class balancer::shell : part {
     std::ranges::partial_sort_copy(counted.loads, top, std::greater{},
                                    &balancer_detail::segment_load::load,
                                    &balancer_detail::segment_load::load);
-    // The counter samples a key as the tenant's name for only some segments in each round. For the
-    // others, the metrics keep showing the name from the previous round.
-    for (const tenant& before : std::exchange(hottest_, {}))
+    // The metrics label each busy segment with one of its keys, but the counter records a key for
+    // only some segments in each round. For the others we keep the label from the previous round.
+    for (const tenant& before : std::exchange(hottest_tenants_, {}))
       counted.names.emplace(before.segment, before.name);
     for (const auto& [segment, load] : top)
-      hottest_.push_back({segment, counted.names[segment], load});
+      hottest_tenants_.push_back({segment, counted.names[segment], load});
   }
 
   bool changes_member(std::string_view topic, std::string_view payload) const override {
@@ -261,7 +265,7 @@ class balancer::shell : part {
       gauge("balancer_load", "The cost per second that a member has last reported.", load,
             {{"member", name}});
     }
-    for (const tenant& each : hottest_) {
+    for (const tenant& each : hottest_tenants_) {
       gauge("balancer_tenant_load", "The cost per second of this member's hottest tenants.",
             each.load, {{"tenant", each.name}, {"segment", std::to_string(each.segment)}});
     }
@@ -296,7 +300,7 @@ class balancer::shell : part {
   balancer_detail::machine machine_ LIFERING_GUARDED_BY(mutex_);
   std::string ring_name_ LIFERING_GUARDED_BY(mutex_);  ///< Empty for the cluster ring.
   balancer_detail::wanted_claims published_claims_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<tenant> hottest_ LIFERING_GUARDED_BY(mutex_);  ///< Sorted by falling load.
+  std::vector<tenant> hottest_tenants_ LIFERING_GUARDED_BY(mutex_);  ///< Sorted by falling load.
   bool is_paused_by_application_ LIFERING_GUARDED_BY(mutex_) = false;
   bool is_stopping_ LIFERING_GUARDED_BY(mutex_) = false;
 

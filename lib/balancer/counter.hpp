@@ -1,4 +1,4 @@
-// Adds up costs by segment, from any number of threads and without a lock.
+// Adds up the costs of requests for each ring segment, from any number of threads, without a lock.
 //
 // Every segment has an atomic counter. If each request wrote to one, the threads of a busy member
 // would spend their time passing cache lines to each other. So a busy member counts a random
@@ -40,13 +40,13 @@ class counter {
 
   /// Drops all counts, and from now on counts by the segments of another ring. Its placement must
   /// be the one given to the constructor, or `slots` with the default hash function.
-  void change_to(const placement_options& placement) {
+  void change_placement(const placement_options& placement) {
     service_ring_bits_ = placement == empty_ring_.placement() ? 0 : placement.segments;
     collect(1);
   }
-  /// Whether the counter maps keys to the segments of this placement, so that change_to() is not
-  /// needed.
-  bool is_for(const placement_options& placement) const {
+  /// Whether the counter maps keys to the segments of this placement, so that change_placement() is
+  /// not needed.
+  bool uses_placement(const placement_options& placement) const {
     return service_ring_bits_ == (placement == empty_ring_.placement() ? 0 : placement.segments);
   }
 
@@ -61,9 +61,9 @@ class counter {
     sums_[segment].fetch_add(cost, std::memory_order_relaxed);
     remember_name(segment, key);
 
-    // Writing the shared `total_` is slow, so only a random one in 16 counted calls does it, and
-    // adds 16 times its cost. An error in the total changes how many calls are sampled, but biases
-    // no sum.
+    // Update the round's total, which determines the sampling step. Writing the shared `total_` is
+    // slow, so only one in 16 calls, chosen at random, does it, and adds 16 times its cost. The
+    // total may be inexact, because it affects only the sampling rate and not the expected sums.
     if (random >> 60 != 0) return;
     const std::uint64_t total = total_.fetch_add(16 * cost, std::memory_order_relaxed) + 16 * cost;
     if (total / steps_per_total >= 2 * step)
@@ -71,8 +71,10 @@ class counter {
   }
 
   struct round_totals {
+    /// The load of each segment that had any requests.
     std::vector<segment_load> loads;
-    /// For some of the segments, one key that was requested in it. It serves as the tenant's name.
+    /// For some of the segments, one of the requested keys. The metrics show it as a readable label
+    /// (the tenant's name) for the segment.
     std::map<std::uint32_t, std::string> names;
   };
 
@@ -118,8 +120,9 @@ class counter {
     return random.next();
   }
 
-  /// Stores a key, so that the metrics can name the hottest tenants. Many segments share each slot,
-  /// and the first request of a round fills it. That request is nearly always for a hot segment.
+  /// Stores a key as a readable label for its segment in the metrics. Many segments share each
+  /// slot, and the first request of a round fills it. That is nearly always a request for a busy
+  /// segment, and only the busiest segments are shown.
   void remember_name(std::uint32_t segment, std::string_view key) noexcept {
     name_slot& slot = names_[segment % names_.size()];
     slot_state state = slot.state.load(std::memory_order_relaxed);
@@ -139,9 +142,11 @@ class counter {
   /// of the cluster's current ring for each request.
   const ring_snapshot empty_ring_;
   std::vector<std::atomic<std::uint64_t>> sums_;  ///< The counted cost of each segment.
-  /// The base-2 logarithm of the number of segments while we count for a service ring, or else 0.
+  /// 0 while we count by the segments of the cluster's main ring. While we count by those of
+  /// another ring, the base-2 logarithm of that ring's number of segments.
   std::atomic<unsigned> service_ring_bits_ = 0;
-  std::atomic<std::uint64_t> step_ = 1;  ///< The sampling threshold, which is a power of two.
+  /// Costs below this power of two are sampled at random; the others are always counted.
+  std::atomic<std::uint64_t> step_ = 1;
   /// An estimate of this round's total cost. It is written often, so it has its own cache line.
   alignas(64) std::atomic<std::uint64_t> total_ = 0;
   alignas(64) std::array<name_slot, 1024> names_{};

@@ -14,31 +14,33 @@ constexpr unsigned offers_per_round = 32;
 /// Loads are smoothed by moving averages over about this many rounds.
 constexpr unsigned rounds_averaged = 4;
 
-// Sizes of segments.
+// Thresholds for the load of a segment, which is one of the ring's equal ranges of hashes.
 
 /// A segment's load is measured separately if it exceeds this fraction of our load. That bounds the
 /// number of entries in `tracked_`.
 constexpr double least_tracked_fraction = 0.001;
-/// A segment is worth moving by a claim if its load is at least this fraction of a typical
-/// member's.
+/// We move a segment to a peer only if its load is at least this fraction of a typical member's
+/// load. Each moved segment must be listed (claimed) in its new member's record, where space is
+/// limited.
 constexpr double least_claimed_fraction = 0.005;
-/// A hot segment is spread over more members until each one's part of its load is below this
-/// fraction of a typical member's load.
+/// A very busy segment is shared among more and more members, until each member's part of its load
+/// is below this fraction of a typical member's load.
 constexpr double largest_share_fraction = 0.33;
 
-// How the response to an overload escalates.
+// How long an overloaded member waits before each of its countermeasures.
 
-/// We offer segments to peers after this many overloaded rounds. One round doesn't suffice, because
-/// it may be a brief spike, or may have seen only the start of a rise in load.
+/// We ask peers to take over segments once we have been overloaded for this many balancing rounds.
+/// One round doesn't suffice, because it may be a brief spike, or only the start of a rise in load.
 constexpr unsigned rounds_until_offers = 2;
-/// If we are well overloaded after this many rounds, ordinary offers have failed.
+/// If we are still clearly overloaded after this many rounds, we conclude that no peer has room for
+/// our segments, and turn to more disruptive measures.
 constexpr unsigned rounds_until_stuck = 4;
-/// After this many overloaded rounds we also offer segments with little load. They come last,
-/// because many of them must move to make a difference.
+/// After this many overloaded rounds we ask peers to take over even segments with little load.
+/// These come last, because many of them must move to make a difference.
 constexpr unsigned rounds_until_small_moves = 7;
-/// As a last resort, a member with a hot segment gives all its small segments away ("evacuates").
-/// It first waits until the segment has been too hot for this many rounds. The wait doubles each
-/// time that such a segment cools down, so a tenant with repeated bursts soon causes no more moves.
+/// As a last resort, a member that is overloaded by one busy segment gives all its small segments
+/// to its peers ("evacuates"). It first waits for a number of rounds between these limits. The wait
+/// doubles whenever the busy segment calms down again, so that repeated bursts soon cause no moves.
 constexpr unsigned evacuation_wait_rounds_min = 24;
 constexpr unsigned evacuation_wait_rounds_max = 384;
 
@@ -47,45 +49,50 @@ constexpr unsigned evacuation_wait_rounds_max = 384;
 /// We take back the segments that an evacuation gave away once we have had room for them for this
 /// many rounds.
 constexpr unsigned rounds_until_evacuation_ends = 6;
-/// We withdraw our claim on a segment that has had little load for this many rounds. In that time
-/// we learn whether the loads of all members have fallen, in which case the claim is still useful.
+/// A segment that was moved to us goes back to its original owner (we withdraw our claim) after it
+/// has had little load for this many rounds. The wait lets us learn whether the load has fallen on
+/// all members alike, in which case the segment should stay with us.
 constexpr unsigned rounds_until_withdrawal = 4;
-/// The wait before a withdrawal while the cluster is idle. It is long, so that the balance is still
-/// there when the traffic returns from an outage.
+/// While the whole cluster is idle, a segment that was moved to us goes back to its original owner
+/// only after this many rounds. So the load is still balanced when traffic returns after an outage.
 constexpr unsigned idle_rounds_until_withdrawal = 48;
-/// A shared segment that has cooled down stays shared for this many rounds. If its tenant comes in
-/// bursts, the next burst is then spread from its first second.
+/// A segment that several members share stays shared for this many rounds after its load has
+/// fallen. If its requests come in bursts, the next burst is then spread from its first second.
 constexpr unsigned shared_rounds_until_withdrawal = 24;
 
 // What happens after a move.
 
-/// How long we wait for the requests of a segment that we have accepted (but at least two whole
-/// rounds). They may be late, since clients learn of a move after us, and a tenant's state may have
-/// to be handed over.
+/// After taking over a segment from a peer, we wait this long (and at least two whole rounds) for
+/// its requests to reach us. They may be late, because clients learn of the move later than we do,
+/// and the application may have to transfer the segment's data first.
 constexpr std::chrono::milliseconds arrival_timeout{3000};
 /// If a newly accepted segment has this many times the expected load, we assume that its caches are
 /// cold.
 constexpr double costly_factor = 1.5;
-/// For this many rounds we attribute a new segment's extra load to cold caches. If the load is
-/// still high afterwards, the next such wait is twice as long.
+/// If a segment that we have just taken over has more load than expected, we blame cold caches for
+/// at least this many rounds. If the load is still high then, we wait twice as long the next time.
 constexpr unsigned cache_wait_rounds_min = 48;
 /// Just after a move, cold caches multiply a segment's load by some factor, the "move cost". Until
 /// some member has measured that factor, we assume this value.
 constexpr double unknown_move_cost = 10;
-/// If we have made offers for this many rounds and no member has measured the cost of a move, we
-/// assume that moves cost nothing.
+/// We try for this many rounds to move small segments, in order to measure how much extra load a
+/// move causes. If no member has a measurement by then, we assume that moves cause none.
 constexpr unsigned move_cost_test_rounds_max = 4;
-/// If we have been overloaded for this many rounds since any member last measured the cost of a
-/// move, we lower our estimate of that cost.
+/// Our estimate of the extra load that a move causes may be too high and prevent all moves. So we
+/// lower it after this many overloaded rounds in which no member has measured it anew.
 constexpr unsigned rounds_until_cost_is_stale = 96;
-/// After this many rounds without a cold cache or an evacuation, `cache_wait_rounds_` and
-/// `evacuation_wait_rounds_`, which may have been doubled, are halved.
+/// `cache_wait_rounds_` and `evacuation_wait_rounds_` double each time that they prove too short.
+/// They are halved again after this many rounds in which neither cold caches nor an evacuation
+/// (giving all small segments away) occurred.
 constexpr unsigned rounds_until_shorter_waits = 720;
 
-/// Whether and how a ring assigns one segment to one member.
+/// Whether one member serves a certain segment according to the ring, and with how many others.
 struct assignment {
-  std::size_t fan_out = 0;  ///< The number of assignees, or 0 if the member is not one of them.
-  std::size_t rank = 0;     ///< The member's position among the assignees.
+  /// How many members serve the segment, or 0 if this member is not one of them.
+  std::size_t fan_out = 0;
+  /// This member's position in the list of the members that serve the segment.
+  std::size_t rank = 0;
+  /// Whether a pin (a manual assignment of a key) decides who serves the segment.
   bool is_pinned = false;
 };
 
@@ -101,7 +108,8 @@ assignment assignment_of(const ring_table& ring, std::string_view name, std::uin
   return {owner != nullptr && owner->name == name ? 1u : 0u};
 }
 
-/// False for dedicated members, and for joining or draining ones, whose weight in the ring is 0.
+/// False for members that serve only keys pinned to them by hand (dedicated members), and for
+/// joining or draining members, whose weight in the ring is 0.
 bool takes_part_in_balancing(const ring_node* node) {
   return node != nullptr && !node->weight.owns_nothing() && !node->claims.dedicated;
 }
@@ -111,8 +119,8 @@ bool takes_part_in_balancing(const ring_node* node) {
 void machine::moving_average::add(double sample, double least_jump) {
   const double low = std::min(value, sample), high = std::max(value, sample);
   if (high > 1.75 * low && high - low > least_jump) {
-    // The load has changed abruptly during this round, so this sample mixes the old and the new
-    // load. With a count of 0 samples, the next sample replaces it entirely.
+    // The load has changed abruptly, so we discard the old average. This sample still mixes the old
+    // and the new load, so we set the count to 0, and the next sample replaces it entirely.
     *this = {sample, 0};
     return;
   }
@@ -187,8 +195,8 @@ double machine::large_load() const {
   return sum;
 }
 
-/// Whether no member has measured the cost of a move yet, so that we find it out with small
-/// segments.
+/// Whether we are still moving small segments as a test, to measure how much extra load a move
+/// causes through cold caches. That ends as soon as any member has measured it.
 bool machine::is_testing_move_cost() const {
   return move_cost_.generation == 0 && move_cost_test_rounds_ <= move_cost_test_rounds_max;
 }
@@ -217,15 +225,15 @@ std::optional<question> machine::begin_round(const ring_table& ring,
     }
     mean_weight_ = weights / static_cast<double>(serving_members_);
     capacity_ = capacity_of(*self);
-    // When traffic returns after an idle time, we measure anew as after a start, but keep our
-    // claims.
+    // When traffic returns after an idle time, the old averages are useless, so we restart them.
+    // The segments that were moved to us stay with us.
     if (has_measured() && average_load_ < options_.least_load &&
         counted_load_ > 2 * options_.least_load) {
       rounds_ = untracked_load_.samples = 0;
       for (auto& [segment, tracked] : tracked_)
         tracked.load.samples = 0;
     }
-    // We have served for only a part of the first round, so its loads mean nothing.
+    // Ignore the first round's counts, because we served requests for only a part of that round.
     if (++rounds_ > 1) measure(ring, loads);
   } else {
     rounds_ = overloaded_rounds_ = 0;
@@ -238,8 +246,9 @@ std::optional<question> machine::begin_round(const ring_table& ring,
   return self != nullptr ? poll_peers(ring) : std::nullopt;
 }
 
-/// Updates the tracked segments and our load with the counts of one round. It also withdraws the
-/// claims that are no longer needed, and stops tracking segments that are small or no longer ours.
+/// Updates the average load of each segment in `tracked_`, and our total load, with the counts of
+/// one round. It also gives up claims (our requests to serve a segment) that are no longer needed,
+/// and stops tracking segments that have little load or that we no longer serve.
 void machine::measure(const ring_table& ring, std::span<const segment_load> loads) {
   double untracked = 0;
   std::map<std::uint32_t, double> counted;  // The loads of the segments that we track.
@@ -250,13 +259,13 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
       untracked += load;
     } else if (!handed_over_.contains(segment)) {
       counted[segment] = load;
-      // The earlier load of a newly tracked segment is still in the average `untracked_load_`. Its
-      // own average therefore starts from 0, or that load would be counted twice.
+      // If we begin to track this segment now, its average starts from 0. Its load in earlier
+      // rounds is already part of the average `untracked_load_`, and must not be counted twice.
       tracked_.try_emplace(found, segment, tracked_segment{.load = {0, rounds_ - 2}});
     }
   }
   check_arrivals(ring, counted);
-  shorten_waits();
+  shorten_waits_if_quiet();
 
   const double scale = std::max(counted_load_, options_.least_load);
   const double least_jump = options_.tolerance * scale;
@@ -271,8 +280,8 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
     double latest = counted[at->first];
     bool is_kept = is_assigned;
     if (tracked.arrival) {
-      // We have only just accepted this segment. Until its measured load matches the load that the
-      // peer's offer has stated, we use the stated load.
+      // We have only just taken over this segment from a peer. Until our own measurement agrees
+      // with the load that the peer has stated for it, we use the stated load.
       unsigned& wait = tracked.arrival->claim_wait_rounds;
       is_kept = (is_assigned || wait > 0) && assigned.rank < options_.max_width;
       if (wait > 0) wait = is_assigned ? 0 : wait - 1;
@@ -281,9 +290,10 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
         cold_cache_load_ += latest - tracked.share();
       latest = tracked.share();
     } else if (is_assigned) {
-      // We measure only our own part of a shared segment's load. The whole load is that part times
-      // the number of members that share it. If that number changed during the round, we know only
-      // a range.
+      // Estimate the segment's whole load: the part that we have measured, times the number of
+      // members that share the segment. If that number changed during the round, the old and the
+      // new number give a range, and we take the value in it that is nearest to our previous
+      // estimate.
       const auto before = static_cast<double>(std::exchange(tracked.fan_out, assigned.fan_out));
       const auto fan_out = static_cast<double>(assigned.fan_out);
       const double whole = std::clamp(tracked.load.value, latest * std::min(before, fan_out),
@@ -307,19 +317,21 @@ void machine::measure(const ring_table& ring, std::span<const segment_load> load
   }
 }
 
-/// Compares the load that we count for each newly accepted segment with the load in its offer. If
-/// we count far less, we may be broken, and give the segment back. If we count far more, its caches
-/// may be cold. Another move would only make them cold again, so we go on trusting the offer.
+/// For each segment that we have just taken over, compares the load that we measure with the load
+/// that the previous member has stated.
+///   - If we measure far less, requests may not be reaching us, so we give the segment back.
+///   - If we measure far more, our caches are probably cold, so we keep using the stated load for a
+///     while. Passing the segment on would only cause cold caches on another member.
 void machine::check_arrivals(const ring_table& ring,
                              const std::map<std::uint32_t, double>& counted) {
   if (usual_load_ == 0) return;
-  // Accepted load counts as missing if we measure less than this fraction of it. If our other load
-  // is low too, we are probably broken. Otherwise requests may just be cheaper here than on the
-  // member that made the offer, so the threshold is lower.
+  // A new segment's load counts as missing if we measure less than this fraction of the expected
+  // load. If our other segments bring little load too, we are probably broken, and use 40 %.
+  // Otherwise we use 15 %, because requests may just be cheaper here than on the previous member.
   const double missing_below = proven_relative_load() < 0.5 ? 0.4 : 0.15;
   const auto low_rounds_max = std::max<std::int64_t>(2, arrival_timeout / options_.interval);
   double arrived = 0, arrived_cost = 0, missing = 0;
-  bool has_waited_in_vain = false;
+  bool load_stayed_high = false;
   for (auto next = tracked_.begin(); next != tracked_.end();) {
     const auto at = next++;
     tracked_segment& tracked = at->second;
@@ -329,8 +341,8 @@ void machine::check_arrivals(const ring_table& ring,
     const auto fan_out = static_cast<double>(assignment_of(ring, name_, at->first).fan_out);
     if (fan_out == 0) continue;
     const double load = counted.contains(at->first) ? counted.at(at->first) : 0;
-    // If the number of members that share the segment has changed during the round, our expected
-    // load lies between our old and our new share.
+    // `share` is our part of the segment's load with the members that share it now, and
+    // tracked.share() is our part as of the last round. We expect a load between the two.
     const double share = tracked.load.value / fan_out;
     const double share_max = std::max(share, tracked.share());
     const bool has_arrived_before = tracked.arrival->costly_rounds > 0;
@@ -346,33 +358,37 @@ void machine::check_arrivals(const ring_table& ring,
     }
     const bool is_costly = load > costly_factor * share_max;
     if (is_costly && ++tracked.arrival->costly_rounds <= cache_wait_rounds_) continue;
-    has_waited_in_vain = has_waited_in_vain || is_costly;
+    load_stayed_high = load_stayed_high || is_costly;
     tracked.arrival.reset();
   }
-  if (has_waited_in_vain) {
-    // A new segment's load has stayed high for the whole wait. Either its tenant has grown, so we
-    // reset the cost of a move to 1, or its cache warms slowly, so we double the next wait.
+  if (load_stayed_high) {
+    // A new segment's load has stayed high for longer than we allow for cold caches. There are two
+    // possible causes, and we react to both:
+    //   - Its traffic has really grown. So we reset our estimate of a move's extra load to none.
+    //   - Its caches warm slowly. So we wait twice as long the next time.
     move_cost_ = {move_cost_.generation + 1, 1};
     cache_wait_rounds_ = std::min(2 * cache_wait_rounds_, 64 * cache_wait_rounds_min);
   }
-  // A few requests more than expected are chance, and say nothing about the cost of a move.
+  // Record by what factor the new segments' load exceeded the expected load. An excess below 3 % of
+  // our ideal load may be chance, so it counts as none.
   const bool is_significant = arrived_cost - arrived > 0.03 * fair_load();
   if (arrived > 0) note_move_cost(is_significant ? arrived_cost / arrived : 1);
   backoff_.end_round(arrived / fair_load(), missing / fair_load());
 }
 
-/// Updates our estimate of the factor by which a segment's load rises just after a move. The
-/// estimate rises to a higher `factor` at once, but falls only halfway to a lower one. A result
-/// below 2.5 counts as 1 (no cost), since chance or a slower machine could explain it.
+/// Updates our estimate of the factor by which a segment's load rises just after a move, given one
+/// measured `factor`. A higher measurement is adopted at once, and a lower one is averaged with the
+/// old estimate. A result below 2.5 becomes 1 (no rise), since chance or a slower machine could
+/// explain it.
 void machine::note_move_cost(double factor) {
   factor = std::max(factor, (factor + move_cost_.factor) / 2);
   move_cost_ = {move_cost_.generation + 1,
                 factor < 2.5 ? 1 : std::min(factor, move_cost::factor_max)};
 }
 
-/// Lowers the estimate of a move's cost if it has long kept us overloaded. The estimate may stem
-/// from a tenant that had a burst just after its move. Only another move would correct it, and a
-/// high estimate can forbid every move.
+/// Lowers our estimate of the extra load that a move causes, if it is old and we have long been
+/// overloaded. The estimate may be too high, because a segment had a burst of requests just after
+/// its move. A high estimate can prevent all moves, and without moves it is never measured again.
 void machine::decay_stale_move_cost() {
   if (std::exchange(seen_cost_generation_, move_cost_.generation) != move_cost_.generation)
     stale_cost_rounds_ = 0;
@@ -380,9 +396,10 @@ void machine::decay_stale_move_cost() {
   if (++stale_cost_rounds_ >= rounds_until_cost_is_stale) note_move_cost(1);
 }
 
-/// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long time without a cold cache
-/// or an evacuation. Otherwise rare events would double them to their maximum over the months.
-void machine::shorten_waits() {
+/// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long time in which we neither
+/// had cold caches nor gave our small segments away. Other code only ever doubles these waits, so
+/// over the months they would otherwise reach their maximum.
+void machine::shorten_waits_if_quiet() {
   const bool has_cold_cache = std::ranges::any_of(tracked_, [](const auto& each) {
     return each.second.arrival && each.second.arrival->costly_rounds > 0;
   });
@@ -393,17 +410,19 @@ void machine::shorten_waits() {
   evacuation_wait_rounds_ = std::max(evacuation_wait_rounds_ / 2, evacuation_wait_rounds_min);
 }
 
-/// Whether the segment has too little load for a claim, or for its number of assignees. The limits
-/// are half of those for a new claim or assignee, so that a segment doesn't move back and forth.
+/// Whether the segment has so little load that its original owner could have it back or, if it is
+/// shared, that one member fewer would do. The thresholds are half of those for moving or sharing a
+/// segment, so that it doesn't go back and forth.
 bool machine::is_cold(const tracked_segment& tracked) const {
   if (tracked.fan_out == 1) return tracked.load.value < least_claimed_fraction / 2 * usual_load_;
   const double share_without_one = tracked.load.value / static_cast<double>(tracked.fan_out - 1);
   return share_without_one < largest_share_fraction / 2 * usual_load_;
 }
 
-/// Whether we should withdraw our claim, because the segment has more assignees than it may have,
-/// or has been cold for long enough. Only the last assignee withdraws from a cold segment, so that
-/// not all of them go at once. `rank` is our position among the assignees.
+/// Whether we should withdraw our claim, that is, stop asking to serve this segment. We do so if
+/// too many members share the segment, or if it has long had little load. In the second case only
+/// the last of its members withdraws, so that not all go at once. `rank` is our position among
+/// them.
 bool machine::should_withdraw(const tracked_segment& tracked, std::size_t rank) const {
   const bool is_idle = counted_load_ < options_.least_load && usual_load_ < 2 * options_.least_load;
   const unsigned wait = is_idle               ? idle_rounds_until_withdrawal
@@ -414,7 +433,8 @@ bool machine::should_withdraw(const tracked_segment& tracked, std::size_t rank) 
 
 // Learning the loads of our peers.
 
-/// Asks the peers in a random order, a few in each round, so that we hear from all in turn.
+/// Returns a query that asks the next few peers for their loads. We go through all peers in a
+/// random order, so that we hear from each one regularly.
 std::optional<question> machine::poll_peers(const ring_table& ring) {
   std::erase_if(peer_loads_, [&](const auto& each) { return ring.find(each.first) == nullptr; });
   if (unpolled_peers_.size() < peers_polled_per_round) {
@@ -454,8 +474,8 @@ bool machine::learn_pause_command(const query_result& replies) {
   return has_learned;
 }
 
-/// Processes the loads that peers have reported. Lists in `peers_` those that accept offers, and
-/// updates `usual_load_`, our estimate of a typical member's load.
+/// Processes the loads that peers have reported. Fills `peers_` with the peers that are willing to
+/// take over segments, and updates `usual_load_`, our estimate of a typical member's load.
 void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   peers_.clear();
   std::vector<double> normalized_loads;
@@ -484,8 +504,8 @@ void machine::learn_loads(const ring_table& ring, const query_result& replies) {
   const double mean =
       std::max({sum / static_cast<double>(normalized_loads.size()), options_.least_load,
                 average_load_ / static_cast<double>(serving_members_)});
-  // Samples differ by a few per cent, which we average out. A much greater difference means that
-  // the load of the whole cluster has changed.
+  // From round to round `mean` varies by a few per cent, so we smooth it. If it changes by a factor
+  // of more than 1.5, the whole cluster's load has changed, and we adopt the new value at once.
   const bool has_jumped = mean > 1.5 * usual_load_ || usual_load_ > 1.5 * mean;
   usual_load_ += (mean - usual_load_) / (has_jumped ? 1 : rounds_averaged);
 }
@@ -508,29 +528,30 @@ std::optional<question> machine::resume(const ring_table& ring, const query_resu
   return std::nullopt;
 }
 
-/// Decides which segments to offer in this round. The longer an overload lasts, the more disruptive
-/// are the means that we use against it:
-///   1. A hot segment is shared at once, even without an overload.
+/// Decides which of our segments we ask peers to take in this round. The longer we are overloaded,
+/// the more disruptive are our measures:
+///   1. A very busy segment is shared with more members at once, even without an overload.
 ///   2. After a short overload, segments are moved to peers that have room for them.
-///   3. If we are stuck nevertheless, we give up a large segment although no peer has room.
-///   4. If a hot segment that can't be moved or shared stays for minutes, we evacuate all small
-///   ones.
+///   3. If that doesn't help, we give up a large segment although no peer has room for it.
+///   4. If a very busy segment can't be shared or moved for minutes, we give all small ones away.
 void machine::plan(const ring_table& ring) {
   offers_left_ = offers_per_round;
   const bool has_enough_load = low_load() >= options_.least_load;
   overloaded_rounds_ = has_enough_load && is_overloaded_by(1) ? overloaded_rounds_ + 1 : 0;
   decay_stale_move_cost();
-  // This comes first, because it may give segments away, which then must not be offered.
+  // update_evacuation() may give all our small segments away. It runs before the planning below, so
+  // that we don't offer peers a segment that we no longer have.
   update_evacuation(ring);
   if (!has_enough_load) return;
 
   const std::vector<std::uint32_t> segments = segments_worth_a_claim();
   plan_sharing(ring, segments);
   plan_moves(segments);
-  if (is_stuck()) plan_escalation(ring, segments);
+  if (is_stuck()) shed_one_segment(ring, segments);
 }
 
-/// The tracked segments that are large enough to be offered, our largest share first.
+/// Our segments that have enough load to be worth moving to a peer or sharing with one. They are
+/// sorted by the load that they put on us, the highest first.
 std::vector<std::uint32_t> machine::segments_worth_a_claim() const {
   std::vector<std::uint32_t> segments;
   for (const auto& [segment, tracked] : tracked_) {
@@ -542,7 +563,8 @@ std::vector<std::uint32_t> machine::segments_worth_a_claim() const {
   return segments;
 }
 
-/// Plans more assignees for each segment whose shares are too large.
+/// For each segment that puts too much load on each of its members, plans to ask further peers to
+/// share it.
 void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments) {
   const std::size_t fan_out_max = std::min<std::size_t>(options_.max_width, serving_members_);
   const double share_max = largest_share_fraction * usual_load_;
@@ -552,30 +574,30 @@ void machine::plan_sharing(const ring_table& ring, std::span<const std::uint32_t
     const bool is_changing = assigned.fan_out != tracked.fan_out;
     if (tracked.is_pinned || is_changing || tracked.fan_out >= fan_out_max) continue;
     if (tracked.share() > share_max && tracked.load.samples > 0) {
-      // Each member that serves the segment computes the same wanted number of members (`fan_out`).
-      // They divide the search for the additional members among themselves by their rank.
+      // `fan_out` is how many members the segment needs. Every member that serves it now computes
+      // the same number, and recruits only its own part (`targets`) of the missing members.
       const auto fan_out = static_cast<std::size_t>(
           std::min(tracked.load.value / share_max + 1, static_cast<double>(fan_out_max)));
       const std::size_t targets = (fan_out - 1 - assigned.rank) / tracked.fan_out;
       if (targets > 0) planned_offers_.push_back({offer_kind::share, segment, targets, fan_out});
     } else if (is_stuck() && tracked.share() > 0.6 * share_max && planned_offers_.empty()) {
-      // No peer has had room for our whole share, but one may have room for a part of it. We split
-      // only shares above 0.6 of `share_max`: below half of it, is_cold() would make the new member
-      // withdraw again.
+      // We have long been overloaded, and no peer has room for our whole part of this segment. So
+      // we ask one more peer to share it. We do that only above 0.6 * `share_max`, because below
+      // 0.5 * `share_max` the new member would find the load too low and leave again.
       planned_offers_.push_back({offer_kind::share, segment, 1, tracked.fan_out + 1});
     }
   }
 }
 
-/// If we are overloaded, plans to move our segments to peers. The offers stop by themselves as soon
-/// as our load is low enough; see target_limit().
+/// If we are overloaded, plans to ask peers to take over our segments. We may plan more moves than
+/// needed, because target_limit() cancels the remaining ones once our load is low enough.
 void machine::plan_moves(std::span<const std::uint32_t> segments) {
-  // While the cost of a move is unknown, we begin a round early with trial moves, so that the cost
-  // is known when the regular offers begin.
+  // Wait until the overload has lasted for some rounds. If we don't know yet how much extra load a
+  // move causes, we begin one round earlier with test moves, which measure that.
   if (overloaded_rounds_ < (is_testing_move_cost() ? 1 : rounds_until_offers)) return;
-  // Many small segments must move to make a difference, so we offer them only if the overload
-  // lasts. If cold caches make moves costly, we never do, because that extra load would prolong the
-  // overload.
+  // Segments with very little load are moved only as test moves, or if the overload lasts and moves
+  // cause no extra load. Many such segments must move to make a difference, and if each one then
+  // had cold caches, the overload would only last longer.
   const bool is_lasting = is_stuck() || overloaded_rounds_ >= rounds_until_small_moves;
   const bool moves_small = is_testing_move_cost() || (is_lasting && move_cost_.factor == 1);
   const double least_share = moves_small ? 0 : 4 * least_claimed_fraction * fair_load();
@@ -585,20 +607,22 @@ void machine::plan_moves(std::span<const std::uint32_t> segments) {
   }
 }
 
-/// Gets rid of a large segment for which no peer has room, since our large segments alone may be
-/// too much for us.
-void machine::plan_escalation(const ring_table& ring, std::span<const std::uint32_t> segments) {
-  // The cheapest way is to leave a shared segment to its other assignees. That changes our load so
-  // much that the other offers of this round are no longer valid.
+/// Gets rid of one of our busiest segments although no peer has room for it. This is for a long
+/// overload, in which our few busy segments may be too much for us even without all the others.
+void machine::shed_one_segment(const ring_table& ring, std::span<const std::uint32_t> segments) {
+  // First choice: stop serving a segment that we share with members of greater weight, who then
+  // split our part among themselves. Our load drops at once, so we cancel the moves that we had
+  // planned for this round.
   for (const std::uint32_t segment : segments) {
-    if (!is_better_on_heavier_assignees(ring, segment)) continue;
+    if (!should_stop_sharing(ring, segment)) continue;
     add_load(-tracked_.at(segment).share());
     tracked_.erase(segment);
     overloaded_rounds_ = rounds_until_offers;
     return planned_offers_.clear();
   }
-  // Otherwise we ask a peer to take a large segment, and to pass on small ones of its own to make
-  // room. We try our smallest large segment first, because it is the cheapest to move.
+  // Second choice: ask a peer to take a large segment even though that overloads the peer, which
+  // will then pass on small segments of its own. We begin with the smallest of our large segments,
+  // because moving it disrupts the least.
   for (auto segment = segments.rbegin(); segment != segments.rend(); ++segment) {
     const tracked_segment& tracked = tracked_.at(*segment);
     if (is_large(tracked) && tracked.fan_out >= options_.max_width)
@@ -606,9 +630,10 @@ void machine::plan_escalation(const ring_table& ring, std::span<const std::uint3
   }
 }
 
-/// Whether we should leave a shared segment to its other assignees. All assignees get equal shares,
-/// which may be too much for us if the others have more weight.
-bool machine::is_better_on_heavier_assignees(const ring_table& ring, std::uint32_t segment) const {
+/// Whether we should stop serving a segment that we share with other members. Its load is split
+/// equally among them regardless of their weights, so our part may be too much for us while members
+/// of greater weight have room for it.
+bool machine::should_stop_sharing(const ring_table& ring, std::uint32_t segment) const {
   const claimed_segment* claim = ring.claim_of(segment);
   const tracked_segment& tracked = tracked_.at(segment);
   const double limit = normalized_large_load() - margin();
@@ -616,18 +641,18 @@ bool machine::is_better_on_heavier_assignees(const ring_table& ring, std::uint32
       tracked.arrival || is_warming_up_ || limit < usual_load_ + margin()) {
     return false;
   }
-  bool has_heavier = false;
-  for (const ring_node* assignee : claim->claimants) {
-    if (assignee->name == name_) continue;
-    const auto polled = std::ranges::find(peers_, assignee->name, &peer::name);
+  bool any_has_more_weight = false;
+  for (const ring_node* claimant : claim->claimants) {
+    if (claimant->name == name_) continue;
+    const auto polled = std::ranges::find(peers_, claimant->name, &peer::name);
     const double before = polled != peers_.end() ? polled->large_load : tracked.share();
     const double after = before + tracked.share() / static_cast<double>(tracked.fan_out - 1);
-    // We may leave the segment only if none of its other members has less weight than we do, and
-    // none would become as busy as we are now.
-    if (capacity_of(*assignee) < capacity_ || after / capacity_of(*assignee) > limit) return false;
-    has_heavier = has_heavier || capacity_of(*assignee) > capacity_;
+    // We keep serving the segment if this other member has less weight than we do, or if its load
+    // after our leaving would be about as high as ours is now.
+    if (capacity_of(*claimant) < capacity_ || after / capacity_of(*claimant) > limit) return false;
+    any_has_more_weight = any_has_more_weight || capacity_of(*claimant) > capacity_;
   }
-  return has_heavier;
+  return any_has_more_weight;
 }
 
 double machine::busiest_peer_normalized_load(const ring_table& ring) const {
@@ -639,13 +664,14 @@ double machine::busiest_peer_normalized_load(const ring_table& ring) const {
   return busiest;
 }
 
-/// Begins or ends an evacuation, in which we give all our small segments away. Their load falls on
-/// all peers, and could make the next peer evacuate. So only one member of the cluster evacuates at
-/// a time, and only the busiest.
+/// Begins or ends an evacuation, in which we give all our small segments away to make room for a
+/// very busy one. That raises the load of all peers, and could start a chain of evacuations. So
+/// only the busiest member may evacuate, and only one member at a time.
 void machine::update_evacuation(const ring_table& ring) {
   unsigned hot_rounds = 0;
   for (auto& [segment, tracked] : tracked_) {
-    // A segment that all members share loads them all alike, so it is no reason to evacuate.
+    // A segment is a reason to evacuate if it takes over a third of our ideal load and may not be
+    // shared any further. One that all members share doesn't count, since it loads them all alike.
     const bool is_hot = tracked.share() > fair_load() / 3 && tracked.fan_out < serving_members_ &&
                         (tracked.is_pinned || tracked.fan_out >= options_.max_width);
     tracked.hot_rounds = is_hot ? tracked.hot_rounds + 1 : 0;
@@ -663,12 +689,13 @@ void machine::update_evacuation(const ring_table& ring) {
     }
     return;
   }
-  // We take the evacuated segments back only if they would not make us evacuate again.
+  // We have room to take our small segments back if the very busy segment has calmed down, or if
+  // with them we would be neither overloaded nor the busiest member.
   const double load_after = large_load() + *evacuated_load_ * fair_load();
   const bool has_room = hot_rounds == 0 || load_after < std::max(fair_load(), busiest_peer);
   rounds_with_room_ = has_room ? rounds_with_room_ + 1 : 0;
-  // Two members can evacuate if they began at the same moment, or on two sides of a partition. The
-  // one with the greater name then stops.
+  // Only one member at a time should give its small segments away, but two may have begun at the
+  // same moment or during a network partition. The one whose name sorts later then stops.
   if (other_evacuates && (*other)->name < name_) {
     evacuated_load_.reset();
   } else if (rounds_with_room_ >= rounds_until_evacuation_ends) {
@@ -678,9 +705,9 @@ void machine::update_evacuation(const ring_table& ring) {
   }
 }
 
-/// Claims our large segments, and lets the ring give all others to our peers. Offers can't do that,
-/// because each moved segment needs a claim, and we may have more small segments than our peers can
-/// claim.
+/// Gives all our small segments away at once: we list (claim) our large segments in our member
+/// record, and tell the ring to give us no others. Moving the small ones singly would not work,
+/// because each needs an entry in a peer's record, and those entries are limited.
 void machine::evacuate() {
   std::size_t claimed = claims().segments.size();
   double evacuated = std::exchange(untracked_load_, {}).value;
@@ -700,94 +727,101 @@ void machine::evacuate() {
   rounds_with_room_ = 0;
 }
 
-// Making offers.
+// Making offers, which ask a peer to take over or to share one of our segments.
 
-/// The highest normalized load that a target may have after it has accepted the segment. Returns
-/// nothing if the offer should not be made, for example because earlier ones have relieved us.
+/// The highest load, relative to its weight, that a peer may have after accepting this segment from
+/// us. Returns nothing if we should not offer the segment, for example because earlier moves have
+/// already lowered our load enough.
 std::optional<double> machine::target_limit(offer_kind kind, const tracked_segment& tracked) const {
   const double own = low_load() / capacity_, relief = tracked.share() / capacity_;
   if (kind == offer_kind::share) {
     if (!tracked.is_claimed && claims().segments.size() >= claimed_segments_max)
       return std::nullopt;
-    // A peer that helps with a hot segment may be overloaded for a while, until it has passed on
-    // small segments. We accept that if we are overloaded ourselves, or if the need is urgent: the
-    // segment has far too few members, or has lost some, as in a rolling restart. `share_max` also
-    // follows our own load, because `usual_load_` lags behind when the load of the whole cluster
-    // rises.
+    // Normally a peer must have room for its part of a shared segment. We allow it to become
+    // overloaded for a while in three cases:
+    //   - We are overloaded ourselves.
+    //   - Our part of the segment is more than twice `share_max`.
+    //   - Our part exceeds `share_max` and the segment has lost members, as in a rolling restart.
+    // `share_max` also grows with our own load, since `usual_load_` lags behind a cluster-wide
+    // rise.
     const double share_max =
         largest_share_fraction * std::max(usual_load_, high_load() / capacity_);
-    const bool has_lost_assignees = tracked.fan_out < tracked.greatest_fan_out;
-    const bool is_urgent = tracked.share() > (has_lost_assignees ? 1 : 2) * share_max;
+    const bool has_lost_members = tracked.fan_out < tracked.greatest_fan_out;
+    const bool is_urgent = tracked.share() > (has_lost_members ? 1 : 2) * share_max;
     if (overloaded_rounds_ == 0 && !is_urgent) return usual_load_ + 2 * margin();
     return std::max(own, usual_load_) + std::max(relief, is_urgent ? tracked.share() : 0);
   }
-  // Don't offer a segment whose load is unconfirmed or rising. The offer could understate that
-  // load, and the receiver would mistake the excess for the effect of cold caches.
+  // Don't move a segment that we have only just taken over, or whose load is rising. We could state
+  // too low a load for it, and the peer would then blame the difference on its cold caches.
   if (tracked.arrival || tracked.is_load_rising) return std::nullopt;
   if (kind == offer_kind::displace) {
     if (normalized_large_load() < usual_load_ + 3 * margin()) return std::nullopt;
     return normalized_large_load() - margin();
   }
   if (own < usual_load_ + margin()) return std::nullopt;
-  // After a long overload, it is enough that the peer ends up slightly less busy than we are now,
-  // since it can then pass on smaller segments.
+  // After a long overload we accept any peer that would end up slightly less busy than we are now.
+  // That peer may then be overloaded itself, but it can pass on smaller segments.
   if (overloaded_rounds_ > rounds_until_stuck && own > usual_load_ + 3 * margin())
     return own - std::max(margin(), relief / 8);
-  // Normally a move must not leave us underloaded, nor overload the target more than us.
+  // Normally we move a segment only if our load doesn't fall clearly below that of a typical
+  // member. The peer may then become as busy as a typical member, or as busy as we will be.
   if (own - relief < usual_load_ - 2 * margin()) return std::nullopt;
   return std::max(usual_load_ + margin(), own - relief);
 }
 
-/// The highest normalized load that a peer may reach while its caches for a new segment are cold.
-/// At first that is our own load, so that no move makes the busiest member busier. The longer we
-/// are heavily overloaded, the higher the peak that we allow.
+/// The highest load, relative to its weight, that a peer may reach while its caches for a new
+/// segment are cold. At first the limit is our own load, so that a move never raises the cluster's
+/// peak load. The limit rises the longer we stay heavily overloaded.
 double machine::cold_cache_limit() const {
   const double excess = low_load() / capacity_ - usual_load_;
   const double factor = excess > usual_load_ / 2 ? std::min(1 + overloaded_rounds_ / 60.0, 5.0) : 1;
   return usual_load_ + std::max(factor * excess, 2 * margin());
 }
 
-/// Returns the best peer that has not been offered the segment yet, and whose normalized load would
-/// stay within `limit` if it got `share` more. Returns null if there is none.
+/// Chooses the peer that we ask next to take the segment, or returns null if none is suitable. The
+/// peer must not have been asked yet, and its load relative to its weight must stay within `limit`
+/// when the load `share` is added.
 machine::peer* machine::choose_target(const ring_table& ring, const planned_offer& planned,
                                       double share, double limit) {
   const ring_node* self = ring.find(name_);
   if (self == nullptr) return nullptr;
   const bool is_move = planned.kind != offer_kind::share;
   const bool displaces = planned.kind == offer_kind::displace;
-  // For each zone, how many of its members will still serve the segment after this offer.
-  std::map<std::string_view, int> assignees_by_zone;
+  // Count, for each zone, the members that will go on serving the segment, so that we can spread
+  // the segment over the zones.
+  std::map<std::string_view, int> members_by_zone;
   if (const claimed_segment* claim = ring.claim_of(planned.segment)) {
-    for (const ring_node* assignee : claim->claimants)
-      assignees_by_zone[assignee->zone] += assignee != self ? 1 : 0;
+    for (const ring_node* claimant : claim->claimants)
+      members_by_zone[claimant->zone] += claimant != self ? 1 : 0;
   }
-  assignees_by_zone[self->zone] += is_move ? 0 : 1;
+  members_by_zone[self->zone] += is_move ? 0 : 1;
   for (const peer& each : peers_) {
     if (each.has_accepted && each.last_offered_segment == planned.segment)
-      ++assignees_by_zone[each.zone];
+      ++members_by_zone[each.zone];
   }
 
   const auto load_after = [&](const peer& each) {
     return ((displaces ? each.large_load : each.load) + share) / each.capacity;
   };
-  // We prefer the zone with the fewest assignees, then our own zone, and then the least load.
+  // We prefer a peer in the zone where the fewest members serve the segment. Among those, a move
+  // prefers our own zone. The lowest load decides the rest.
   const auto preference = [&](const peer& each) {
-    return std::tuple(assignees_by_zone[each.zone], is_move && each.zone != self->zone,
+    return std::tuple(members_by_zone[each.zone], is_move && each.zone != self->zone,
                       load_after(each));
   };
-  // All members that share a segment get equal parts of its load, which may be too much for a peer
-  // with less weight than ours. We skip such a peer, unless its weight is low only because it is
-  // warming up. In a rolling restart, such peers may be the only ones.
+  // A shared segment's load is split equally regardless of weights, so we skip a peer of less
+  // weight than ours if its part would be too much for it. A peer whose weight is still ramping up
+  // after its start is not skipped, because in a rolling restart there may be no other peers.
   const tracked_segment& tracked = tracked_.at(planned.segment);
   const double next_share = tracked.load.value / static_cast<double>(tracked.fan_out + 1);
   const double large_limit = std::max(usual_load_ + margin(), normalized_large_load() - margin());
-  const auto is_too_light = [&](const peer& each) {
+  const auto lacks_capacity = [&](const peer& each) {
     return each.capacity < capacity_ && !each.is_warming_up &&
            (each.large_load + next_share) / each.capacity > large_limit;
   };
-  // A peer's load peaks just after it takes a segment, while its caches are cold. For a shared
-  // segment we compute that peak from `next_share`, the load that the peer gets if no other
-  // accepts.
+  // A peer's load peaks just after it takes a segment, while its caches are cold, and we limit that
+  // peak too. When we ask several peers to share a segment, we assume the worst case, in which only
+  // this peer accepts and gets `next_share`.
   const bool is_costly = assumed_move_cost() > 1;
   const double peak_share =
       is_costly ? assumed_move_cost() * (is_move ? share : next_share) : share;
@@ -799,13 +833,14 @@ machine::peer* machine::choose_target(const ring_table& ring, const planned_offe
     if (each.last_offered_segment == planned.segment || load_after(each) > limit) continue;
     if ((each.load + peak_share) / each.capacity > peak_limit) continue;
     if (assignment_of(ring, each.name, planned.segment).fan_out != 0) continue;
-    if (!is_move && is_too_light(each)) continue;
+    if (!is_move && lacks_capacity(each)) continue;
     if (best == nullptr || preference(each) < preference(*best)) best = &each;
   }
   return best;
 }
 
-/// Returns the offer to the next target, or nothing if enough peers have accepted or none is left.
+/// Returns the message that asks the next peer to take or share the planned segment. Returns
+/// nothing if enough peers have accepted, or if no suitable peer is left.
 std::optional<question> machine::make_offer(const ring_table& ring, const planned_offer& planned) {
   const auto found = tracked_.find(planned.segment);
   if (planned.targets_needed == 0 || found == tracked_.end() || found->second.is_pinned)
@@ -818,15 +853,16 @@ std::optional<question> machine::make_offer(const ring_table& ring, const planne
   peer* const target = limit ? choose_target(ring, planned, share, *limit) : nullptr;
   if (target == nullptr) return std::nullopt;
 
-  // To share a segment we must claim it too, and first. If the peer's claim were the only one, the
-  // ring would give it the whole segment.
+  // The ring gives a segment to exactly those members that claim it in their member records. So we
+  // claim it before the peer does, or else the peer would get the whole segment.
   if (is_sharing) tracked.is_claimed = true;
-  // This offer overloads the peer on purpose. The limit is set just above the load that we expect
-  // it to reach, so that it refuses if it has accepted anything else since we polled it.
+  // A `displace` offer overloads the peer on purpose, so the normal load limit doesn't apply. We
+  // set the limit just above the peer's last known load plus this segment. The peer then refuses if
+  // it has taken on other load in the meantime.
   if (planned.kind == offer_kind::displace)
     limit = (target->load + share) / target->capacity + margin();
-  // The peer checks the limit against its current load, which may have risen since we polled it. So
-  // we lower the limit to leave room for this segment's cold caches.
+  // The peer will refuse if its load plus the segment's normal load exceeds `limit`. Cold caches
+  // add `cold_extra` on top of that at first, so we lower the limit to leave room for it.
   const double cold_extra = (assumed_move_cost() - 1) * share / target->capacity;
   if (assumed_move_cost() > 1) limit = std::min(*limit, cold_cache_limit() - cold_extra);
   target->last_offered_segment = planned.segment;
@@ -851,8 +887,8 @@ void machine::note_offer_reply(const query_result& replies) {
       ++tracked.fan_out;
       add_load(tracked.share());
     } else {
-      // We keep our claim until gossip has spread the target's. Without any claim, the segment
-      // would go back to its original owner in the meantime.
+      // We keep claiming the segment in our member record until the ring shows the peer's claim. If
+      // nobody claimed it for a moment, the segment would briefly go back to its original owner.
       if (tracked.is_claimed) handed_over_[accepted.segment] = target->name;
       tracked_.erase(accepted.segment);
     }
@@ -872,19 +908,20 @@ void machine::ring_changed(const ring_table& ring) {
   });
 }
 
-// Accepting offers.
+// Accepting offers, in which a peer asks us to take over or to share one of its segments.
 
 bool machine::accepts_offers() const {
-  // The number of our claims is limited. If an offer of our own is awaiting its reply, we reserve
-  // one claim for it.
+  // Each segment that we accept must be listed (claimed) in our member record, which has room for
+  // `claimed_segments_max`. While we await a peer's answer to a request of our own, we keep one
+  // entry free as a precaution, since sharing one of our segments needs an entry too.
   return has_measured() && !is_paused() && backoff_.refusing_rounds() == 0 &&
          claims().segments.size() + (asked_peer_ ? 1U : 0U) < claimed_segments_max;
 }
 
-/// Whether we may accept `share` more load while earlier accepted load has yet to arrive. If hardly
-/// any requests reach us, we may be broken without knowing it yet, so we accept only a little at a
-/// time.
-bool machine::may_await(double share) const {
+/// Whether we may accept another segment with the load `share`, although requests for segments that
+/// we accepted earlier have not reached us yet. If hardly any requests reach us at all, we may be
+/// broken, so we accept only one segment at a time, or up to a fifth of our ideal load.
+bool machine::may_accept_more(double share) const {
   if (usual_load_ == 0) return false;
   const double before = awaited_load(), awaited = (before + share) / fair_load();
   return backoff_.allows(awaited) && (before == 0 || awaited < 0.2 || proven_relative_load() > 0.2);
@@ -902,10 +939,10 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
       std::max<std::uint64_t>(source.fan_out, offer->fan_out) <= options_.max_width;
   const bool is_new = assignment_of(ring, name_, offer->segment).fan_out == 0 &&
                       !tracked_.contains(offer->segment) && !handed_over_.contains(offer->segment);
-  // We check the limit against our current load, not the load that the sender has polled. Otherwise
-  // many members could overload one idle member at the same time.
+  // The sender chose us by a load that we reported earlier, so we check its limit again with our
+  // current load. Otherwise many members could all move segments to the same idle member at once.
   const double share = offer->load / static_cast<double>(offer->fan_out);
-  const bool has_room = high_load() + share <= offer->limit && may_await(share);
+  const bool has_room = high_load() + share <= offer->limit && may_accept_more(share);
   const bool accepts = accepts_offers() && takes_part_in_balancing(ring.find(name_)) && is_valid &&
                        is_new && has_room;
   if (accepts) {
@@ -915,8 +952,8 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
                                 .arrival = pending_arrival{}};
     add_load(share);
     ++accepted_offers_;
-    // If accepting has overloaded us heavily, we know that this is no brief spike. So we advance
-    // the count of overloaded rounds, to begin passing segments on sooner.
+    // If the new segment has overloaded us heavily, we need not wait to see whether the overload is
+    // a brief spike. So we advance `overloaded_rounds_`, to begin moving segments away sooner.
     if (is_overloaded_by(3))
       overloaded_rounds_ = std::max(overloaded_rounds_, rounds_until_stuck - 2);
   }
@@ -924,8 +961,9 @@ std::optional<std::string> machine::answer(const ring_table& ring, std::string_v
 }
 
 std::string machine::make_reply(double load, bool has_accepted) const {
-  // A member that is backing off may be broken and have almost no load. If peers included that in
-  // their estimate of a typical load, all of them would seem overloaded.
+  // While we refuse segments because their requests did not reach us, we may be broken and have
+  // almost no load. Peers must then leave our load out of their average, or they would all consider
+  // themselves overloaded.
   const bool is_representative = has_measured() && backoff_.refusing_rounds() == 0;
   return encode(reply_message{load, is_representative, accepts_offers(), has_accepted, large_load(),
                               pause_, move_cost_, is_warming_up_});

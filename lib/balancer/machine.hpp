@@ -7,16 +7,18 @@
 // have changed.
 //
 // Terms:
-//   - A *load* is a cost per second.
+//   - A *load* is a cost per second, where the application states the cost of each request.
 //   - A member's *capacity* is its weight divided by the mean weight. Its *normalized load* is its
 //     load divided by its capacity, which makes members of different weights comparable.
-//   - The *usual load* is the normalized load of a typical member. A member's *fair load* is the
-//     usual load times its capacity.
-//   - The *assignees* of a segment are the members that serve it, and their number is its
-//     *fan-out*. Each of them gets an equal *share* of the segment's load.
-//   - The *source* of an offer asks its *target* to become an assignee.
-//   - A member *evacuates* by serving only its claims and pins. The ring then gives all its other
-//     segments to its peers.
+//   - The *usual load* is the normalized load of a typical member. A member's ideal or *fair load*
+//     is the usual load times its capacity.
+//   - A *segment* is one of the ring's equal ranges of hashes. The number of members that serve it
+//     is its *fan-out*. Each of them gets an equal *share* of the segment's load.
+//   - A member *claims* a segment by listing it in its gossiped member record. The ring then gives
+//     the segment to the members that claim it, instead of to its original owner.
+//   - An *offer* is a message that asks a peer, its *target*, to take over or to share a segment.
+//   - A member *evacuates* by serving only its claimed and pinned segments. The ring then gives all
+//     its other segments to its peers.
 #pragma once
 
 #include <algorithm>
@@ -40,13 +42,14 @@
 
 namespace lifering::balancer_detail {
 
-/// The topic of all questions between balancers. A new message format would need a new topic.
+/// The messenger topic of all queries between balancers. A new message format needs a new topic.
 inline constexpr std::string_view topic = "lifering.balancer";
 /// The topic on which lib/control sends the operator's "status", "pause" or "resume". The answer is
 /// a phrase for the operator, which is empty if the balancer is working normally.
 inline constexpr std::string_view operator_topic = "lifering.balancer.operator";
 
-/// For how long a question waits for its answers. The time allows for one retry on a slow network.
+/// How long a balancer waits for its peers to answer a query. The time allows for one retry on a
+/// slow network.
 constexpr std::chrono::milliseconds question_timeout(std::chrono::milliseconds probe_timeout) {
   return std::max(std::chrono::milliseconds{500}, probe_timeout * 5 / 2);
 }
@@ -57,7 +60,8 @@ struct segment_load {
   double load;
 };
 
-/// The claims that the balancer wants its member to publish; see ring_claims.
+/// The segments that this member asks to serve (its claims). They are published in its member
+/// record, and override the ring's normal placement; see ring_claims.
 struct wanted_claims {
   std::vector<std::uint32_t> segments;
   /// Whether the member serves only its claimed and pinned segments, and leaves the rest to peers.
@@ -66,51 +70,63 @@ struct wanted_claims {
   friend bool operator==(const wanted_claims&, const wanted_claims&) = default;
 };
 
+/// Decides which segments this member hands to its peers or takes from them, to even out the load.
 class machine {
  public:
   machine(std::string name, const balancer_options& options, base::rng random);
 
-  /// Returns a question to a few of these peers, from whose replies a member that has just started
-  /// learns whether the operator has paused the cluster. `peers` must not be empty.
+  /// Returns a query that asks a few of these peers whether the operator has paused balancing. A
+  /// member sends it when it starts. `peers` must not be empty.
   question ask_for_pause_command(std::vector<std::string> peers);
   /// Adopts the newest pause command in the replies. Returns whether any balancer has answered.
   bool learn_pause_command(const query_result& replies);
 
-  /// Takes the loads of the round that has just ended. Returns the question that asks some peers
-  /// for their loads, if there are any peers.
+  /// Starts a balancing round, given each segment's load in the round that has just ended. Returns
+  /// a query that asks some peers for their loads, or nothing if there are no peers.
   std::optional<question> begin_round(const ring_table& ring, std::span<const segment_load> loads);
 
-  /// Takes the replies to the last question, and returns the next offer, if there is one.
+  /// Continues the round with the replies to our last query. Returns the next query, which asks a
+  /// peer to take one of our segments, or nothing if the round is over.
   std::optional<question> resume(const ring_table& ring, const query_result& replies);
 
-  /// Answers a peer's question. Returns nothing if the question is malformed.
+  /// Answers a peer that asks for our load, or that asks us to take one of its segments. Returns
+  /// nothing if the query is malformed.
   std::optional<std::string> answer(const ring_table& ring, std::string_view from,
                                     std::string_view payload);
 
-  /// Drops our claim on each segment that we have handed over, if this ring shows its new assignee.
+  /// Call this for each new ring. We stop asking to serve (claiming) a segment that we have handed
+  /// to a peer as soon as the ring shows that the peer serves it.
   void ring_changed(const ring_table& ring);
   /// Whether we are waiting for the ring to show that a peer has taken over one of our segments.
   bool awaits_ring() const { return !handed_over_.empty(); }
 
-  /// Starts anew on another ring, whose segments hold other keys. A pause stays in effect.
+  /// Forgets all measurements and decisions, in order to balance a different ring. A pause stays in
+  /// effect. `max_fan_out` is the most members that may share one segment of that ring.
   void change_ring(std::uint32_t max_fan_out);
 
   /// Pauses or resumes only this member.
   void set_paused(bool is_paused) { is_paused_locally_ = is_paused; }
-  /// Pauses or resumes the whole cluster for the operator. Our replies spread the command.
+  /// Pauses or resumes balancing in the whole cluster, on the operator's command. Peers learn of it
+  /// from our replies to their queries.
   void set_cluster_paused(bool is_paused) { pause_ = {pause_.generation + 1, is_paused}; }
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
 
+  /// The segments that we currently ask to serve, for publishing in our member record.
   wanted_claims claims() const;
   bool is_paused() const { return is_paused_locally_ || pause_.is_paused; }
   bool is_cluster_paused() const { return pause_.is_paused; }
   const offer_backoff& backoff() const { return backoff_; }
   double load() const { return has_measured() ? average_load_ : counted_load_; }
+  /// The measured factor by which cold caches raise a segment's load just after it has moved.
   double move_cost_factor() const { return move_cost_.factor; }
+  /// Our estimate of the load of a typical member of mean weight.
   double usual_load() const { return usual_load_; }
-  /// Our load divided by our fair load. It is 0 while we are joining, draining or dedicated.
+  /// Our load divided by the load that we would have in a perfectly balanced cluster. It is 0 while
+  /// we take no part in balancing.
   double relative_load() const { return usual_load_ > 0 ? average_load_ / fair_load() : 0; }
+  /// The number of segments whose load we measure individually.
   std::size_t tracked_segments() const { return tracked_.size(); }
+  /// How many segments we have accepted from peers so far.
   std::uint64_t accepted_offers() const { return accepted_offers_; }
 
   /// The load that each peer in the ring has last reported.
@@ -122,48 +138,57 @@ class machine {
     double value = 0;
     /// How many samples `value` averages. It is reset to 0 when the load changes abruptly.
     unsigned samples = 0;
+    /// Adds a sample. A change counts as abrupt only if it is greater than `least_jump`.
     void add(double sample, double least_jump);
   };
 
   /// The state of a segment that we have accepted from a peer, while we wait for its measured load
   /// to match the load that the peer's offer has stated.
   struct pending_arrival {
-    /// For how many more rounds we wait for our ring to show the new claim; 0 once it has.
+    /// For how many more rounds we wait for the ring to show that we serve the segment. It is 0
+    /// once the ring does.
     unsigned claim_wait_rounds = 2;
-    /// Whole rounds in which the measured load was far below the load stated in the offer.
+    /// The number of rounds in which we measured far less load than the peer had stated.
     unsigned low_rounds = 0;
-    /// Whole rounds in which the measured load was far above the load stated in the offer.
+    /// The number of rounds in which we measured far more load than the peer had stated.
     unsigned costly_rounds = 0;
   };
 
-  /// A segment that we serve, and that we claim or that has enough load to be measured by itself.
+  /// A segment that we serve and whose load we measure individually, because that load is
+  /// significant or because the balancer has moved the segment to us.
   struct tracked_segment {
-    /// The load of the whole segment, summed over all members that serve it. While `arrival` is
-    /// set, this is not measured, but is the load that the peer's offer has stated.
+    /// The load of the whole segment, summed over all members that serve it. For a segment that we
+    /// have just taken over (`arrival` is set), it is the load that the previous member has stated.
     moving_average load;
     /// How many members serve the segment.
     std::size_t fan_out = 1;
     /// The highest `fan_out` since we began to track the segment.
     std::size_t greatest_fan_out = 1;
+    /// Whether our member record asks the ring to give us this segment.
     bool is_claimed = false;
+    /// Whether one of its keys is assigned to us by hand, so that the segment must not move.
     bool is_pinned = false;
-    /// Whether the last round's load was far above the average, or has made the average start anew.
+    /// Whether the load in the last round was far above the average, or has changed abruptly.
     bool is_load_rising = false;
+    /// Set from when we take the segment over until we have measured the load that we expected.
     std::optional<pending_arrival> arrival{};
-    unsigned cold_rounds = 0;  ///< Consecutive rounds in which is_cold() was true.
-    /// Consecutive rounds in which our share of it was too heavy, and it could not be spread
-    /// further.
+    /// Consecutive rounds in which the segment had very little load; see is_cold().
+    unsigned cold_rounds = 0;
+    /// Consecutive rounds in which the segment put too much load on us, and could not be shared
+    /// with more members.
     unsigned hot_rounds = 0;
+    /// Our part of the segment's load.
     double share() const { return load.value / static_cast<double>(fan_out); }
   };
 
-  /// A peer that we have polled in this round, and that accepts offers.
+  /// A peer that has reported its load in this round, and is willing to take segments from us.
   struct peer {
     std::string name;
     std::string zone;
     double capacity;  ///< Its weight divided by the mean weight.
     double load;
-    /// The part of `load` from segments that each bring the peer a tenth of its fair load or more.
+    /// The peer's load from large segments only. A segment is large if it alone makes up at least a
+    /// tenth of the peer's ideal load.
     double large_load;
     bool is_warming_up;
     std::optional<std::uint32_t> last_offered_segment{};
@@ -176,7 +201,7 @@ class machine {
     displace,  ///< Like `move`, but the peer must then pass on smaller segments to make room.
   };
 
-  /// A segment that we will offer to peers in this round.
+  /// A segment that we will ask peers to take over or to share in this round.
   struct planned_offer {
     offer_kind kind;
     std::uint32_t segment;
@@ -186,91 +211,114 @@ class machine {
   };
 
   // Measuring our own load and that of our peers.
+  /// Updates our average loads with the loads that were counted in the last round.
   void measure(const ring_table& ring, std::span<const segment_load> loads);
-  /// Checks whether the segments that we have recently accepted bring the load that was offered.
+  /// Checks whether the segments that we have just taken over bring the load that we were told.
   void check_arrivals(const ring_table& ring, const std::map<std::uint32_t, double>& counted);
   /// Records that a segment had `factor` times its normal load just after it moved to us.
   void note_move_cost(double factor);
-  /// Lowers the estimated cost of a move if it is old and we have long been overloaded.
+  /// Lowers our estimate of the extra load that a move causes, if the estimate is old and we have
+  /// long been overloaded.
   void decay_stale_move_cost();
-  /// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` after a long quiet time.
-  void shorten_waits();
-  /// Whether the segment has too little load to justify a claim, or to be shared by so many
-  /// members.
+  /// Halves `cache_wait_rounds_` and `evacuation_wait_rounds_` if neither was needed for a long
+  /// time.
+  void shorten_waits_if_quiet();
+  /// Whether the segment has so little load that its original owner could have it back, or that
+  /// fewer members could share it.
   bool is_cold(const tracked_segment& tracked) const;
-  /// Whether we should drop our claim on the segment. `rank` is our position among its claimants.
+  /// Whether we should stop asking to serve the segment. `rank` is our position in the list of the
+  /// members that serve it.
   bool should_withdraw(const tracked_segment& tracked, std::size_t rank) const;
+  /// Returns a query that asks the next few peers for their loads.
   std::optional<question> poll_peers(const ring_table& ring);
+  /// Records the loads that peers have reported, and updates our estimate of a typical load.
   void learn_loads(const ring_table& ring, const query_result& replies);
 
-  // Planning the offers of a round. Each parameter `segments` is the result of
-  // segments_worth_a_claim().
+  // Deciding which segments we ask peers to take in this round. These functions fill
+  // `planned_offers_`. Each parameter `segments` is the result of segments_worth_a_claim().
   void plan(const ring_table& ring);
+  /// Our segments that have enough load to be worth moving or sharing, the busiest first.
   std::vector<std::uint32_t> segments_worth_a_claim() const;
-  /// Plans offers that spread each hot segment over more members.
+  /// Plans to ask more members to share each segment that has too much load for its present ones.
   void plan_sharing(const ring_table& ring, std::span<const std::uint32_t> segments);
+  /// If we are overloaded, plans to ask peers to take over some of our segments.
   void plan_moves(std::span<const std::uint32_t> segments);
-  /// The last resort in an overload: gives up a large segment although no peer has room for it.
-  void plan_escalation(const ring_table& ring, std::span<const std::uint32_t> segments);
-  /// Whether we should leave a shared segment to its other members, because they have more weight.
-  bool is_better_on_heavier_assignees(const ring_table& ring, std::uint32_t segment) const;
-  /// Decides whether to begin or end an evacuation, in which we serve only our claims and pins.
+  /// In a long overload, gets rid of one of our busiest segments although no peer has room for it.
+  void shed_one_segment(const ring_table& ring, std::span<const std::uint32_t> segments);
+  /// Whether we should stop serving a segment that we share with other members, because they have
+  /// more weight and can carry our part.
+  bool should_stop_sharing(const ring_table& ring, std::uint32_t segment) const;
+  /// Begins or ends an evacuation, in which we give all our small segments to peers to make room
+  /// for a very busy one.
   void update_evacuation(const ring_table& ring);
-  /// Claims our large segments, and lets the ring give all our other segments to peers.
+  /// Keeps only the segments that bring us much load, and lets the ring give the others to peers.
   void evacuate();
+  /// The highest load that any peer has reported, divided by that peer's relative weight.
   double busiest_peer_normalized_load(const ring_table& ring) const;
 
-  // Making and accepting offers.
-  /// The highest normalized load that a peer may reach by accepting this segment, or nothing if the
-  /// segment should not be offered.
+  // Making and accepting offers. An offer asks a peer to take over or to share a segment.
+  /// The highest load, relative to its weight, that a peer may reach by accepting this segment.
+  /// Returns nothing if we should not offer the segment.
   std::optional<double> target_limit(offer_kind kind, const tracked_segment& tracked) const;
-  /// The highest normalized load that a peer may reach while its caches for a new segment are cold.
+  /// The highest load, relative to its weight, that a peer may reach while its caches for a new
+  /// segment are cold.
   double cold_cache_limit() const;
+  /// The best peer to take the planned segment, or null if no peer has room for the load `share`.
   peer* choose_target(const ring_table& ring, const planned_offer& planned, double share,
                       double limit);
+  /// The query that asks the next peer to take the planned segment, or nothing if we are done.
   std::optional<question> make_offer(const ring_table& ring, const planned_offer& planned);
+  /// Processes a peer's reply to our request to take a segment.
   void note_offer_reply(const query_result& replies);
+  /// Whether we are currently willing to take segments from peers.
   bool accepts_offers() const;
-  /// Whether we may accept this much more load while earlier accepted load has yet to arrive.
-  bool may_await(double share) const;
+  /// Whether we may accept a segment with the load `share`, although the requests for segments that
+  /// we accepted earlier may not have reached us yet.
+  bool may_accept_more(double share) const;
   std::string make_reply(double load, bool has_accepted) const;
 
   /// Whether we have measured a whole round since we began to serve.
   bool has_measured() const { return rounds_ >= 2; }
 
-  /// The higher of our average load and our latest load, plus an allowance for cold caches. We
-  /// accept segments only if even this leaves room. Both values are needed, because the average
-  /// lags behind a change, and the latest round is noisy.
+  /// A high estimate of our load, by which we decide whether we have room for another segment. It
+  /// is the greater of the moving average and the last round's load, plus the extra load that we
+  /// expect from cold caches.
   double high_load() const;
-  /// The lower of our average load and our latest load. We offer segments only if even this is too
-  /// high.
+  /// A low estimate of our load, by which we decide whether we are overloaded. It is the smaller of
+  /// the moving average and the last round's load.
   double low_load() const { return std::min(average_load_, latest_load_); }
   /// Adjusts our load estimates at once when we gain or lose a segment.
   void add_load(double change);
 
+  /// The node's weight divided by the mean weight.
   double capacity_of(const ring_node& node) const;
   /// The load that we would have in a perfectly balanced cluster, given our weight.
   double fair_load() const { return usual_load_ * capacity_; }
-  /// Whether our load exceeds our fair load by more than this many times the tolerance.
+  /// Whether our load exceeds fair_load() by more than the fraction `tolerances *
+  /// options_.tolerance`.
   bool is_overloaded_by(double tolerances) const;
-  /// Whether we are still well overloaded although we have made offers for some rounds.
+  /// Whether we are still clearly overloaded after several rounds of asking peers to take segments.
   bool is_stuck() const;
-  /// Normalized loads that differ by less than this count as equal.
+  /// When we compare the loads of two members (relative to their weights), we ignore a difference
+  /// that is smaller than this.
   double margin() const { return options_.tolerance / 2 * usual_load_; }
 
   /// The load of the segments that we have accepted from peers, but whose requests have yet to
   /// come.
   double awaited_load() const;
-  /// The load that really reaches us (so without awaited_load()), as a fraction of our fair load.
+  /// Our load without the segments whose requests have yet to come, as a fraction of the load that
+  /// we would have in a perfectly balanced cluster.
   double proven_relative_load() const { return (low_load() - awaited_load()) / fair_load(); }
 
-  /// Whether our share of the segment is at least a tenth of our fair load.
+  /// Whether this segment alone brings us at least a tenth of our ideal load, fair_load().
   bool is_large(const tracked_segment& tracked) const;
-  /// The sum of our shares of the segments for which is_large() is true.
+  /// The load that we get from large segments only; see is_large().
   double large_load() const;
+  /// large_load() divided by our relative weight, so that it can be compared between members.
   double normalized_large_load() const { return large_load() / capacity_; }
 
-  /// Whether the cost of a move is still unknown, so that we move small segments to measure it.
+  /// Whether we are still moving small segments as a test, to measure how much extra load a move
+  /// causes through cold caches.
   bool is_testing_move_cost() const;
   /// How many times its normal load we expect a segment to have just after a move.
   double assumed_move_cost() const;
@@ -283,53 +331,63 @@ class machine {
   bool is_warming_up_ = false;
 
   // Our own measurements.
-  /// Rounds since we last began to serve, or since traffic returned after an idle time.
+  /// The number of balancing rounds since we began to serve requests, or since traffic returned
+  /// after an idle time.
   unsigned rounds_ = 0;
+  /// The segments whose load we measure individually, by segment number.
   std::map<std::uint32_t, tracked_segment> tracked_;
   moving_average untracked_load_;  ///< The load of all segments that are too small for `tracked_`.
   /// The total load of the last round, including requests for segments that are not ours.
   double counted_load_ = 0;
   double average_load_ = 0;
+  /// Our load in the last round alone, without averaging.
   double latest_load_ = 0;
   double cold_cache_load_ = 0;  ///< The extra load of new segments while their caches are cold.
 
   // Our knowledge of the cluster.
+  /// The number of members that take part in balancing, including us.
   std::size_t serving_members_ = 0;
   double mean_weight_ = 1;
   double capacity_ = 1;    ///< Our weight divided by the mean weight.
   double usual_load_ = 0;  ///< The load of a typical member of mean weight.
+  /// The cluster's newest measurement of how much a segment's load rises just after a move.
   move_cost move_cost_;
   std::vector<std::string> unpolled_peers_;
   /// The load that each peer has last reported, by the peer's name.
   std::map<std::string, double> peer_loads_;
 
   // The state of the current round.
+  /// The peers that we may ask to take segments in this round.
   std::vector<peer> peers_;
   std::deque<planned_offer> planned_offers_;
-  /// While an offer of ours awaits its reply, the index in `peers_` of the peer that it was sent
-  /// to.
+  /// The index in `peers_` of the peer that we have asked to take a segment, until it replies.
   std::optional<std::size_t> asked_peer_;
+  /// How many more times we may ask a peer to take a segment in this round.
   unsigned offers_left_ = 0;
 
   // Decisions and counts that last for several rounds.
-  /// The segments that a peer has accepted but that we still claim, with the name of that peer.
+  /// The segments that we have handed to a peer, with that peer's name. We keep them listed in our
+  /// member record until the ring shows that the peer serves them.
   std::map<std::uint32_t, std::string> handed_over_;
   unsigned overloaded_rounds_ = 0;  ///< Consecutive rounds in which we were overloaded.
+  /// For how many rounds we have tried test moves, to measure the extra load that a move causes.
   unsigned move_cost_test_rounds_ = 0;
   /// The value of `move_cost_.generation` in the last round, to detect a new measurement.
   std::uint64_t seen_cost_generation_ = 0;
-  /// Rounds in which we were overloaded since any member last measured the cost of a move.
+  /// For how many rounds we have been overloaded since `move_cost_` was last updated.
   unsigned stale_cost_rounds_ = 0;
+  /// Makes us refuse segments for a while if requests for accepted ones have not reached us.
   offer_backoff backoff_;
   unsigned cache_wait_rounds_;  ///< For how many rounds we wait for a new segment's cache to warm.
-  /// Set while we serve only our claims and pins (an evacuation). It is the load that we have
-  /// thereby given to our peers, divided by our fair load.
+  /// Set while we have given all our small segments to peers (an evacuation). It holds the load of
+  /// those segments, as a fraction of fair_load().
   std::optional<double> evacuated_load_;
-  /// For how many rounds a segment must stay too hot before we give our small segments away.
+  /// For how many rounds one segment must overload us before we give all our small segments away.
   unsigned evacuation_wait_rounds_;
   /// Consecutive rounds in which we had room to take back the segments that we gave away.
   unsigned rounds_with_room_ = 0;
-  /// Consecutive rounds without an evacuation or a cold cache. After many, the waits are halved.
+  /// Consecutive rounds in which we neither had cold caches nor had given our small segments away.
+  /// After many such rounds, `cache_wait_rounds_` and `evacuation_wait_rounds_` are halved.
   unsigned uneventful_rounds_ = 0;
   std::uint64_t accepted_offers_ = 0;
 };

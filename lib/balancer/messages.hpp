@@ -1,6 +1,6 @@
-// The messages between balancers. An empty question asks for the load, and any other is an offer.
-// Each message is a sequence of 64-bit little-endian words, with loads in thousandths. Further
-// words are ignored, so that a later version can add some.
+// The messages between balancers. A query with an empty payload asks for the receiver's load. Any
+// other query is an offer_message. Each message is a sequence of 64-bit little-endian words, with
+// loads in thousandths. Further words are ignored, so that a later version can add some.
 #pragma once
 
 #include <algorithm>
@@ -16,6 +16,7 @@
 
 namespace lifering::balancer_detail {
 
+/// Asks the receiver to take over one of the sender's segments, or to share it with the sender.
 struct offer_message {
   std::uint32_t segment;
   std::uint64_t fan_out;  ///< The number of members that are to share the segment.
@@ -32,8 +33,9 @@ struct pause_command {
   friend auto operator<=>(const pause_command&, const pause_command&) = default;
 };
 
-/// The factor by which a segment's load exceeds its normal load just after a move, as measured by
-/// members that have accepted segments. Every reply carries it, and the higher generation wins.
+/// The factor by which cold caches raise a segment's load just after it has moved to another
+/// member. The members that take over segments measure it, and every reply spreads it. Of two
+/// values, the one with the higher generation is newer.
 struct move_cost {
   static constexpr double factor_max = 50;
 
@@ -43,19 +45,25 @@ struct move_cost {
   friend auto operator<=>(const move_cost&, const move_cost&) = default;
 };
 
+/// A balancer's reply, both to a query for its load and to a request to take a segment.
 struct reply_message {
   /// The replying member's load, as a cost per second.
   double load;
-  /// Whether the receiver may use `load` to estimate the load of a typical member. That is false
-  /// until the sender has served a whole round, and while it refuses offers because it may be
-  /// broken.
+  /// Whether the receiver may use `load` to estimate the load of a typical member. It is false
+  /// until the sender has measured a whole round, and while the sender suspects that requests are
+  /// not reaching it.
   bool is_representative;
+  /// Whether the member is currently willing to take segments from its peers.
   bool accepts_offers;
-  bool has_accepted = false;  ///< Whether the member has accepted the offer that this answers.
-  /// The part of `load` from segments that each bring the member a tenth of its fair load or more.
+  /// Whether the member has accepted the segment that the query asked it to take.
+  bool has_accepted = false;
+  /// The member's load from large segments only. A segment is large if it alone makes up at least a
+  /// tenth of the member's ideal load.
   double large_load = 0;
   pause_command pause{};
+  /// The newest measurement, known to the member, of the extra load that a move causes.
   move_cost cost{};
+  /// Whether the member has just started, and its weight is still being ramped up.
   bool is_warming_up = false;
 };
 
@@ -100,7 +108,8 @@ inline std::optional<reply_message> decode_reply(std::string_view bytes) {
   if (bytes.size() < 80) return {};
   reply_message reply{load_at(bytes, 0), word_at(bytes, 1) == 1, word_at(bytes, 2) == 1,
                       word_at(bytes, 3) == 1, load_at(bytes, 4)};
-  // We ignore a generation that is close to overflowing, because no later one could replace it.
+  // Ignore the remaining fields if the generation number of the pause command or of the move cost
+  // is close to overflowing. No later value could have a higher number and replace it.
   if (std::max(word_at(bytes, 5), word_at(bytes, 7)) > UINT64_MAX / 2) return reply;
   reply.pause = {word_at(bytes, 5), word_at(bytes, 6) == 1};
   reply.cost = {word_at(bytes, 7), std::clamp(load_at(bytes, 8), 1.0, move_cost::factor_max)};

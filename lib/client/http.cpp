@@ -43,7 +43,7 @@ std::string exchange(const http_server& server, const http_request& request) {
   const base::descriptor socket(base::open_socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK));
   if (::connect(socket.get(), address.get(), address.size()) != 0 && errno != EINPROGRESS)
     base::checked(-1);
-  // If the connection fails later, send() reports the reason.
+  // We don't wait here for the non-blocking connect() to finish. If it fails, send() reports why.
   auto deadline = steady_clock::now() + request.connect_timeout;
   for (std::size_t sent = 0; sent < text.size();) {
     await_socket(socket.get(), POLLOUT, deadline, request.cancel_descriptor);

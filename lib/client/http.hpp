@@ -26,7 +26,8 @@ struct http_request {
 struct http_response {
   int status = 0;
   std::string body{};
-  /// The parameter `cluster` of the content type, which is percent-encoded. Empty if it is missing.
+  /// The id of the server's cluster, percent-encoded, from the parameter `cluster` of the
+  /// Content-Type header. Empty if that is missing.
   std::string cluster{};
 };
 
@@ -34,8 +35,9 @@ struct http_response {
 /// so the bearer token is replaced by a placeholder.
 std::string redacted_first_line(std::string_view text, std::string_view bearer_token);
 
-/// Blocks until the response is complete. Errors: unreachable, timed_out, canceled, and
-/// not_a_member if the response is not HTTP or is larger than any table.
+/// Sends a GET request and blocks until the response is complete. It fails with errc::unreachable,
+/// timed_out or canceled, or with not_a_member if the response is not HTTP or is larger than any
+/// ring table can be.
 result<http_response> http_get(const http_server& server, const http_request& request);
 
 }  // namespace lifering::client_detail

@@ -45,8 +45,8 @@ constexpr std::size_t minority_answers_max = 16;
 
 bool is_control_address(const std::string& address) {
   if (base::is_socket_path(address)) return address.size() <= base::socket_address::path_max;
-  // The address has the syntax of a seed, but must include a port (or name an SRV record), because
-  // the control endpoint has no default port.
+  // We parse the address like that of a seed (a member to join through). But it must include a port
+  // or name an SRV record, because a member's HTTP control endpoint has no default port.
   const auto seed = net::seed::parse(address);
   return seed && (seed->is_service || address.ends_with(':' + std::to_string(seed->port)));
 }
@@ -65,7 +65,8 @@ bool is_smaller_side(const table& side, const table& other) {
 
 }  // namespace
 
-/// Keeps the table current on a thread of its own, by long-polling the members one after the other.
+/// Keeps the client's copy of the ring table current. On a thread of its own, it long-polls one
+/// member, and goes on to the next when that one fails.
 class follower {
  public:
   explicit follower(ring_client_options given) : options(std::move(given)) {}
@@ -97,20 +98,20 @@ class follower {
   const base::fork_detector forks{};
   /// When a member last sent or confirmed the published table.
   std::atomic<steady_clock::time_point> confirmed_at{never};
-  /// Also held while `confirmed_at` is changed, so that a thread that waits for it misses no
-  /// wake-up.
+  /// We also hold this mutex while changing the atomic `confirmed_at`, so that a thread that waits
+  /// on `confirmed` can't miss the wake-up.
   base::mutex mutex;
   std::condition_variable confirmed;
   result<> last_error LIFERING_GUARDED_BY(mutex);
-  /// A client has no log to report to, so an exception from a callback ends the process, as an
-  /// exception from `on_change` does.
+  /// The thread that runs the application's callbacks. If a callback throws, we rethrow and so end
+  /// the process, because a client has no log in which to report the exception.
   const base::callback_thread_ptr callbacks = std::make_shared<base::callback_thread>(
       [](const std::exception_ptr& thrown) { std::rethrow_exception(thrown); });
 
  private:
   struct poll_result {
     std::shared_ptr<const table> sent_table{};  ///< The member's table, or null after an error.
-    bool has_status = false;                    ///< Whether the server has sent an HTTP status.
+    bool has_http_status = false;               ///< Whether the server has sent an HTTP status.
     steady_clock::time_point time = steady_clock::now();
   };
 
@@ -150,8 +151,8 @@ class follower {
   /// Becomes readable when the thread must stop.
   const base::descriptor stop_event_{::eventfd(0, EFD_CLOEXEC)};
   steady_clock::time_point last_request_at_ = steady_clock::now() - request_interval;
-  /// The table that we have received last. It is also the published table, unless its sender may be
-  /// cut off from the majority and we are still looking for a better one.
+  /// The table that we have received last. Normally lookups use it too (`published`). If its sender
+  /// may be cut off from the cluster's majority, we hold it back while we look for a better one.
   std::shared_ptr<const table> last_received_ = published.latest();
   /// The cluster id that we send with each request, percent-encoded. Members of any other cluster
   /// refuse the request.
@@ -163,7 +164,8 @@ class follower {
 
   std::multimap<steady_clock::time_point, waiting_call> waiting_calls_ LIFERING_GUARDED_BY(mutex);
   bool is_destroying_ LIFERING_GUARDED_BY(mutex) = false;
-  /// Completes the waiting calls. `thread_` can't do that on time, since it blocks in requests.
+  /// Completes the entries of `waiting_calls_` when a table arrives or their timeout expires.
+  /// `thread_` can't do that on time, since it blocks in HTTP requests.
   std::jthread timeout_thread_;
 };
 
@@ -205,10 +207,10 @@ result<> follower::wait_result() const {
   return {errc::timed_out, "no member has sent a table before the timeout"};
 }
 
-/// A member that is alone or in a minority may be all that is left of the cluster. But it may also
-/// have just restarted or be cut off, and then its table gives all keys to its own side of the
-/// partition. So such a table is accepted only at the end of a round in which no member has sent
-/// the table of a majority.
+/// The polling thread's loop. Each round goes through all configured addresses. A table from a
+/// member that sees only a minority of the cluster is used only at the end of a round in which no
+/// better one came. Such a member may have just restarted or be cut off, and its table would then
+/// send all keys to the few members that it sees.
 void follower::run() {
   steady_clock::time_point next_round;
   do {
@@ -224,13 +226,13 @@ void follower::run() {
   } while (sleep_until(next_round));
 }
 
-/// Polls one server for as long as its answers come from the cluster's majority. If one comes from
-/// a member that may be cut off, we ask again, because the address may be a load balancer in front
-/// of many members. All `server_count` servers together get about `minority_answers_max` such
-/// retries.
+/// Polls one server for as long as its answers come from members in the cluster's majority. After
+/// an answer from a member that may be cut off, we ask the same address again, because it may be a
+/// load balancer that picks another member next time. To bound these retries, each of the
+/// `server_count` servers gets an equal part of `minority_answers_max`.
 void follower::follow_server(const http_server& server, std::size_t server_count, round& progress) {
-  // We long-poll a server only after it has answered once. A proxy accepts connections even for a
-  // dead member, and a long poll would then waste the heartbeat interval on top of the timeout.
+  // Our first request asks for an immediate answer, and only later ones are long polls. Behind a
+  // proxy, a dead member shows only as a timeout, and a long poll has a much longer timeout.
   bool has_answered = false;
   for (std::size_t attempts = 0; attempts * server_count < minority_answers_max;) {
     const auto& best = progress.best_minority.sent_table;
@@ -244,7 +246,7 @@ void follower::follow_server(const http_server& server, std::size_t server_count
       attempts = 0;
       continue;
     }
-    if (!received.sent_table && !(received.has_status && attempts > 0)) return;
+    if (!received.sent_table && !(received.has_http_status && attempts > 0)) return;
     if (received.sent_table && !(best && is_smaller_side(*received.sent_table, *best)))
       progress.best_minority = received;
     ++attempts;
@@ -289,7 +291,7 @@ follower::poll_result follower::request_table(const http_server& server, millise
     const auto code = status >= 500 ? errc::busy : errc::invalid_option;
     const auto reason = base::in_one_line(redacted_first_line(body, options.token));
     fail(address, {code, "status " + std::to_string(status) + ' ' + reason});
-    return {.has_status = true};
+    return {.has_http_status = true};
   }
   auto parsed = parse_table(body, *last_received_);
   if (!parsed) return fail(address, parsed);
@@ -345,7 +347,7 @@ std::optional<problem> ring_client_options::validate() const {
                 [] { return "members is empty; give the control address of a member"; });
   for (const auto& address : members) {
     check.require(client_detail::is_control_address(address), errc::invalid_address, [&] {
-      // The part before an @ may be a secret, so the message leaves it out.
+      // The part before an @ may be a password, so the error message leaves it out.
       const auto at = address.rfind('@');
       return base::quoted(at == address.npos ? address : "..." + address.substr(at)) +
              " is no control address; write HOST:PORT, srv:NAME or a socket's path";

@@ -15,8 +15,8 @@ constexpr std::uint8_t flag_minority = 1;
 constexpr std::uint8_t flag_changes = 2;
 /// A table has at most 2^22 segments.
 constexpr unsigned bits_max = 22;
-/// A limit on the number of list entries in a table: the named services of all members, plus the
-/// members of all shared segments. It bounds memory, since a parsed entry can take 30 times as many
+/// A limit on the total length of a table's lists: each member's list of services, and each shared
+/// segment's list of members. It bounds our memory, since a parsed entry can take 30 times as many
 /// bytes as an encoded one.
 constexpr std::size_t entries_max = 1 << 18;
 

@@ -25,6 +25,7 @@ struct table {
   /// Identifies this version of the table, like an ETag. It is 0 only if the client has no table
   /// yet.
   std::uint64_t tag = 0;
+  /// A checksum of the sender's ring, for comparing it with the rings of other processes.
   std::uint64_t fingerprint = 0;
   /// Set if the ring is empty, or if the member that sent the table may be cut off from the
   /// majority. The client uses such a table only if no member offers a better one.
@@ -33,7 +34,8 @@ struct table {
 };
 
 /// Parses a whole table, or a delta to the table `previous`. Any input is safe: every number in the
-/// result is in range, and the result takes some tens of megabytes at most. Errors: not_a_member.
+/// result is in range, and the result takes some tens of megabytes at most. Malformed input gives
+/// errc::not_a_member, which means that the server is not a lifering member.
 result<table> parse_table(std::string_view bytes, const table& previous);
 
 }  // namespace lifering::client_detail

@@ -73,7 +73,8 @@ class envoy_ring_rule final : public system_rule<envoy_ring_rule, envoy_ring> {
       const double least = std::ranges::min(fractions);
       const double wanted = ceiling(least * static_cast<double>(options().minimum));
       const double scale = std::min(wanted / least, static_cast<double>(options().maximum));
-      // Each server gets points until their total reaches the running sum of the scaled weights.
+      // A server is due `scale * fraction` points, which need not be a whole number. Like Envoy, we
+      // sum up these amounts in `target`, and add points until their count, `current`, reaches it.
       double current = 0;
       double target = 0;
       for (std::size_t server = 0; server < all.size(); ++server) {

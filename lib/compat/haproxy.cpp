@@ -21,11 +21,11 @@ namespace {
 constexpr std::uint32_t points_per_weight = 16;  ///< HAProxy's points per unit of weight.
 constexpr std::uint32_t haproxy_weight_max = 256;
 /// The largest numeric id (`server ... id N`) that HAProxy accepts.
-constexpr std::uint32_t number_max = 0x7fff'ffff;
+constexpr std::uint32_t id_max = 0x7fff'ffff;
 
 /// HAProxy computes a server's points from its numeric id, of which only the low 20 bits matter.
 /// This is the mask for those bits, and also how many different non-zero values they can have.
-constexpr std::uint32_t number_mask = 0x000f'ffff;
+constexpr std::uint32_t id_mask = 0x000f'ffff;
 
 class haproxy_table final : public foreign_table {
  public:
@@ -74,23 +74,23 @@ class haproxy_table final : public foreign_table {
   std::vector<server_weight> weights_;  ///< Indexed by node number minus one.
 };
 
-/// Reads a server's id as its number. Returns nothing unless it is a number that HAProxy accepts.
-std::optional<std::uint32_t> read_number(std::string_view text) {
+/// Parses a server's id. Returns nothing unless it is a number in the range that HAProxy accepts.
+std::optional<std::uint32_t> parse_id(std::string_view text) {
   std::uint32_t number = 0;
-  if (!base::parse_number(text, number) || number < 1 || number > number_max) return std::nullopt;
+  if (!base::parse_number(text, number) || number < 1 || number > id_max) return std::nullopt;
   return number;
 }
 
 /// Returns the numeric id of each server, from which HAProxy computes its points. Ids that the
 /// option `ids` gives are reserved first, and the other servers then get free ones. If `ids` gives
 /// two servers the same id, both keep it here, and validate_nodes() reports that.
-std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<server>& servers) {
+std::vector<std::uint32_t> numeric_ids(const haproxy& options, const std::vector<server>& servers) {
   const bool by_name = options.number == haproxy::numbers::name;
   std::vector<std::uint32_t> numbers(servers.size());
   std::set<std::uint32_t> taken;
   std::vector<std::size_t> unnumbered;
   for (std::size_t i = 0; i < servers.size(); ++i) {
-    if (const auto given = servers[i].has_id ? read_number(servers[i].id) : std::nullopt) {
+    if (const auto given = servers[i].has_id ? parse_id(servers[i].id) : std::nullopt) {
       numbers[i] = *given;
       taken.insert(*given);
     } else {
@@ -102,7 +102,7 @@ std::vector<std::uint32_t> numbers_of(const haproxy& options, const std::vector<
   std::uint32_t next = 1;
   for (const std::size_t i : unnumbered) {
     if (by_name) {
-      next = 1 + crc32(servers[i].node->name) % number_mask;
+      next = 1 + crc32(servers[i].node->name) % id_mask;
     }
     while (!taken.insert(next).second) {
       ++next;
@@ -137,10 +137,10 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
             " is no address, which key=addr and key=addr-port need; name nodes "
             "IP:PORT, or give their addresses as ids");
       }
-      if (uses_numbers() && each.has_id && !read_number(each.id)) {
+      if (uses_numbers() && each.has_id && !parse_id(each.id)) {
         return invalid_placement("haproxy: the id of " + base::quoted(each.node->name) + " is " +
                                  base::quoted(each.id) + "; it must be a number, 1 to " +
-                                 std::to_string(number_max));
+                                 std::to_string(id_max));
       }
     }
     auto found = validate_weights(name, nodes, options().unit, haproxy_weight_max);
@@ -151,11 +151,11 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   void add_warnings(node_span nodes, std::vector<std::string>& warnings) const override {
     if (options().key != haproxy::keys::id) return;
     const auto all = servers(nodes);
-    const auto numbers = numbers_of(options(), all);
+    const auto numbers = numeric_ids(options(), all);
     using masked_number = std::pair<std::uint32_t, std::string_view>;
     std::vector<masked_number> masked;
     for (std::size_t i = 0; i < all.size(); ++i) {
-      masked.emplace_back(numbers[i] & number_mask, all[i].node->name);
+      masked.emplace_back(numbers[i] & id_mask, all[i].node->name);
     }
     std::ranges::sort(masked);
     const auto duplicate = std::ranges::adjacent_find(masked, {}, &masked_number::first);
@@ -172,7 +172,7 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
   std::unique_ptr<const foreign_table> build(node_span nodes,
                                              std::vector<point>& points) const override {
     const auto all = servers(nodes);
-    const auto numbers = numbers_of(options(), all);
+    const auto numbers = numeric_ids(options(), all);
     for (std::size_t i = 0; i < all.size(); ++i) {
       if (const auto key = server_key(all[i], numbers[i])) {
         for (std::uint32_t j = 0; j < points_per_weight * all[i].weight; ++j) {
@@ -204,18 +204,18 @@ class haproxy_rule final : public system_rule<haproxy_rule, haproxy> {
     return address;
   }
 
-  /// The text by which validate_nodes() detects two servers that would have the same points. The
-  /// server's id must be valid. A server that is numbered automatically can't collide, so it is
-  /// represented by its unique name.
+  /// Returns the server's address or its configured numeric id, which must be valid. Two servers
+  /// with the same result would get the same points, so validate_nodes() rejects them. If we choose
+  /// the id ourselves it can't collide, and we return the server's unique name instead.
   std::string identity(const server& each) const {
     if (uses_addresses()) return address_of(each).value().to_string();
     if (!uses_numbers()) return std::string{each.id};
-    return each.has_id ? std::to_string(read_number(each.id).value()) : '"' + each.node->name + '"';
+    return each.has_id ? std::to_string(parse_id(each.id).value()) : '"' + each.node->name + '"';
   }
 
-  /// The value from which a server's points are computed, as in HAProxy's
-  /// chash_compute_server_key(). Returns nothing if `key` needs an address and the server's id is
-  /// not one.
+  /// The number from which a server's points are computed, as in HAProxy's
+  /// chash_compute_server_key(). Returns nothing if the option `key` says to use the server's
+  /// address, but the server's id is not an address.
   std::optional<std::uint32_t> server_key(const server& each, std::uint32_t number) const {
     switch (options().key) {
       case haproxy::keys::id:
@@ -278,7 +278,7 @@ std::vector<std::pair<std::string, std::uint32_t>> haproxy_numbers(
   const auto* rule = dynamic_cast<const haproxy_rule*>(placement.foreign.rule());
   LIFERING_CHECK(rule != nullptr);
   const auto servers = rule->servers(ring_detail::sorted_by_name(nodes));
-  const auto numbers = numbers_of(rule->options(), servers);
+  const auto numbers = numeric_ids(rule->options(), servers);
   std::vector<std::pair<std::string, std::uint32_t>> result;
   for (std::size_t i = 0; i < servers.size(); ++i) {
     result.emplace_back(servers[i].node->name, numbers[i]);

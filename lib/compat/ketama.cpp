@@ -17,8 +17,8 @@ namespace {
 
 using hashes = ketama::hashes;
 
-/// How many points each server gets if weights are off. Each is the hash of one label, "server-i".
-constexpr std::uint32_t unweighted_labels = 100;
+/// How many points on the ring each server gets if the option `weighted` is off.
+constexpr std::uint32_t unweighted_point_count = 100;
 constexpr std::uint32_t ketama_weight_max = 100'000;
 constexpr std::size_t twemproxy_label_max = 85;  ///< twemproxy truncates longer labels.
 
@@ -139,7 +139,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
       return is_twemproxy() ? total_weight(all) : all.size();
     }
     // With weights, a server has 160 points on average. We count 164 to allow for rounding.
-    return all.size() * std::uint64_t{options().weighted ? 164 : unweighted_labels};
+    return all.size() * std::uint64_t{options().weighted ? 164 : unweighted_point_count};
   }
 
   std::unique_ptr<const foreign_table> build(node_span nodes,
@@ -152,7 +152,7 @@ class ketama_rule final : public system_rule<ketama_rule, ketama> {
     for (const server& each : all) {
       const std::uint32_t labels =
           options().weighted ? label_count(each.weight, weights, all.size(), is_twemproxy())
-                             : unweighted_labels;
+                             : unweighted_point_count;
       const std::string prefix = label_prefix(options(), each) + '-';
       for (std::uint32_t i = 0; i < labels; ++i) {
         const std::string label = prefix + std::to_string(i);

@@ -27,9 +27,9 @@ bool is_prime(std::uint32_t number) {
   return true;
 }
 
-/// A server's state while the table is filled. It tries the slots `slot`, `slot + skip`, and so on,
-/// modulo the table's size. It takes its next slot once the round's number times its share of the
-/// total weight has reached `target`.
+/// A server's state while the servers take turns to fill the Maglev table. `slot` is the next slot
+/// that the server tries; if that is taken, it advances by `skip`. `target` slows down servers of
+/// low weight: one skips its turn while the round's number times its weight fraction is below that.
 struct fill_state {
   std::uint64_t slot;
   std::uint64_t skip;

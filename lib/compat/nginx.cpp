@@ -11,7 +11,8 @@ namespace lifering::compat {
 
 namespace {
 
-/// Without `consistent`, nginx uses only 15 bits of a key's hash, so there are this many values.
+/// Without its option `consistent`, nginx uses only 15 bits of a key's hash, which gives this many
+/// different values.
 constexpr std::uint32_t modulo_slots = 0x8000;
 constexpr std::uint32_t nginx_weight_max = 100'000'000;
 

@@ -1,4 +1,4 @@
-// The text form of a foreign placement, "NAME:option=value,...".
+// The text form, "NAME:option=value,...", of a placement that imitates another system.
 //
 // Each system lists its options only once, in a function describe() that calls a visitor for each
 // option. This file has the three visitors: one reads options, one writes them, and one checks
@@ -102,8 +102,7 @@ class option_writer {
   void ids(const std::vector<server_id>& from) { write_list("ids", from); }
   void ranges(const std::vector<redis_slots::range>& from) { write_list("ranges", from); }
 
-  /// The placement's text: the system's name, followed by the options that differ from the
-  /// defaults.
+  /// Returns "NAME:option=value,...", with only those options that differ from `defaults`.
   std::string joined(std::string_view name, const option_writer& defaults) const;
 
  private:

@@ -1,5 +1,5 @@
-// The base classes of all foreign placements. They derive a placement's text form and its
-// validation from the description of its options (see option_text.hpp).
+// The base classes of all placements that imitate another system. They derive a placement's text
+// form and its validation from the description of its options (see option_text.hpp).
 #pragma once
 
 #include <algorithm>
@@ -102,6 +102,7 @@ class system_rule : public compat_rule {
   const System& options() const noexcept { return options_; }
 
  private:
+  /// Rewrites the options so that equivalent configurations become equal.
   static System normalized(System options) {
     if constexpr (requires { options.ids; }) {
       std::ranges::sort(options.ids, {}, &server_id::name);

@@ -46,7 +46,8 @@ std::uint32_t wide_circle::narrow(std::uint64_t hash) const noexcept {
   const std::uint64_t upper = hash >> 32;
   const std::uint64_t first = next == 0 ? 0 : std::uint64_t{narrow_hashes_[next - 1]} + 1;
   const std::uint64_t last = next == wide_hashes_.size() ? ~std::uint32_t{0} : narrow_hashes_[next];
-  // If the last point has the highest 32-bit hash, the keys after it wrap around to 0.
+  // Keep the key's 32-bit hash between those of its two neighbouring points. If the preceding point
+  // is at 2^32 - 1, there is no room after it, so the key wraps around to 0.
   return first > last ? 0 : static_cast<std::uint32_t>(std::clamp(upper, first, last));
 }
 

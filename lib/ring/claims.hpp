@@ -17,9 +17,9 @@
 
 namespace lifering::ring_detail {
 
-/// The placement `slots` always builds a table of at least 2^10 segments. If a ring is configured
-/// with fewer, each of its segments spans several of the table's, and takes the owner and the
-/// replicas of the first of them.
+/// The placement `slots` always builds a table of at least 2^10 entries. If a ring is configured
+/// with fewer segments, each segment covers several entries, and takes its owner and its replicas
+/// from the first of them.
 inline constexpr std::uint32_t table_bits_min = 10;
 
 /// Returns a problem if the node's pins or claims are invalid under this placement.
@@ -29,8 +29,8 @@ std::optional<problem> check_claims(const placement_options& placement, const ri
 /// overrides the placement in no way.
 std::uint64_t digest_of_claims(const ring_node& node) noexcept;
 
-/// Whether the node wants only the segments that are explicitly pinned to it or claimed by it, and
-/// no share of the others.
+/// Whether the node has opted out of the normal placement, and serves only the segments that are
+/// explicitly assigned to it, by hand (pins) or by the balancer (claims).
 inline bool takes_only_overrides(const ring_node& node) noexcept {
   return node.claims.dedicated || node.claims.claims_only;
 }

@@ -38,8 +38,8 @@ class owner_table {
   virtual void look_up(std::span<const std::string_view> keys, const ring_node* const* by_number,
                        const ring_node** owners) const noexcept = 0;
 
-  /// Whether this node, of positive weight, can be an owner or a replica of keys at all. That is
-  /// false only if the placement imitates another system, which gives the node no point.
+  /// Whether this node, whose weight is positive, can be an owner or a replica of keys at all. It
+  /// is false only if we imitate another system that rounds the node's weight down to no points.
   virtual bool is_candidate(node_number /*node*/) const noexcept { return true; }
 
   /// Fills `list` with the start of a hash's preference list: its owner, and then the nodes that

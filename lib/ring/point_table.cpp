@@ -50,7 +50,8 @@ class point_table::merger {
 
   void finish() {
     copy_until(from_.size());
-    // The hashes after the last point belong to the first point, which may be new.
+    // The hashes after the last point wrap around to the first point. That point may have changed,
+    // so their owner must be checked too.
     note_changed_range(last_hash);
     LIFERING_CHECK(write_index_ == to_.size());
     to_.entries_[write_index_] = to_.entries_[0];
@@ -113,7 +114,7 @@ class point_table::merger {
   const bool same_buckets_;
   std::size_t read_index_ = 0;
   std::size_t write_index_ = 0;
-  /// How far from_.hash_at() has got in the old table's buckets; its next search resumes here.
+  /// The bucket of the old table at which the next call of from_.hash_at() resumes its search.
   std::uint32_t bucket_ = 0;
   /// Where the next range of hashes begins: just after the last old or new point that we processed.
   std::uint64_t range_start_ = 0;

@@ -26,7 +26,7 @@ class preference_reader {
                     const node_filter* skip)
       : state_(state), hash_(hash), expected_count_(expected_count), skip_(skip) {
     short_storage_[0] = state.table().owner_at(hash);
-    size_ = short_storage_[0] == no_node ? 0 : state.candidates();
+    size_ = short_storage_[0] == no_node ? 0 : state.candidate_count();
     if (const claimed_segment* claimed = state.claim_at(hash)) claimants_ = claimed->claimants;
     for (const ring_node* claimant : claimants_)
       unplaced_claimants_ += state.is_placed(*claimant) ? 0U : 1U;
@@ -59,9 +59,9 @@ class preference_reader {
       rounds_[known_rounds] = round_of(known_rounds);
       if (rounds_[known_rounds] != never_visited && visit(numbers_[known_rounds])) return;
     }
-    // Round r exists if some zone has more than r nodes. But the snapshot's zone sizes omit nodes
-    // that are in this list only because they claim the segment. So we allow for each such node to
-    // make any zone larger by one.
+    // Round r visits the (r + 1)-th node of each zone, so it exists if some zone has more than r
+    // nodes. The snapshot's zone sizes omit the `unplaced_claimants_`, which serve only explicitly
+    // assigned segments. To be safe, we assume that all of those are in the largest zone.
     const auto has_round = [this](std::uint32_t round) {
       return state_.zones_larger_than(round - std::min(round, unplaced_claimants_)) > 0;
     };
@@ -139,8 +139,9 @@ class preference_reader {
   const node_filter* skip_;
   std::size_t size_;  ///< The length of the whole list.
   std::span<const ring_node* const> claimants_;
-  /// How many nodes claim this segment but get no keys from the placement. They are missing from
-  /// the placement's preference list, so they make ours longer.
+  /// How many nodes are explicitly assigned this segment (pinned or claimed), but get no keys from
+  /// the normal placement. The placement's preference list lacks them, so our list is that much
+  /// longer.
   std::uint32_t unplaced_claimants_ = 0;
 
   // `numbers_` and `rounds_` point to the first and the second half of one of these two buffers.
@@ -215,7 +216,7 @@ const ring_node* ring_table::pick(std::string_view key, node_load load, std::uin
     // multiplied out into 128-bit integers, to avoid rounding.
     const std::uint64_t part = std::uint64_t{factor} * node.weight.thousandths();
     const bool has_room = limit ? load(node) < *limit
-                                : base::multiply(load(node), 1000 * state_->weights()) <
+                                : base::multiply(load(node), 1000 * state_->total_weight()) <
                                       base::multiply(total, part, part);
     if (has_room) chosen = number;
     return has_room;

@@ -38,7 +38,7 @@ struct alignas(32) lane_group {
   std::uint32_t offset[lanes];
 
   /// For each node, a fixed-point number proportional to 1 / weight, so that we can multiply
-  /// instead of dividing: smallest weight / weight * 2^(32 - bits), rounded down.
+  /// instead of dividing. It is (smallest weight / this weight) * 2^(32 - bits), rounded down.
   std::uint32_t inverse_weight[lanes];
 };
 

@@ -26,8 +26,8 @@ namespace {
 
 constexpr std::uint32_t segment_bits_max = 22;
 
-/// With fewer nodes than this, all of equal weight, a build skips its first phase (see the top of
-/// this file), because scoring every node for every segment is then faster.
+/// With fewer nodes than this, all of equal weight, we build the table by simply scoring every node
+/// for every segment, which is then the fastest way.
 constexpr std::size_t few_nodes = 16;
 
 /// Whether the numbers of so many nodes fit in 16 bits.
@@ -51,8 +51,8 @@ class segment_table : public owner_table {
       build_incrementally(*old, changes);
       return;
     }
-    // A single node owns everything. This case has a shortcut because every cluster member builds
-    // such a ring when it starts, on the thread of its caller.
+    // A single node owns everything. This shortcut matters because every member builds such a ring
+    // when it starts, while the application's thread waits.
     if (scores_.size() == 1) {
       std::fill_n(owners_.data(), size(), static_cast<Number>(scores_.number(0)));
       worst_score_ = scores_.greatest_score(0, scores_.segments() - 1);
@@ -117,12 +117,11 @@ class segment_table : public owner_table {
   /// (rank) wins, so no scores are needed.
   void bid_by_rank() {
     if (scores_.size() < few_nodes) return;
-    // Each node bids for the first `ranks` segments of its shuffled order. We choose that number so
-    // that only about one segment in 2^halvings gets no bid (7/10 approximates ln 2). Such a
-    // segment must later be scored for every node, so the more nodes there are, the rarer it should
-    // be.
-    const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 8));
-    const auto ranks = static_cast<std::uint32_t>(halvings * size() * 7 / 10 / scores_.size());
+    // Each node bids for the first `ranks` segments of its shuffled order. We choose `ranks` so
+    // that only about one segment in 2^no_bid_log2 gets no bid (7/10 approximates ln 2). A segment
+    // without a bid must later be scored for every node, so with more nodes we allow fewer of them.
+    const auto no_bid_log2 = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 8));
+    const auto ranks = static_cast<std::uint32_t>(no_bid_log2 * size() * 7 / 10 / scores_.size());
     // A bid is one word that holds the rank in its upper bits and the node in its lower bits. All
     // bits are inverted, so that the greatest bid wins and zeroed memory means "no bid yet".
     const auto node_bits = static_cast<unsigned>(std::bit_width(scores_.size() - 1));
@@ -155,9 +154,9 @@ class segment_table : public owner_table {
   /// most that.
   void bid_by_score() {
     // The chance that no node scores below t for a segment is 2^(-t * sum of weights). We choose
-    // the threshold t so that this chance is 2^-halvings.
-    const auto halvings = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 32));
-    worst_score_ = (halvings << (log_fraction_bits + 17)) / scores_.weights();
+    // the threshold t so that this chance is 2^-no_bid_log2.
+    const auto no_bid_log2 = static_cast<std::uint64_t>(std::bit_width(scores_.size() / 32));
+    worst_score_ = (no_bid_log2 << (log_fraction_bits + 17)) / scores_.weights();
     for (std::uint32_t node = 0; node < scores_.size(); ++node) {
       bid(node, assigner());
     }
@@ -200,19 +199,18 @@ class segment_table : public owner_table {
 
   /// Whether build_incrementally() is likely to be faster than a build from scratch.
   bool is_small_change(const segment_table& old, const node_changes& changes) const {
-    // When a node leaves, each of its segments must be scored for all other nodes, which takes
-    // about as many steps as the ring has segments. Beyond this many leaves, a full build is
-    // cheaper.
-    constexpr std::size_t many_leaves = 128;
+    // Each removed node costs about as many steps as the ring has segments, because its segments
+    // must be scored for all other nodes. With more removed nodes than this, a full build is
+    // faster.
+    constexpr std::size_t leaves_max = 128;
     const auto leaves = static_cast<std::size_t>(
         std::count(changes.unchanged.begin() + 1, changes.unchanged.end(), no_node));
     const bool is_cheap_anyway = scores_.has_equal_weights() && scores_.size() <= few_nodes;
-    // A new node examines all segments for which it scores at most `worst_score_`. That threshold
-    // could fall as nodes join, but only a full build lowers it, so incremental builds do more and
-    // more needless work. We therefore do a full build once the total weight has grown by a
-    // quarter.
+    // We do a full build once the total weight has grown by a quarter. An incremental build
+    // examines every segment for which a new node scores below `worst_score_`. With more nodes that
+    // threshold could be lower and save work, but only a full build lowers it.
     const bool has_tight_bound = scores_.weights() - scores_.weights() / 5 < old.least_weight_sum_;
-    return leaves <= many_leaves && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
+    return leaves <= leaves_max && (leaves + changes.added.size()) * 8 <= old.scores_.size() &&
            has_tight_bound && (changes.added.empty() || !is_cheap_anyway);
   }
 
@@ -225,8 +223,8 @@ class segment_table : public owner_table {
                              renumbered = changes.unchanged.data()](std::uint32_t segment) {
       return to[segment] = static_cast<Number>(renumbered[from[segment]]);
     };
-    // Counts the moved hashes while assigning, which saves a second pass over the table. A segment
-    // can be won several times, so what an earlier winner added to the count is taken back first.
+    // Assigns a segment, and updates `moved_`, the number of hashes that have changed their owner.
+    // If we have assigned the segment before in this build, we first undo what we counted then.
     const auto assign_and_count = [&](std::uint32_t segment, std::uint32_t node) {
       const node_number before = changes.same_name[old.owners_[segment]];
       if (owners_[segment] != no_node && owners_[segment] != before) moved_ -= 1U << shift_;
@@ -252,8 +250,8 @@ class segment_table : public owner_table {
   base::pages<Number> owners_;
   rendezvous scores_;
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
-  /// The smallest total weight since the last full build. is_small_change() compares the present
-  /// total with it, to notice when `worst_score_` has become needlessly high.
+  /// The smallest total weight of the nodes since the last full build. Once the total has grown
+  /// well beyond this, is_small_change() asks for a full build, which speeds up later changes.
   std::uint64_t least_weight_sum_ = scores_.weights();
   std::uint64_t moved_ = 0;
 };
@@ -309,7 +307,8 @@ class slots_placement final : public placement_rule {
   }
 
   void add_to_id(const placement_options& options, hash64& id) const noexcept override {
-    // The 0 stands for a parameter that no longer exists. Leaving it out would change the id.
+    // The 0 stands for a parameter that no longer exists. Leaving it out would change the
+    // placement's id, and members with different ids refuse each other.
     id.add(options.segments).add(std::uint64_t{0});
   }
 

@@ -102,8 +102,8 @@ void snapshot::count_moves_of_overrides(const snapshot& previous, const node_cha
     const bool is_same = changes.same_name[before.owner_at(hash)] == after.owner_at(hash);
     return is_same ? 0 : std::uint64_t{1} << shift;
   };
-  // With so few segments, the placement's table is finer than the ring, and its count of moved
-  // hashes doesn't apply. So we compare the old and the new owner of every segment.
+  // The placement's table always has at least 2^table_bits_min segments. If the ring has fewer,
+  // that table's count of moved hashes is wrong for it, so we count anew, segment by segment.
   if (placement_.segments < table_bits_min) {
     moved_ = 0;
     for (std::uint32_t segment = 0; segment < table_->size(); ++segment)
@@ -132,8 +132,8 @@ void snapshot::set_table(built_table built) {
   for (node_number number = 1; number <= nodes_.size(); ++number) {
     const ring_node& node = *by_number_[number];
     if (node.weight.owns_nothing() || !is_placed(node) || !table_->is_candidate(number)) continue;
-    ++candidates_;
-    weights_ += node.weight.thousandths();
+    ++candidate_count_;
+    total_weight_ += node.weight.thousandths();
     const std::size_t size_before = zone_sizes[node.zone]++;
     if (size_before == zones_larger_than_.size()) zones_larger_than_.push_back(0);
     ++zones_larger_than_[size_before];

@@ -38,15 +38,16 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
   const claim_list& claims() const noexcept { return claims_; }
 
-  /// The claim on the segment of this hash, or null.
+  /// The nodes to which this hash's segment is explicitly assigned (by a pin or by the balancer),
+  /// or null if the normal placement decides.
   const claimed_segment* claim_at(std::uint32_t hash) const noexcept {
     return claims_.all().empty() ? nullptr : claims_.find(hash >> (32 - placement_.segments));
   }
 
-  /// Whether the node takes part in the normal distribution of segments. A node that wants only its
-  /// pinned and claimed segments normally doesn't. But if all nodes are like that, the remaining
-  /// segments still need owners: they go to the nodes that aren't `dedicated`, or failing that, to
-  /// all.
+  /// Whether the placement may give this node segments. A node can opt out, and then serves only
+  /// the segments that are explicitly assigned to it (pinned or claimed). If all nodes opt out, we
+  /// ignore that for the nodes that aren't `dedicated`, or for all nodes if every one is
+  /// `dedicated`.
   bool is_placed(const ring_node& node) const noexcept {
     return !takes_only_overrides(node) ||
            (all_take_only_overrides_ && (all_dedicated_ || !node.claims.dedicated));
@@ -67,10 +68,10 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The number of the node of that name, or no_node.
   node_number find(std::string_view name) const noexcept;
 
-  /// The number of candidates, which are the nodes among which the placement distributes keys.
-  std::size_t candidates() const noexcept { return candidates_; }
-  /// The sum of the weights of the nodes that candidates() counts, in thousandths.
-  std::uint64_t weights() const noexcept { return weights_; }
+  /// The number of nodes among which the placement distributes keys.
+  std::size_t candidate_count() const noexcept { return candidate_count_; }
+  /// The sum of the weights of the nodes among which keys are distributed, in thousandths.
+  std::uint64_t total_weight() const noexcept { return total_weight_; }
 
   /// How many zones have more than `count` nodes to which the placement gives keys. Nodes without a
   /// zone form one zone.
@@ -86,8 +87,11 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
  private:
   snapshot(placement_options placement, std::vector<ring_node> nodes, std::uint64_t version);
+  /// The nodes to pass to the placement. One that must get no segments from it is replaced by a
+  /// copy of weight 0, which is stored in `copies`.
   std::vector<const ring_node*> placed_nodes(std::deque<ring_node>& copies) const;
   void set_table(built_table built);
+  /// Corrects `moved_` for the segments whose owner a pin or the balancer has overridden.
   void count_moves_of_overrides(const snapshot& previous, const node_changes& changes);
 
   // A lookup reads only these two fields. They come first so that they share a cache line.
@@ -99,15 +103,16 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   /// The placement's table, without pins and claims. It is `table_` itself if there are none.
   std::shared_ptr<const owner_table> placement_table_;
   claim_list claims_;
-  // Whether all nodes of positive weight want only pinned and claimed segments, and whether all of
-  // them want only pinned ones. is_placed() needs both.
+  // Whether every node of positive weight has opted out of the normal placement, and whether every
+  // one is `dedicated` (serves only keys pinned to it). is_placed() then ignores the opt-out.
   bool all_take_only_overrides_ = true;
   bool all_dedicated_ = true;
   std::uint64_t version_;
   std::uint64_t fingerprint_ = 0;
-  std::uint64_t moved_ = 0;     ///< How many hashes have changed their owner.
-  std::size_t candidates_ = 0;  ///< The number of nodes to which the placement gives keys.
-  std::uint64_t weights_ = 0;   ///< The sum of their weights, in thousandths.
+  std::uint64_t moved_ = 0;          ///< How many hashes have changed their owner.
+  std::size_t candidate_count_ = 0;  ///< The number of nodes to which the placement gives keys.
+  /// The sum of those nodes' weights, in thousandths.
+  std::uint64_t total_weight_ = 0;
   std::vector<std::uint32_t> zones_larger_than_;  ///< [n] counts the zones with more than n nodes.
 };
 

@@ -1,5 +1,5 @@
 // The conformance test for lease stores. Each case checks one rule of
-// <lifering/ownership/lease_store.hpp>, in a group of its own.
+// <lifering/ownership/lease_store.hpp>, and uses a group (a namespace of records) of its own.
 #include <algorithm>
 #include <atomic>
 #include <future>
@@ -214,8 +214,9 @@ void check_snapshots(const store_client& client) {
   });
 }
 
-/// Returns the names of the calls that outlast their timeout while the server is frozen. Each is
-/// made twice, since a client may have to connect again after the first.
+/// Freezes the store's server, and returns the names of the calls that then fail to return by their
+/// timeout. Each call is made twice, because the second one may have to reconnect, which must obey
+/// the timeout too.
 std::string late_calls(const store_client& client, const lease_record& stale,
                        const freezer& freeze) {
   using namespace std::chrono_literals;

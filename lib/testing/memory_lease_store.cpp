@@ -8,8 +8,8 @@
 
 namespace lifering::testing {
 
-/// One client's access to the shared records. Its calls fail while it is stopped, or while the
-/// client whose connect() created it is down.
+/// One client's connection to the shared records. Its calls fail while it is stopped. They also
+/// fail while its `parent`, the connection from which connect() created it, is stopped.
 struct memory_lease_store::connection {
   using group = std::map<std::string, lease_record>;
   struct records {

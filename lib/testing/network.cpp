@@ -61,7 +61,8 @@ struct network::state {
     std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
     /// The side of a simulated partition. Two hosts reach each other if they are on the same side.
     std::size_t side = 0;
-    std::optional<endpoint> member;  ///< The address of the member that this port belongs to.
+    /// The main address of the member that has opened this port. A member may open several ports.
+    std::optional<endpoint> member;
   };
 
   bool is_cut(const endpoint& from, const endpoint& to) LIFERING_REQUIRES(mutex) {
@@ -81,7 +82,7 @@ struct network::state {
   }
 
   /// Whether `from` can reach `to`. If not, marks the pipe `out` between them as broken.
-  bool carries(const endpoint& from, const endpoint& to, const std::shared_ptr<pipe>& out) {
+  bool reach_or_break(const endpoint& from, const endpoint& to, const std::shared_ptr<pipe>& out) {
     const base::unique_lock lock(mutex);
     if (!is_cut(from, to)) return true;
     broken.push_back(out);
@@ -138,22 +139,23 @@ class memory_stream final : public transport_stream {
   }
 
   void async_write(std::span<const std::uint8_t> bytes, completion done) override {
-    if (gets_through()) out_->write(bytes);
+    if (check_connection()) out_->write(bytes);
     done({}, bytes.size());
   }
 
   void shutdown_send() override {
-    if (gets_through()) out_->end({});
+    if (check_connection()) out_->end({});
   }
 
   void close() override {
     in_->read({}, nullptr);  // Drops our pending read.
-    if (gets_through()) out_->end(std::make_error_code(std::errc::connection_reset));
+    if (check_connection()) out_->end(std::make_error_code(std::errc::connection_reset));
   }
 
  private:
-  /// Once a partition has swallowed bytes, nothing more may arrive, or the stream would have a gap.
-  bool gets_through() { return intact_ = intact_ && is_connected_(out_); }
+  /// Returns whether data still reaches the other end. After one send has been lost to a partition,
+  /// this stays false for good, because later bytes would leave a gap in the stream.
+  bool check_connection() { return intact_ = intact_ && is_connected_(out_); }
 
   const std::shared_ptr<pipe> in_;
   const std::shared_ptr<pipe> out_;
@@ -198,7 +200,7 @@ class memory_transport final : public transport {
     const auto inbound = std::make_shared<pipe>();
     const auto is_connected = [weak = std::weak_ptr(network_), from = address_, to](auto& out) {
       const auto shared = weak.lock();
-      return shared && shared->carries(from, to, out);
+      return shared && shared->reach_or_break(from, to, out);
     };
     (*receiver)->stream_accepted(address_,
                                  std::make_shared<memory_stream>(outbound, inbound, is_connected));
@@ -254,8 +256,8 @@ void network::partition(const std::vector<std::string>& names) {
   ++state_->last_side;
   for (const auto& name : names)
     state_->hosts[state_->addresses.at(name)].side = state_->last_side;
-  // The new partition may reconnect hosts that were separated, so connections that have lost
-  // bytes must be reset now.
+  // Reset the connections that have lost bytes to an earlier partition. Their two hosts may be able
+  // to reach each other again now, and would then notice the loss, as with TCP.
   state_->reset_broken(lock);
 }
 

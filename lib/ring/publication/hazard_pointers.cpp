@@ -35,9 +35,9 @@ hazard_block* take_block() {
 
 constinit thread_local hazard_block* hazard_pointers::own_blocks_ = nullptr;
 
-/// A thread-local object whose destructor frees the thread's blocks for use by other threads. If a
-/// view was moved to another thread, its hazard pointer stays set until that view is released. The
-/// block's next user skips such hazard pointers.
+/// A thread-local object whose destructor, when the thread ends, makes the thread's blocks of
+/// hazard pointers available to other threads. A pointer in them may still be set, for a ring_view
+/// that was moved to another thread. The block's next user skips that pointer until it is cleared.
 struct reader_registration {
   ~reader_registration() {
     hazard_block* block = std::exchange(hazard_pointers::own_blocks_, nullptr);

@@ -34,10 +34,9 @@ class hazard_pointers {
   /// Returns an unused hazard pointer of the calling thread. It never waits. It allocates only at
   /// the thread's first call, and when all of the thread's hazard pointers are in use.
   static hazard_pointer& find_unused() noexcept {
-    // This load must be an acquire, because another thread may have cleared this hazard pointer,
-    // after a ring_view was moved to that thread. Once we reuse the pointer, a writer may free the
-    // state that it protected. The acquire ensures that the other thread has finished reading that
-    // state by then.
+    // This load must be an acquire. A ring_view may have been moved to another thread, which then
+    // cleared this hazard pointer. That thread's reads of the old state must happen before we reuse
+    // the pointer, because a writer that sees our new value may free the old state.
     if (own_blocks_ != nullptr &&
         own_blocks_->hazards[0].load(std::memory_order_acquire) == nullptr) [[likely]] {
       return own_blocks_->hazards[0];

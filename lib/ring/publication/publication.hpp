@@ -43,6 +43,7 @@ struct publication_rules {
   static constexpr bool writer_checks_hazards = true;
   /// Called just before a reader sets its hazard pointer. Tests pause here to provoke races.
   static void before_pin() noexcept {}
+  /// Sets up the two fences below. It is called before the first read.
   static void prepare() noexcept { asymmetric_fence::prepare(); }
   static void reader_fence() noexcept { asymmetric_fence::light(); }
   static void writer_fence() noexcept { asymmetric_fence::heavy(); }
@@ -119,7 +120,7 @@ class publication {
   }
 
   /// The number of replaced states that are not yet freed, because readers were still using them at
-  /// the last publish(). Each reader holds back at most one state per view.
+  /// the last publish().
   std::size_t retired() const noexcept { return retired_.size(); }
 
  private:
