@@ -76,8 +76,8 @@ class protocol {
   std::size_t query_payload_max() const { return querier_.payload_max(); }
 
   /// A packet with as many queued updates as fit into `budget` bytes, for the encryption handshake
-  /// to send. The updates don't count as sent: an attacker can replay the request that this packet
-  /// answers, and could otherwise use up their retransmissions.
+  /// to send. The updates don't count as gossiped, so that an attacker cannot empty the gossip
+  /// queue by replaying handshakes.
   packet updates_within(std::size_t budget) const;
 
   /// Our own record as it is gossiped now.
@@ -123,14 +123,12 @@ class protocol {
   /// whenever we observe the same problem again.
   std::span<const blocked_path> blocked_paths() const noexcept { return shared_.blocked_paths; }
 
-  /// When each member that flap damping keeps out of the ring will return, ourselves included. Only
-  /// for ourselves is that certain: another member may be dead, or may extend its damping time.
-  /// O(members).
+  /// For each member that stays out of the ring after repeated failures (flap damping), the time at
+  /// which it is expected back. It is certain only for this member. O(members).
   std::map<std::string, base::time_point> damping_ends() const;
 
   /// Whether a seed may still tell us of a running cluster: a join is under way, or one of its
-  /// seeds has neither answered nor refused. An accepted connection is no answer, since a proxy may
-  /// have accepted it.
+  /// seeds has neither answered nor refused yet.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
   /// The seeds whose last attempt failed, each with the reason.
@@ -151,6 +149,7 @@ class protocol {
  private:
   /// Every call of advance() and handle() starts with begin_call() and ends with finish_call().
   void begin_call(base::time_point now, effects& out);
+  /// Runs after every input, and passes the results of each module on to the others.
   void finish_call();
 
   /// The modules that have deadlines, in the order in which they are advanced.
@@ -173,6 +172,7 @@ class protocol {
   void handle(const agree_command& command) { agreement_.wait(command); }
   void handle(const cancel_command& command);
   void handle(const update_command& command);
+  /// Marks a failed member as left, so that nobody tries to reconnect to it.
   void handle(const forget_command& command);
   void handle(const probe_command& command);
   void handle(const send_command& command);
@@ -182,16 +182,29 @@ class protocol {
 
   /// Tells the modules that a member's record was stored. `unknown` is true for a new name.
   void on_record(row_id id, bool unknown);
+  /// Handles a packet whose sender seems outdated: our member table has a newer process (a higher
+  /// epoch) with the sender's name. We reply with the newer process's record, unless the packet is
+  /// needed to settle which of the two keeps the name.
   void answer_replaced_process(const packet_received& input, const judged_sender& peer);
+  /// Handles the messages that only senders in our member table may send.
   void handle_member_request(const packet_received& input, const judged_sender& peer);
   void on_ack(const sender& from, const judged_sender& peer, const ack& answer);
+  /// Every packet carries a digest of its sender's view. If that differs from ours, anti-entropy
+  /// finds and repairs the difference.
   void compare_digests(const sender& from, const judged_sender& peer);
   void stop_modules();
   void update_next_deadline() noexcept;
 
   /// A call that comes later than this after its deadline means that our process was not running.
   base::duration lateness_allowed() const noexcept { return shared_.probe_timeout() / 4; }
+  /// If this call comes much later than we asked for, our process was not running, and peers could
+  /// not be heard meanwhile. A short delay only moves our deadlines. A delay of two probe intervals
+  /// or more is a stall: our probes start over, and we catch up with what the cluster has decided
+  /// meanwhile. No deadline moves without bound (see state/postponements.hpp).
   void handle_late_wakeup();
+  /// Skips optional work while many members start at once and overload us (state/overload.hpp). We
+  /// don't repeat pings to peers that are slow or don't know us yet. We also stop gossiping joins,
+  /// which then spread when members exchange their whole member lists.
   void shed_load();
 
   shared_state shared_;
@@ -212,12 +225,12 @@ class protocol {
 
   base::time_point next_deadline_;
   /// Failed sends before this time don't worsen our local health again.
-  base::time_point next_send_failure_{};
+  base::time_point ignore_send_failures_until_{};
 
   // The state at begin_call(), from which finish_call() tells what the call has changed.
   std::size_t effects_before_ = 0;
   std::size_t tombstones_before_ = 0;
-  bool was_active_ = true;
+  bool was_active_ = true;  ///< We were running or leaving when the current call began.
 };
 
 }  // namespace lifering::swim

@@ -46,8 +46,6 @@ std::vector<peer_observation> agreement_tracker::peers() const {
 
 // Commands.
 
-/// Incarnations begin anew in each epoch, so we forget what peers have confirmed when our epoch
-/// changes.
 void agreement_tracker::reset_if_our_epoch_changed() {
   if (epoch_ == shared_.self->epoch) return;
   epoch_ = shared_.self->epoch;
@@ -142,8 +140,8 @@ std::size_t agreement_tracker::ping_unconfirmed(std::size_t limit) {
     if (id == shared_.self_row || !peer.present() || !needs_ping(id)) continue;
     ++sent;
     packet& outgoing = shared_.send_ping(*peer.subject, sequence_);
-    // A command usually waits for peers to learn of a change of our own record. Attaching the
-    // record is faster than gossip.
+    // We attach our record to the ping. A waiting command usually needs the peers to learn of a
+    // change of that record, and gossip would take longer.
     if (!waiters_.empty()) shared_.attach(outgoing, shared_.own_update());
     // If the peer stays silent we start a full probe, which also tries TCP or finds the peer dead.
     if (is_overdue && shared_.now - peer.heard >= shared_.probe_timeout())

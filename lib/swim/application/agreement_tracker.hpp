@@ -27,6 +27,7 @@ class agreement_tracker {
  public:
   explicit agreement_tracker(shared_state& shared) noexcept : shared_(shared) {}
 
+  /// Stores the checksum of our current rings, with which the peers' checksums are compared.
   void set_fingerprint(std::uint64_t fingerprint) noexcept;
   std::vector<peer_observation> peers() const;
 
@@ -37,6 +38,7 @@ class agreement_tracker {
   /// Notes which incarnation (version) of our own record the sender has built into its rings.
   void on_packet(row_id peer, const packet& content);
 
+  /// Starts a command that completes once all peers have confirmed our record or our rings.
   void wait(const agree_command& command);
   void cancel(command_id target);
   void stop();
@@ -45,9 +47,10 @@ class agreement_tracker {
   /// confirmations.
   bool on_ack(std::uint64_t sequence, row_id peer) noexcept;
 
-  /// Completes the waiting commands if all peers agree. Called after each input.
+  /// Completes each waiting agree_command that all peers have confirmed. Called after each input.
   void complete_confirmed();
 
+  /// Times out waiting commands, and sends the next round of pings if it is due.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -60,12 +63,17 @@ class agreement_tracker {
   };
 
   peer_agreement agreement_of(row_id id) const noexcept;
+  /// Whether peer `id` has confirmed what this command waits for.
   bool has_confirmed(row_id id, const waiter& waiting) const noexcept;
   bool needs_ping(row_id id) const noexcept;
+  /// Forgets what peers have confirmed if our epoch has changed. They confirm version numbers
+  /// (incarnations) of our record, and those start at 1 again in each epoch.
   void reset_if_our_epoch_changed();
-  /// Refills `pings_left_`, so that unconfirmed peers are pinged even while no command waits.
+  /// Allows a new series of pings to the peers whose rings are not known to equal ours. These pings
+  /// are sent even while no command waits.
   void restart_idle_rounds() noexcept;
-  /// Pings up to `limit` peers that have not confirmed yet. Returns how many it has pinged.
+  /// Pings up to `limit` peers that have not yet confirmed our record or our rings. Returns how
+  /// many it has pinged.
   std::size_t ping_unconfirmed(std::size_t limit);
   template <class Predicate>
   void complete_if(std::error_code error, Predicate should_complete);
@@ -84,8 +92,8 @@ class agreement_tracker {
   /// because a peer may never answer.
   std::size_t pings_left_ = 0;
 
-  /// Pinging unconfirmed peers while no command waits (idle rounds) costs one ping for each pair of
-  /// members after each ring change. So clusters with more peers than this don't do it.
+  /// With more peers than this, we ping for ring checksums only while a command waits. Doing so
+  /// after every ring change costs one ping for each pair of members.
   static constexpr std::size_t idle_peers_max = 256;
   static constexpr std::size_t pings_per_idle_round = 8;      ///< While no command waits.
   static constexpr std::size_t pings_per_urgent_round = 128;  ///< While a command waits.

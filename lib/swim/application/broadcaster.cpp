@@ -36,8 +36,8 @@ void broadcaster::on_record(row_id id, bool unknown) {
   const record& subject = shared_.record_of(id);
   if (subject.broadcasts == 0 && !deliveries_.contains(id)) return;
   delivery_state& delivery = delivery_state_of(id);
-  // A member's count of broadcasts can only fall if its previous record was forged. Its future
-  // broadcasts will use the numbers above the true count, so those must not count as delivered.
+  // The member's count of broadcasts has fallen, so its previous record was forged. We lower our
+  // own count too. Otherwise we would drop the member's next broadcasts as duplicates.
   if (subject.broadcasts < delivery.latest) {
     delivery.delivered = std::min(delivery.delivered, subject.broadcasts);
     delivery.delivered_ahead = 0;
@@ -69,8 +69,8 @@ void broadcaster::on_broadcast(const broadcast& received) {
   delivery.pulls = 0;
   schedule_pull(delivery);
   ++shared_.counters.broadcasts_delivered;
-  // A stream, or a peer with a higher limit, can bring a broadcast that is too large for us to
-  // relay.
+  // We gossip the broadcast on only if it fits into one of our datagrams. It may be larger if it
+  // came over TCP, or from a peer with a higher size limit.
   if (size_bound(received) + shared_.sender_size() <= shared_.settings.datagram_budget)
     shared_.broadcasts.put(received);
   shared_.emit(user_received{received.origin, received.payload, message_kind::broadcast});

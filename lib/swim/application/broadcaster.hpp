@@ -31,6 +31,7 @@ class broadcaster {
   /// `unknown` is true if the member's name was not in the table before.
   void on_record(row_id id, bool unknown);
 
+  /// Asks peers to resend missing broadcasts, where that is due.
   void advance();
   base::time_point next_deadline() const noexcept { return next_pull_; }
 
@@ -46,7 +47,7 @@ class broadcaster {
     std::uint64_t delivered_ahead = 0;
     /// The number of the member's latest broadcast, according to its record.
     std::uint64_t latest = 0;
-    unsigned pulls = 0;
+    unsigned pulls = 0;  ///< How often we have asked peers for the missing broadcasts.
     /// When we next ask a peer for the missing broadcasts.
     base::time_point pull_at = base::never;
 

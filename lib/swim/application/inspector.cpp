@@ -107,7 +107,6 @@ void inspector::on_port_closed(const endpoint& address) {
   report_finished_inspections();
 }
 
-/// Ends the inspections that have a result for both UDP and TCP.
 void inspector::report_finished_inspections() {
   for (auto next = attempts_.begin(); next != attempts_.end();) {
     const auto current = next++;

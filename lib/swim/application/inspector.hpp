@@ -28,6 +28,7 @@ class inspector {
   bool on_datagram(const endpoint& from, const packet& content);
   bool on_frame(stream_id stream, const packet& content);
 
+  /// Repeats unanswered UDP requests, and reports the inspections that have finished.
   void advance();
   base::time_point next_deadline() const noexcept;
   void stop();
@@ -35,6 +36,7 @@ class inspector {
   static constexpr std::size_t inspections_max = 16;
 
  private:
+  /// One inspection of an address that is under way.
   struct attempt {
     command_id id;
     endpoint address;
@@ -48,7 +50,9 @@ class inspector {
 
   void send_datagram(std::uint64_t sequence, attempt& pending);
   void open_stream(std::uint64_t sequence, attempt& pending);
+  /// Copies what the inspected process has said about itself into the inspection's results.
   void record_reply(attempt& pending, const sender& from, const inspect_reply& reply) const;
+  /// Ends the inspections that have a result for both UDP and TCP.
   void report_finished_inspections();
 
   shared_state& shared_;

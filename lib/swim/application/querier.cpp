@@ -22,7 +22,7 @@ bool querier::needs_stream(const query_request& request) const {
 
 template <class Predicate>
 void querier::complete_if(std::error_code error, Predicate should_complete) {
-  for (pending_query& query : pending_) {
+  for (pending_query& query : own_queries_) {
     if (!should_complete(query)) continue;
     for (const auto& [name, state] : query.waiting)
       query.result.silent.push_back(name);
@@ -30,7 +30,7 @@ void querier::complete_if(std::error_code error, Predicate should_complete) {
     std::ranges::sort(query.result.declined);
     shared_.emit(query_ended{query.id, error, std::move(query.result)});
   }
-  pending_.remove_if(should_complete);
+  own_queries_.remove_if(should_complete);
 }
 
 void querier::ask(const query_command& command) {
@@ -38,11 +38,11 @@ void querier::ask(const query_command& command) {
   const auto refuse = [&](errc why) { shared_.emit(query_ended{command.id, why}); };
   if (!shared_.running()) return refuse(errc::stopped);
   if (topic.size() + payload.size() > payload_max()) return refuse(errc::message_too_large);
-  if (pending_.size() == queries_max) return refuse(errc::busy);
+  if (own_queries_.size() == queries_max) return refuse(errc::busy);
 
-  pending_.push_back(
+  own_queries_.push_back(
       {command.id, {shared_.next_sequence(), 0, topic, payload}, shared_.now + command.deadline});
-  pending_query& query = pending_.back();
+  pending_query& query = own_queries_.back();
   for (const std::string& name : to)
     query.waiting.try_emplace(name);
   if (to.empty()) {
@@ -103,7 +103,7 @@ void querier::send_request(const pending_query& query, row_id to, target_state& 
 }
 
 void querier::on_reply(const std::string& from, const query_reply& reply) {
-  for (pending_query& query : pending_) {
+  for (pending_query& query : own_queries_) {
     if (query.request.sequence != reply.sequence || query.waiting.erase(from) == 0) continue;
     if (reply.declined) {
       query.result.declined.push_back(from);
@@ -123,7 +123,7 @@ void querier::stop() {
 }
 
 void querier::advance() {
-  for (pending_query& query : pending_)
+  for (pending_query& query : own_queries_)
     if (query.next_round <= shared_.now && shared_.now < query.deadline) send_round(query);
   complete_if({}, [this](const pending_query& query) {
     return query.waiting.empty() || query.deadline <= shared_.now;
@@ -132,7 +132,7 @@ void querier::advance() {
 
 base::time_point querier::next_deadline() const noexcept {
   base::time_point next = base::never;
-  for (const pending_query& query : pending_)
+  for (const pending_query& query : own_queries_)
     next = std::min({next, query.next_round, query.deadline});
   return next;
 }
@@ -175,8 +175,6 @@ void querier::answer(const answer_command& command) {
   }
 }
 
-/// The answer goes to the address in the asker's record, and not to the request's source address.
-/// That could be forged, and an answer may be much larger than its question.
 void querier::send_reply(received_query& query) {
   LIFERING_CHECK(query.reply);
   if (shared_.is_self(query.asker->name()))

@@ -37,6 +37,7 @@ class querier {
                   std::optional<stream_id> stream = {});
   void answer(const answer_command& command);
 
+  /// Repeats our queries to members that have not answered, and ends queries at their deadline.
   void advance();
   base::time_point next_deadline() const noexcept;
   void stop();
@@ -77,27 +78,32 @@ class querier {
     std::optional<query_reply> reply{};
   };
 
+  /// Whether this query must travel over TCP, because a forged datagram could do harm.
   bool needs_stream(const query_request& request) const;
   /// Sends the query to up to `requests_per_round` of the members that have not answered yet.
   void send_round(pending_query& query);
   void send_request(const pending_query& query, row_id to, target_state& state);
+  /// Sends the application's answer to the address in the asker's record. The request's source
+  /// address could be forged, and an attacker could then flood a third party with large answers.
   void send_reply(received_query& query);
   template <class Predicate>
   void complete_if(std::error_code error, Predicate should_complete);
 
   shared_state& shared_;
   stream_handler& streams_;
-  std::list<pending_query> pending_;
+  std::list<pending_query> own_queries_;
   std::list<received_query> received_;  ///< The queries that peers have sent us, oldest first.
   std::size_t open_streams_ = 0;
 
   /// The most members asked in one round. Their answers must fit into a socket's default
   /// receive buffer.
   static constexpr std::size_t requests_per_round = 64;
+  /// A member that has not answered this many datagrams is asked over TCP as well.
   static constexpr unsigned tries_before_stream = 5;
   /// A query is resent every half probe timeout. After this many tries it is resent only once per
   /// probe interval.
   static constexpr unsigned quick_tries = 20;
+  /// The most TCP connections that all our queries together keep open.
   static constexpr std::size_t streams_max = 16;
 };
 

@@ -76,17 +76,18 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
         local_.on_name_in_use(item.subject);
     } else if (sent_by.state == sender_state::replaced && is_about_us &&
                item.subject_epoch() > shared_.self->epoch) {
-      // The sender and we each take the other for a replaced process, and would ignore each other
-      // for ever. Hearing of the higher epoch of our name lets us raise our own above it.
+      // The sender remembers a higher epoch for our name, and we remember a higher one for the
+      // sender's name. Each side would ignore the other as outdated for ever. So we accept this one
+      // update, which makes us raise our epoch.
       local_.on_update(item, no_row);
     } else if (!sent_by.rights.may_gossip || !shared_.active()) {
       break;
     } else if (is_alive && is_reply && sent_by.is(*item.subject) &&
-               item.subject->address == source && is_new(*item.subject)) {
+               item.subject->address == source && adds_member(*item.subject)) {
       // The sender has answered us from the address in its record, so it needs no further ping.
-      if (is_valid(*item.subject)) add_candidate(item.subject, sent_by, true);
+      if (validate(*item.subject)) add_candidate(item.subject, sent_by, true);
       sent_by = judge_with_source();
-    } else if (!is_alive || may_store(item.subject, sent_by)) {
+    } else if (!is_alive || screen_record(item.subject, sent_by)) {
       members_.apply(item, sent_by.row);
     }
   }
@@ -119,7 +120,7 @@ void admission::on_undecryptable(const endpoint& from) {
   undecryptable_.push_back({from, shared_.now});
 }
 
-bool admission::sends_undecryptable(row_id id) noexcept {
+bool admission::try_presume_ack(row_id id) noexcept {
   const row& known = shared_.table.at(id);
   if (!known.ever_heard || shared_.now - known.heard >= std::chrono::minutes(1)) return false;
   const bool is_unreadable = std::ranges::any_of(undecryptable_, [&](const auto& source) {
@@ -131,22 +132,22 @@ bool admission::sends_undecryptable(row_id id) noexcept {
 
 // Checking member records.
 
-/// Whether the record of a present member may go into the table now. If it must be verified first,
-/// it becomes a candidate.
-bool admission::may_store(const record_ptr& subject, const judged_sender& sent_by) {
-  if (!is_valid(*subject, sent_by.is_fetched)) return false;
-  // News of another process with our name can make us stop, so it must come from a member.
+bool admission::screen_record(const record_ptr& subject, const judged_sender& sent_by) {
+  if (!validate(*subject, sent_by.is_fetched)) return false;
+  // A record with our own name can make this member stop. So once we have joined, we accept such a
+  // record from an unencrypted datagram only if the sender is a trusted member.
   if (shared_.is_self(subject->name()) && is_forgeable_)
     return sent_by.rights.may_vouch || !shared_.epoch_confirmed;
-  if (!is_new(*subject) && !(is_forgeable_ && has_moved(*subject))) return true;
-  // A sender cannot vouch for itself: many processes advertise an address that nobody can reach.
+  if (!adds_member(*subject) && !(is_forgeable_ && has_moved(*subject))) return true;
+  // If the record describes the sender itself, we ping its address first. Many processes can send
+  // packets but advertise an address that nobody can reach.
   if (sent_by.is(*subject)) {
     add_candidate(subject, sent_by);
     return false;
   }
-  // We forget dead members after a while. Once that may have happened, an unknown name could be
-  // that of a long-dead member, gossiped by a peer with an old view. From then on we ping a member
-  // with an unknown name even if a trusted sender reports it.
+  // A trusted sender's record normally needs no ping, with one exception. Once we may have erased
+  // dead members from our table, an unknown name could be a long-dead member that the sender still
+  // lists. We then ping it first.
   const bool may_be_forgotten = shared_.counters.tombstones_evicted > 0 ||
                                 shared_.now - shared_.started >= shared_.timing.tombstone_time;
   const bool is_unknown = shared_.table.find(subject->name()) == no_row;
@@ -160,9 +161,7 @@ bool admission::may_store(const record_ptr& subject, const judged_sender& sent_b
   return false;
 }
 
-/// Whether the record would add a member: an unknown name, a higher epoch, or a failed member's
-/// refutation.
-bool admission::is_new(const record& subject) const noexcept {
+bool admission::adds_member(const record& subject) const noexcept {
   const row_id id = shared_.table.find(subject.name());
   if (id == no_row || id == shared_.self_row) return id == no_row;
   const row& known = shared_.table.at(id);
@@ -170,16 +169,11 @@ bool admission::is_new(const record& subject) const noexcept {
   return known.state == member_state::failed && subject.incarnation > known.incarnation;
 }
 
-/// Whether to treat the current packet as possibly forged, so that we ping the new members it names
-/// even if it comes from a member's address. We do so for unencrypted datagrams while the view is
-/// stable. While many members join, it would be too slow: every member would have to ping every
-/// other, and under packet loss a few pings are not enough.
 bool admission::may_be_forged() const noexcept {
   const base::time_point last_change = std::max(shared_.view_changed_at, shared_.differed_at);
   return is_forgeable_ && shared_.now - last_change >= 2 * shared_.probe_interval();
 }
 
-/// Whether the record gives a present member another address.
 bool admission::has_moved(const record& subject) const noexcept {
   const row_id id = shared_.find_epoch(subject);
   if (!shared_.is_present(id)) return false;
@@ -187,8 +181,7 @@ bool admission::has_moved(const record& subject) const noexcept {
   return subject.incarnation > known.incarnation && subject.address != known.address;
 }
 
-/// Whether the record could be that of a real member. If not, a counter records the reason.
-bool admission::is_valid(const record& subject, bool is_fetched) {
+bool admission::validate(const record& subject, bool is_fetched) {
   const row_id id = shared_.table.find(subject.name());
   if (id == shared_.self_row) return true;  // local_member refutes false records about us.
   const std::uint64_t known_epoch = id == no_row ? 0 : shared_.record_of(id).epoch;
@@ -203,7 +196,6 @@ bool admission::is_valid(const record& subject, bool is_fetched) {
   return true;
 }
 
-/// The reason why no member of this cluster can have that address, or an empty text if one can.
 std::string_view admission::address_problem(const endpoint& address) const {
   if (address.port == 0) return "it has no port";
   if (address.is_unspecified()) return "the unspecified address leads nowhere";
@@ -217,9 +209,8 @@ std::string_view admission::address_problem(const endpoint& address) const {
 
 void admission::on_record(row_id id) {
   const record& stored = shared_.record_of(id);
-  // The record may have come by gossip while the same epoch, or an earlier epoch at the same
-  // address, still waits on a stream for our decision. Another member has then verified the
-  // address, so the candidate need not wait any longer.
+  // A process may be waiting on a TCP connection for us to admit it, while its record reaches us by
+  // gossip. Another member has then verified its address, so we admit it now.
   for (candidate& waiting : candidates_) {
     if (!waiting.stream || !waiting.pending()) continue;
     const record& claimed = *waiting.subject;
@@ -251,15 +242,15 @@ bool admission::merge_row(const view_row& incoming, const judged_sender& sent_by
       incoming.incarnation > incarnation_max)
     return reject(shared_.counters.dropped_bad_record);
   const row_id id = shared_.table.find(incoming.subject->name());
-  // We accept a failed or left member that we have never known only from a trusted sender, and not
-  // from an unencrypted datagram. No ping can show whether that member ever existed, and we would
-  // try to reconnect to its address for hours.
+  // A row about a dead member that we have never known must come from a trusted sender, over TCP or
+  // encrypted. We cannot check such a row by a ping, and a forged one would make us try to
+  // reconnect to its address for hours.
   const bool is_known = shared_.find_epoch(*incoming.subject) != no_row;
   const bool has_right = (sent_by.rights.may_vouch && !is_forgeable_) ||
                          (sent_by.rights.may_gossip && (incoming.present() || is_known));
   if (!has_right && id != shared_.self_row) return false;
-  const bool is_accepted = incoming.present() ? may_store(incoming.subject, sent_by)
-                                              : is_valid(*incoming.subject, sent_by.is_fetched);
+  const bool is_accepted = incoming.present() ? screen_record(incoming.subject, sent_by)
+                                              : validate(*incoming.subject, sent_by.is_fetched);
   return is_accepted && members_.merge(incoming, sent_by.row);
 }
 
@@ -269,12 +260,12 @@ std::optional<refusal> admission::check_request(const sender& from,
   const row_id id = shared_.table.find(from.name);
   if (id == no_row) {
     const bool is_full = shared_.table.present() >= shared_.settings.limits.members;
-    return request.join && is_full ? std::optional(cluster_is_full()) : std::nullopt;
+    return request.join && is_full ? std::optional(cluster_full_refusal()) : std::nullopt;
   }
   const row& known = shared_.table.at(id);
   const bool wants_our_name = request.fresh && id == shared_.self_row;
-  // Two processes that start together under one name must not both refuse the other for good. While
-  // we are new ourselves we answer `busy`, which makes the other try again later.
+  // The sender has our name, and we have only just started ourselves. We answer `busy`, so that it
+  // tries again later. If both processes answered `name_in_use`, both would stop.
   if (wants_our_name && !shared_.epoch_confirmed &&
       shared_.now - shared_.started < shared_.probe_interval()) {
     return refusal{refusal_reason::busy, "a process of the same name has just started there"};
@@ -294,15 +285,16 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
   };
   if (const auto own = std::ranges::find_if(view.rows, is_own); own != view.rows.end()) {
     const bool is_provisional = fresh && sent_by.state == sender_state::replaced;
-    if (own->state == member_state::alive && (is_provisional || is_new(*own->subject))) {
+    if (own->state == member_state::alive && (is_provisional || adds_member(*own->subject))) {
       merge_peer_row(stream, peer, own->subject, is_provisional);
     } else {
       merge_row(*own, sent_by);
     }
     sent_by = judge(from, false);
   }
-  // A peer to which we connected may vouch for the members in its view, since we chose its address.
-  // A candidate that connected to us may vouch only once it has been admitted.
+  // Decide whether we accept the members in this list without pinging them (`may_vouch`). We do if
+  // we opened the connection, since we chose the address. If a new process connected to us, we do
+  // only once we have admitted that process.
   const candidate* waiting = candidate_on(stream);
   if (!is_accepted(stream)) {
     sent_by.rights.may_vouch = sent_by.is_fetched = true;
@@ -310,7 +302,7 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
     if (waiting->stage == candidate::step::refused) return;
     sent_by.rights.may_vouch = !waiting->pending();
   } else if (sent_by.row != no_row && shared_.address_of(sent_by.row).bytes != peer.bytes) {
-    // The sender claims a member's name, but connects from another host.
+    // The sender uses a member's name but connects from another host, so we don't trust its list.
     sent_by.rights.may_vouch = false;
   }
   // We don't gossip the members that we learn of from a large view. Most of the cluster knows them
@@ -325,16 +317,16 @@ void admission::merge_view(stream_id stream, const endpoint& peer, const sender&
   }
 }
 
-/// Handles the row in which the peer on a stream describes itself as a new member.
 void admission::merge_peer_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
                                bool is_provisional) {
   if (const candidate* first = candidate_on(stream)) {
-    // The peer has raised its epoch and sends its row again. We accept it only for the name and
-    // address that we have verified, so that one stream cannot make us ping several addresses.
+    // The peer sends its record a second time, after raising its epoch. We store the record only if
+    // it has the name and address that we have verified. We ping no further address, so that one
+    // connection cannot make us flood others.
     const bool is_verified = first->stage == candidate::step::admitted &&
                              first->subject->name() == subject->name() &&
                              first->subject->address == subject->address;
-    if (is_verified && is_valid(*subject)) members_.apply_alive(subject);
+    if (is_verified && validate(*subject)) members_.apply_alive(subject);
     return;
   }
   const endpoint& address = subject->address;
@@ -342,10 +334,10 @@ void admission::merge_peer_row(stream_id stream, const endpoint& peer, const rec
   if (address.is_loopback() && !peer.is_loopback()) {
     problem = "it is a loopback address, and the connection is with " + peer.to_string();
   }
-  if (!is_valid(*subject, !is_accepted(stream)) && problem.empty()) return;
+  if (!validate(*subject, !is_accepted(stream)) && problem.empty()) return;
   candidates_.push_back({.subject = subject, .stream = stream, .is_provisional = is_provisional});
   if (!problem.empty()) return refuse_address(candidates_.back(), problem);
-  // If we connected to its advertised address, it has answered there.
+  // If we opened this connection to the peer's advertised address, that address needs no ping.
   if (!is_accepted(stream) && peer == address) return on_verified(candidates_.back());
   start_pinging(candidates_.back());
 }
@@ -359,9 +351,6 @@ std::string name_in_use_message(const record& incumbent) {
          "; stop that process first, or give this one another name";
 }
 
-/// Makes a process a candidate, or updates the existing candidate. This is for processes that we
-/// learn of by gossip; merge_peer_row() handles those that join over a stream. `has_answered` says
-/// that the address is verified already.
 void admission::add_candidate(const record_ptr& subject, const judged_sender& sent_by,
                               bool has_answered) {
   const bool is_third_party = !sent_by.is(*subject);
@@ -384,9 +373,9 @@ void admission::add_candidate(const record_ptr& subject, const judged_sender& se
   if (!may_be_forged()) {
     known->pings_allowed = std::max(known->pings_allowed, tries_max);
   } else if (std::exchange(known->last_reported, shared_.now) != shared_.now && !known->stream) {
-    // Since the datagram may be forged, it allows only a few more pings, however often it names the
-    // candidate: one if it comes from a third party, and four if it comes from the candidate
-    // itself, whose join must survive packet loss.
+    // The datagram may be forged, so it earns the candidate only a few more pings. A datagram from
+    // a third party earns one ping. A datagram from the candidate itself earns four, so that its
+    // join survives packet loss.
     known->pings_allowed += is_third_party ? 1 : 4;
   }
   if (!is_third_party) known->is_third_party = false;
@@ -398,8 +387,6 @@ void admission::add_candidate(const record_ptr& subject, const judged_sender& se
 
 // Verifying that a candidate answers at its address.
 
-/// Starts to ping the candidate, with a new sequence number, so that an ack from an earlier address
-/// does not count.
 void admission::start_pinging(candidate& waiting) {
   waiting.stage = candidate::step::pinging;
   waiting.sequence = shared_.next_sequence();
@@ -408,9 +395,9 @@ void admission::start_pinging(candidate& waiting) {
 }
 
 void admission::send_ping(candidate& waiting) {
-  // The pauses between pings grow linearly, so that a single lost ping costs little time and a
-  // burst of loss does not hit all of them. Together they take half the timeout of a stream, so
-  // that a refusal can still be sent on the stream on which the candidate waits.
+  // The pause after the n-th ping is n units long, so that one lost ping costs little time and a
+  // burst of loss does not hit all pings. All pauses together take at most half of
+  // `stream_timeout`, so that we can answer a join over TCP before its connection times out.
   constexpr std::int64_t gap_units = tries_max * (tries_max + 1) / 2;
   const auto total = std::min<base::duration>(base::duration(shared_.timing.stream_timeout) / 2,
                                               std::chrono::seconds(5));
@@ -421,8 +408,8 @@ void admission::send_ping(candidate& waiting) {
   --waiting.pings_allowed;
   const record& target = *waiting.subject;
   packet& sent = shared_.send_ping(target, waiting.sequence);
-  // If our table lists the candidate as failed, the ping says so. Its application thus learns that
-  // it had lost its keys before it gets them back.
+  // If our table lists the candidate as failed, we attach that update to the ping. The candidate
+  // can then tell its application that other members have owned its keys meanwhile.
   const row_id id = shared_.find_epoch(target);
   if (id != no_row && !shared_.is_present(id)) shared_.attach(sent, shared_.update_of(id));
   const bool asks_reporter = waiting.reported_by && waiting.tries > 1;
@@ -463,9 +450,6 @@ bool admission::is_pinging(const endpoint& address) const noexcept {
 
 // Checking whether a running member has the candidate's name already.
 
-/// The row of the alive member that has this record's name but is a different process, or no_row. A
-/// member at the same address doesn't count, since its process must be gone. Nor does one whose
-/// epoch has the same salt (its per-process part), since that is the same process.
 row_id admission::incumbent_of(const record& subject) const noexcept {
   const row_id id = shared_.table.find(subject.name());
   if (!shared_.is_alive(id)) return no_row;
@@ -481,7 +465,8 @@ void admission::on_verified(candidate& waiting) {
   const row_id incumbent = incumbent_of(*waiting.subject);
   if (incumbent == no_row) return admit(waiting);
   waiting.stage = candidate::step::probing_incumbent;
-  // Check again later, in case the incumbent leaves or fails and our probe of it is dropped.
+  // We probe the member that has the name now. We also set a timer, because that probe ends without
+  // a result if the member leaves or fails meanwhile.
   waiting.next_try = shared_.now + shared_.probe_timeout();
   shared_.urgent_probes.push_back(incumbent);
 }
@@ -494,8 +479,8 @@ bool admission::on_probe_ended(row_id id, bool answered) {
       continue;
     was_awaited = true;
     if (!answered) {
-      // An earlier candidate in this loop may just have taken the name. This one then has to wait
-      // for a probe of the new incumbent.
+      // The member that had the name is dead, so we admit the candidate. But if this loop has just
+      // given the name to another candidate, that one has to be probed first.
       if (shared_.record_of(id).epoch == probed) admit(waiting);
       continue;
     }
@@ -513,7 +498,8 @@ bool admission::on_probe_ended(row_id id, bool answered) {
 
 void admission::admit(candidate& waiting) {
   LIFERING_CHECK(waiting.pending());
-  // The cluster may have spread to other hosts since the candidate's record was checked.
+  // We check the address again: a loopback address becomes invalid if a member on another host has
+  // joined since the first check.
   const std::string_view problem = address_problem(waiting.subject->address);
   if (!problem.empty()) return refuse_address(waiting, problem);
   waiting.stage = candidate::step::admitted;
@@ -521,7 +507,7 @@ void admission::admit(candidate& waiting) {
   if (waiting.is_provisional) return;
   members_.apply_alive(waiting.subject);
   // If the record still isn't in the table, the table was full.
-  if (is_new(*waiting.subject)) refuse(waiting, cluster_is_full());
+  if (adds_member(*waiting.subject)) refuse(waiting, cluster_full_refusal());
 }
 
 void admission::refuse(candidate& waiting, refusal reason) {
@@ -540,7 +526,7 @@ void admission::refuse_address(candidate& waiting, std::string_view problem) {
                        std::string(problem) + "; advertise an address that members can reach"});
 }
 
-refusal admission::cluster_is_full() const {
+refusal admission::cluster_full_refusal() const {
   return {refusal_reason::too_many_members,
           "the limit is " + std::to_string(shared_.settings.limits.members) + " members"};
 }

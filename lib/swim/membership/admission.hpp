@@ -1,7 +1,7 @@
 // Admission is the one place that decides whether a sender is trusted, and which processes become
 // members. SWIM trusts every update. We don't, because one misconfigured or invented member would
 // get a share of the keys. So every packet is judged here first, and every record passes through
-// here on its way to the member table. The code refers to these rules by number:
+// here on its way to the member table. The rules are:
 //
 //   1. A member has one address, the one in its record. Replies go to a packet's source address,
 //      but the source address never changes a record.
@@ -52,7 +52,7 @@ enum class sender_state : std::uint8_t {
 /// What a sender is allowed to cause. rights_of() is the table of who has which right.
 struct sender_rights {
   bool is_answered;  ///< We acknowledge the sender's pings, and its acks count for our probes.
-  /// We apply the sender's updates about known members, and ping the new ones it names.
+  /// We apply the sender's updates about known members. New members that it names are pinged first.
   bool may_gossip;
   bool may_vouch;  ///< We admit the new members that the sender names without pinging them first.
   /// We send the sender gossip, make indirect probes for it, compare views with it, and accept its
@@ -116,9 +116,8 @@ struct candidate {
   /// The member that last told us of the candidate. If our direct ping gets no answer, we ask this
   /// member to ping the candidate for us.
   record_ptr reported_by{};
-  /// The candidate is a new process that has not yet learned which epoch we remember for its name,
-  /// so its epoch is too low. We verify its address now, but store its record only when it has
-  /// raised its epoch and sends the record again.
+  /// The candidate has restarted with an epoch (process number) below the one that we remember for
+  /// its name. We verify its address now, but store its record only after it has raised its epoch.
   bool is_provisional = false;
   /// We have pinged the candidate over TCP, which is done at most once.
   bool tried_stream = false;
@@ -127,9 +126,9 @@ struct candidate {
   base::time_point next_try{};
   unsigned tries = 0;
   /// How many more pings we may send to the candidate. The limit keeps a forged datagram from
-  /// making us flood a third party. When none is left, a try sends nothing.
+  /// making us flood a third party. At 0, the retry timer keeps running but sends nothing.
   unsigned pings_allowed = ~0u;
-  /// When a datagram that named the candidate last raised `pings_allowed`.
+  /// When `pings_allowed` was last raised. It keeps one datagram from raising the limit twice.
   base::time_point last_reported{};
   unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
   swim::refusal refusal{};    ///< Why the candidate was refused.
@@ -173,12 +172,13 @@ class admission {
   /// Whether the member table has this name at this address, in whatever state.
   bool is_member_at(std::string_view name, const endpoint& address) const noexcept;
 
-  /// When an encryption key is rotated in the wrong order, we can no longer decrypt the packets of
-  /// a healthy member. To leave the operator time to repair the keyring, such packets count as
-  /// acks: sends_undecryptable() is true until one minute after the member's last readable packet.
-  /// Somebody who forges them can hide a failure for that minute and no longer.
+  /// Notes that a datagram from this address could not be decrypted; see try_presume_ack().
   void on_undecryptable(const endpoint& from);
-  bool sends_undecryptable(row_id id) noexcept;
+  /// Returns true, and counts an ack, if this member has sent packets that we cannot decrypt. After
+  /// a faulty key rotation a healthy member does that, and the operator needs time to repair the
+  /// keys. Such packets can be forged, so they count only for one minute after the last readable
+  /// one.
+  bool try_presume_ack(row_id id) noexcept;
 
   // View exchanges.
 
@@ -193,6 +193,7 @@ class admission {
 
   /// The candidate at the other end of a stream, or null.
   const candidate* candidate_on(stream_id stream) const noexcept;
+  /// Forgets the candidate that was joining over this stream, if there is one.
   void on_stream_closed(stream_id stream);
 
   // Verifying candidates.
@@ -222,7 +223,8 @@ class admission {
   /// How often a candidate is pinged before it is refused. At 40 % packet loss a ping or its ack is
   /// lost with probability 0.64, and 0.64^28 is below 10^-5.
   static constexpr unsigned tries_max = 28;
-  /// The same limit for a candidate that only a third party has told us of.
+  /// How often we ping a candidate that has not contacted us itself, but was named by another
+  /// sender.
   static constexpr unsigned third_party_tries_max = 6;
   /// After this many unanswered UDP pings, about a second, a candidate that is joining over TCP is
   /// pinged over TCP as well.
@@ -238,25 +240,47 @@ class admission {
   /// encrypted with the cluster's key.
   judged_sender judge(const sender& from, bool has_key) const noexcept;
   judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);
-  bool may_store(const record_ptr& subject, const judged_sender& sent_by);
-  bool is_valid(const record& subject, bool is_fetched = false);
-  bool is_new(const record& subject) const noexcept;
+  /// Returns true if a received record may go into the member table at once. If its address has to
+  /// be verified first, this starts pinging the address and returns false.
+  bool screen_record(const record_ptr& subject, const judged_sender& sent_by);
+  /// Returns true if the record could be that of a real member. Otherwise counts it as dropped.
+  bool validate(const record& subject, bool is_fetched = false);
+  /// Whether the record would add a member: an unknown name, a higher epoch, or a failed member's
+  /// refutation.
+  bool adds_member(const record& subject) const noexcept;
+  /// Whether we distrust the current packet even if it comes from a member's address, and so ping
+  /// the new members that it names. That applies to unencrypted datagrams while the member list is
+  /// stable. It does not apply while members are joining, since all those pings would slow the
+  /// joins down.
   bool may_be_forged() const noexcept;
+  /// Whether the record gives a present member another address.
   bool has_moved(const record& subject) const noexcept;
+  /// The reason why no member of this cluster can have that address, or an empty text if one can.
   std::string_view address_problem(const endpoint& address) const;
+  /// Handles the row in which the peer on a stream describes itself as a new member.
   void merge_peer_row(stream_id stream, const endpoint& peer, const record_ptr& subject,
                       bool is_provisional);
 
+  /// Starts to verify a process that we have learned of by gossip, or updates its entry in
+  /// `candidates_`. `has_answered` says that the process has answered at its address already.
   void add_candidate(const record_ptr& subject, const judged_sender& sent_by,
                      bool has_answered = false);
+  /// Starts to ping the candidate, with a new sequence number, so that an ack from an earlier
+  /// address does not count.
   void start_pinging(candidate& waiting);
   void send_ping(candidate& waiting);
+  /// Called when the candidate has answered at its address. Admits it, or first probes the member
+  /// that has its name.
   void on_verified(candidate& waiting);
+  /// The row of the alive member whose name this record's process wants to take, or no_row. There
+  /// is no such conflict if both have the same address, since the old process must then be gone, or
+  /// if both epochs belong to the same process.
   row_id incumbent_of(const record& subject) const noexcept;
   void admit(candidate& waiting);
   void refuse(candidate& waiting, refusal reason);
+  /// Refuses the candidate because its address is unusable; `problem` says why.
   void refuse_address(candidate& waiting, std::string_view problem);
-  refusal cluster_is_full() const;
+  refusal cluster_full_refusal() const;
 
   shared_state& shared_;
   membership& members_;
@@ -279,6 +303,7 @@ class admission {
   /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
   /// candidates than this. Otherwise invented members could crowd out real ones.
   static constexpr std::size_t third_party_max = 64;
+  /// The most source addresses that `undecryptable_` remembers.
   static constexpr std::size_t undecryptable_max = 128;
 };
 

@@ -30,12 +30,13 @@ std::size_t anti_entropy::body_budget() const {
 }
 
 void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
-  // We start no comparison before a member has accepted our epoch, unless the cluster refuses us:
-  // we then get no gossip, and comparisons are our only way to learn of changes.
+  // We compare member lists only after a member has accepted us. The exception is when the cluster
+  // refuses us: we then get no gossip, and can learn of changes only by comparing.
   if ((!shared_.epoch_confirmed && !shared_.is_refused()) || shared_.view_outdated) return;
   ++shared_.counters.digest_mismatches;
   const std::uint64_t own_members = shared_.table.present();
-  if (own_members > peer_members + mass_join_size) return;  // The peer will fetch our view.
+  // If we know far more members than the peer, we leave it to the peer to fetch our list.
+  if (own_members > peer_members + mass_join_size) return;
   const bool is_far_behind = shared_.is_large() && peer_members > own_members + mass_join_size / 2;
   // While gossip is spreading an update, views differ for a moment and need no repair. So we wait
   // until things are quiet, but only briefly, because on a lossy network they never are.
@@ -43,8 +44,8 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   const bool quiet = shared_.gossip.size() == 0 && shared_.now - shared_.view_changed_at >= gossip;
   if (!quiet && shared_.now - next_compare_ < 2 * gossip) return;
   if (shared_.now < next_compare_) return;
-  // While many members join, the peers' views are still growing, so only a much larger one is
-  // fetched at once.
+  // If the peer knows over 1.5 times as many members as we do, we fetch its list at once. A smaller
+  // lead can wait, because all lists are still growing while many members join.
   if (is_far_behind && 2 * peer_members > 3 * own_members) return catch_up_with(peer);
   // An overloaded member or network should not add to the load by comparing views. But overload may
   // never end, as under a CPU quota, so we defer a comparison for at most ten probe intervals.
@@ -66,28 +67,23 @@ void anti_entropy::digest_differs(row_id peer, std::uint64_t peer_members) {
   compare_with(peer);
 }
 
-/// Fetches the view of a peer that knows many more members than we do. A row costs much less
-/// on a stream than in a comparison by datagrams. We don't send our view, which the peer mostly
-/// has; later comparisons bring it the rest.
 void anti_entropy::catch_up_with(row_id peer) {
   exchange_or_introduce(peer, true);
 }
 
-/// Exchanges views over TCP, and falls back to a comparison by datagrams if TCP fails. Returns
-/// false if too many exchanges or streams are open.
 bool anti_entropy::exchange_or_introduce(row_id peer, bool own_row_only) {
-  // Only one exchange runs at a time. While the cluster refuses us we allow a second, because the
-  // first may be our request for admission, which does not bring us the peer's view.
+  // Only one exchange of member lists runs at a time. While the cluster refuses us we allow two, so
+  // that our repeated requests to join don't keep us from fetching a list.
   if (streams_.exchanges() > (shared_.is_refused() ? 1 : 0)) return false;
   const endpoint address = shared_.address_of(peer);
-  const std::uint32_t process = shared_.addressee_of(peer);
-  // A firewall that refuses or drops TCP may still let datagrams through. It makes no difference
-  // whether the stream was connected, since a proxy may have accepted it.
-  const auto done = [this, address, process](const stream_outcome& outcome) {
+  const std::uint32_t addressee = shared_.addressee_of(peer);
+  // If TCP fails, we compare by datagrams, which a firewall may still let through. We do so even if
+  // the connection was accepted and then timed out, since a proxy may have accepted it.
+  const auto done = [this, address, addressee](const stream_outcome& outcome) {
     const bool is_dropped = outcome.error == errc::timed_out && !shared_.is_late();
-    if (outcome.error == errc::unreachable || is_dropped) introduce_to(address, process);
+    if (outcome.error == errc::unreachable || is_dropped) introduce_to(address, addressee);
   };
-  return streams_.exchange(address, process, done, own_row_only);
+  return streams_.exchange(address, addressee, done, own_row_only);
 }
 
 void anti_entropy::send_compare(row_id peer) {
@@ -147,8 +143,6 @@ void anti_entropy::after_stall(bool may_be_failed) {
   if (shared_.peer_count() > 0) exchange_whole_views(shared_.random_peer());
 }
 
-/// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
-/// exchange is running.
 void anti_entropy::exchange_whole_views(row_id peer) {
   if (streams_.exchanges() == 0)
     streams_.exchange(shared_.address_of(peer), shared_.addressee_of(peer));
@@ -179,19 +173,18 @@ void anti_entropy::introduce_to(const endpoint& address, std::uint32_t addressee
 }
 
 void anti_entropy::send_summary_to_new_member(row_id peer, std::uint64_t peer_members) {
-  // The peer may have asked for our view before it was admitted, and was ignored then. So we answer
-  // as if it had now sent the view_compare of an empty view.
+  // We ignored any request that the peer sent before we admitted it. So we now send it a summary of
+  // all our members unasked, by handling a made-up request from a peer that knows nobody.
   if (peer_members == 0 || 2 * peer_members > shared_.table.present()) return;
   on_compare(peer, peer_members, {std::vector<std::uint64_t>(bucket_count(body_budget()))});
 }
 
-// We start no comparisons until a member has accepted our epoch, which has not happened if we
-// founded the cluster. If the first peer that we admitted has missed our record, nothing would
-// repair that. So when a peer says that it doesn't know us, we send it our record again.
+// The peer does not know us, so we send it our record again. This is needed only while no member
+// has accepted us, as when we have founded the cluster. Later, the regular comparison of member
+// lists repairs such a gap.
 void anti_entropy::on_denial(row_id peer) {
   if (shared_.epoch_confirmed || !shared_.running() || shared_.now < next_compare_) return;
-  // While the cluster refuses us, the joiner applies for admission again, so we do nothing here.
-  // Moving `next_compare_` would only delay the comparisons that digest_differs() starts.
+  // While the cluster refuses us, the joiner already resends our record, so nothing is needed here.
   if (shared_.is_refused()) return;
   next_compare_ = shared_.now + shared_.gossip_interval();
   introduce_to(peer);
@@ -202,7 +195,6 @@ void anti_entropy::check_tombstone(row_id tombstone) {
   if (peer != no_row && !shared_.view_outdated) send_delta(peer, {tombstone}, {});
 }
 
-/// Counts one more request of a peer, and returns false if we have done enough for this interval.
 bool anti_entropy::take_answer_quota() {
   if (shared_.view_outdated) return false;
   if (shared_.now >= quota_period_end_) {
@@ -225,9 +217,6 @@ std::vector<std::vector<row_id>> anti_entropy::members_in(const std::vector<bool
   return found;
 }
 
-/// Marks the hash buckets whose digests differ from the peer's. In a large cluster each of the
-/// peer's buckets is split into several smaller ones, so that listing the members of one takes
-/// about half a datagram.
 std::vector<bool> anti_entropy::differing_buckets(const view_compare& received) const {
   const std::size_t peer_buckets = received.buckets.size();
   const std::size_t budget = std::max<std::size_t>(body_budget(), 1);
@@ -249,15 +238,15 @@ void anti_entropy::on_compare(row_id peer, std::uint64_t peer_members,
     return;
   const std::vector<bool> differs = differing_buckets(received);
   const std::size_t count = differs.size();
-  // We answer even if we have nothing to list. The peer would take silence for loss, and then
-  // exchange whole views with us.
+  // We send an empty summary if nothing differs or we are too busy. Without an answer, the peer
+  // would assume packet loss and start an expensive exchange over TCP.
   if (std::find(differs.begin(), differs.end(), true) == differs.end() || !take_answer_quota()) {
     shared_.datagram(peer).body = view_summary{1, {}, {}, {}};
     return;
   }
   const auto members = members_in(differs);
   std::vector<view_summary> datagrams(1);
-  // A peer that knows only itself would ignore a summary from us, so we attach our record.
+  // We attach our record if the peer knows only itself, since it ignores summaries from strangers.
   const bool attaches_own_record = peer_members <= 1;
   std::size_t used = attaches_own_record ? size_bound(shared_.own_update()) : 0;
   const auto first = shared_.random_index(count);

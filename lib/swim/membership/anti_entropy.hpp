@@ -40,7 +40,7 @@ class anti_entropy {
   /// Sends our record and a view_compare to an address that may not know us yet. This is a join by
   /// datagrams, for when TCP is slow or blocked.
   void introduce_to(const endpoint& address, std::uint32_t addressee = 0);
-  /// Sends our record and a view_compare to a member of our view.
+  /// Sends a known member our own record, and starts a comparison of our member lists.
   void introduce_to(row_id peer) {
     introduce_to(shared_.address_of(peer), shared_.addressee_of(peer));
   }
@@ -63,7 +63,8 @@ class anti_entropy {
   void on_compare(row_id peer, std::uint64_t peer_members, const view_compare& received);
   /// Answers a peer's summary: sends the rows that the peer lacks, and asks for those that we lack.
   void on_summary(row_id peer, const view_summary& received);
-  /// Merges the rows that a peer has sent, and answers with those that it wants or has outdated.
+  /// Merges the rows that a peer has sent. Answers with the rows that the peer has asked for, and
+  /// with those of which we have a newer version.
   void on_delta(const judged_sender& sent_by, const view_delta& received);
 
   /// Repeats unanswered comparisons, and periodically compares views with a random peer even if no
@@ -72,7 +73,11 @@ class anti_entropy {
   base::time_point next_deadline() const noexcept;
 
  private:
+  /// Fetches the whole member list of a peer that knows many more members than we do. It uses TCP,
+  /// which is much cheaper for that than datagrams, and sends only our own record.
   void catch_up_with(row_id peer);
+  /// Exchanges views over TCP, and falls back to a comparison by datagrams if TCP fails. Returns
+  /// false if too many exchanges or streams are open.
   bool exchange_or_introduce(row_id peer, bool own_row_only);
   /// The bytes of a datagram that are available for a message body.
   std::size_t body_budget() const;
@@ -82,12 +87,20 @@ class anti_entropy {
   void compare_with_random_peer();
   /// A view_compare with as many digests of our member table's buckets as fit into `bytes`.
   view_compare make_compare(std::size_t bytes) const;
+  /// Marks the hash buckets whose digests differ from the peer's. In a large cluster each of the
+  /// peer's buckets is split into several smaller ones, so that listing the members of one takes
+  /// about half a datagram.
   std::vector<bool> differing_buckets(const view_compare& received) const;
   /// The present members of each hash bucket; empty for the buckets that are not `wanted`.
   std::vector<std::vector<row_id>> members_in(const std::vector<bool>& wanted) const;
+  /// Sends the peer these rows of our table, and asks for its rows with the name hashes `wanted`.
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
+  /// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
+  /// exchange is running.
   void exchange_whole_views(row_id peer);
+  /// Counts one more request of a peer. Returns false if we must not answer it, because the limits
+  /// for this probe interval are reached or our member list is outdated.
   bool take_answer_quota();
   /// Whether periodic comparisons are enabled.
   bool is_periodic() const noexcept { return shared_.timing.push_pull_interval.count() > 0; }
@@ -99,6 +112,7 @@ class anti_entropy {
   stream_handler& streams_;
   /// The earliest time at which a differing digest may start another comparison.
   base::time_point next_compare_ = shared_.now;
+  /// When we next compare member lists with a random peer, even if no difference was seen.
   base::time_point next_push_pull_ = shared_.now + push_pull_period();
   /// Since when we have deferred a comparison because of overload.
   base::time_point deferred_since_ = base::never;
@@ -111,7 +125,8 @@ class anti_entropy {
   base::time_point quota_period_end_{};
   std::size_t rows_scanned_ = 0;
   unsigned answers_given_ = 0;
-  /// Comparisons since our view last changed. Every fourth one exchanges whole views instead.
+  /// How many comparisons we have started since our member list last changed. They seem not to
+  /// help, so every fourth time we exchange the whole lists over TCP instead.
   unsigned compares_without_change_ = 0;
 
   /// The most view_compare messages that a silent peer gets before we try TCP.

@@ -6,7 +6,8 @@ namespace lifering::swim {
 
 void disseminator::schedule_early_round() {
   if (never_sent() == 0 || generation() == unsendable_generation_) return;
-  if (shared_.peer_count() == 0) return;  // Updates wait for the first peer.
+  // Without a peer there is nobody to send to, so the updates stay queued.
+  if (shared_.peer_count() == 0) return;
   if (next_early_round_ == base::never) {
     next_early_round_ = std::max(shared_.now + batching_delay, last_early_round_ + early_round_gap);
   }
@@ -18,9 +19,9 @@ void disseminator::advance() {
     last_early_round_ = shared_.now;
     const std::size_t before = never_sent();
     if (before > 0) gossip_round();
-    // The round may have sent nothing new: for example, a suspicion of our only peer has nobody
-    // else to go to. We leave such an update to the periodic rounds, since it would otherwise
-    // trigger early rounds without end.
+    // If the round could send no new update, we start no further early round until something else
+    // is queued. That happens, for example, with a suspicion of our only peer, which we gossip only
+    // to third members.
     if (never_sent() == before) unsendable_generation_ = generation();
     schedule_early_round();
   }

@@ -18,6 +18,7 @@ class disseminator {
   /// that has never been sent.
   void schedule_early_round();
 
+  /// Runs the periodic gossip round and the extra round for new updates, if they are due.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -41,17 +42,18 @@ class disseminator {
   /// Whether any update or broadcast is waiting to be sent.
   bool waiting() const noexcept { return shared_.gossip.size() + shared_.broadcasts.waiting() > 0; }
 
-  /// An early round waits this long, so that updates that arrive together share a packet.
+  /// A new update is gossiped after this delay, so that updates that arrive together share a
+  /// packet.
   static constexpr base::duration batching_delay = std::chrono::milliseconds(1);
-  /// The shortest time between two early rounds.
+  /// The shortest time between two of the extra gossip rounds that new updates trigger.
   static constexpr base::duration early_round_gap = std::chrono::milliseconds(10);
 
   shared_state& shared_;
   base::time_point next_round_ = shared_.now + shared_.jitter(shared_.gossip_interval());
   base::time_point next_early_round_ = base::never;
   base::time_point last_early_round_ = shared_.now - early_round_gap;
-  /// The value of generation() when an early round last found nothing that it could send. No
-  /// further early round starts until something new is queued.
+  /// The value of generation() when an extra gossip round last found nothing that it could send. No
+  /// further extra round starts until something new is queued.
   std::uint64_t unsendable_generation_ = 0;
   std::vector<row_id> targets_;
   std::size_t updates_per_packet_ = 0;  ///< The most updates in a packet of the last round.

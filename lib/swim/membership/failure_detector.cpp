@@ -29,7 +29,7 @@ void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
   if (!known.present()) return;
   if (accusation_may_be_stale(id)) return shared_.urgent_probes.push_back(id);
   if (item.incarnation > incarnation_max) return drop(shared_.counters.dropped_beyond_window);
-  if (!accepts_accuser(id, item)) return;
+  if (!try_count_accuser(id, item)) return;
   suspect(id, item.incarnation, {item.accuser, item.accuser_epoch, item.refused, item.unreachable});
 }
 
@@ -54,17 +54,18 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   if (accusation_may_be_stale(id)) {
     verify_accusation(id, item.incarnation);
   } else if (item.accuser_count < accusers_needed(id)) {
-    // With too few accusers the update counts as a suspicion.
-    if (accepts_accuser(id, item))
+    // Too few members have confirmed this failure, so we only suspect the member.
+    if (try_count_accuser(id, item))
       suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
   } else if (!shared_.is_present(accuser_row)) {
-    // Our table lists the accuser as failed, so it was probably on the other side of a partition.
-    // It has declared all members on our side failed, so we verify the accusation.
+    // We check this accusation ourselves, because our table lists the accuser as failed. The
+    // accuser was probably cut off by a partition, and has then declared healthy members failed.
     verify_accusation(id, item.incarnation);
   } else if (!known.alive() || shared_.now >= healing_until_) {
     declare_failed(id, item.incarnation, item.accuser_count, item.failures);
-  } else if (accepts_accuser(id, item)) {
-    // A partition is healing: the member gets a short suspicion during which it can refute.
+  } else if (try_count_accuser(id, item)) {
+    // A partition may have just ended, so the report may be outdated. We only suspect the member,
+    // with a short timeout, which gives it a chance to refute the report.
     suspicion& running = suspect(id, item.incarnation, {item.accuser, item.accuser_epoch});
     running.reported_accusers = item.accuser_count;
     running.reported_failures = item.failures;
@@ -80,28 +81,21 @@ void failure_detector::on_accusing_row(row_id id, const view_row& incoming, row_
   shared_.urgent_probes.push_back(id);
   const bool we_suspect = !known.alive() && known.incarnation == incoming.incarnation;
   if (we_suspect && shared_.is_present(from)) {
-    // We still suspect a member that the peer lists as failed, so we have missed the `failed`
-    // update. The peer counts as one more accuser. We record that it found the host unreachable,
-    // because the shorter timeout for a vanished host applies only if all accusers did.
+    // The peer lists as failed a member that we only suspect, so we count the peer as one more
+    // accuser. We mark its accusation as "host unreachable". Any other mark would cancel the
+    // shorter timeout that applies when all accusers found the host unreachable.
     const record& accused_by = shared_.record_of(from);
     suspect(id, incoming.incarnation,
             {std::string(accused_by.name()), accused_by.epoch, false, true});
   }
 }
 
-/// Whether accusations against this member may be outdated, so that we should probe it ourselves.
-/// That is so just after our process has stalled, since the refutation may have been dropped from
-/// our full socket buffer. Once the member's port has been found closed we trust accusations again,
-/// or a process that keeps stalling would never collect enough accusers.
 bool failure_detector::accusation_may_be_stale(row_id id) noexcept {
   const suspicion* running = find(id);
   return shared_.now < shared_.stale_until && (running == nullptr || running->refusals() == 0);
 }
 
-/// Whether we count the accuser that an update names. It must be a present member, and must not
-/// have raised too many suspicions lately. That limits the harm that one sick or hostile member can
-/// do.
-bool failure_detector::accepts_accuser(row_id id, const update& item) {
+bool failure_detector::try_count_accuser(row_id id, const update& item) {
   const row_id accuser_row = shared_.find_epoch(item.accuser, item.accuser_epoch);
   const suspicion* running = find(id);
   const bool is_repeated = running != nullptr && running->accused_by(item.accuser);
@@ -120,14 +114,11 @@ bool failure_detector::accepts_accuser(row_id id, const update& item) {
   return true;
 }
 
-/// A peer gossips a suspicion whose outcome we already know. Unless it is just a late copy, the
-/// peer has missed that outcome and would wrongly declare the member failed, so we tell it.
 void failure_detector::send_suspicion_outcome(row_id peer, row_id about) {
   const bool is_late_copy = shared_.now - shared_.table.at(about).since < 2 * shared_.spread_time();
   if (!is_late_copy && shared_.is_present(peer)) shared_.send_update(peer, about);
 }
 
-/// We don't trust an accusation: we ask the member to refute it, and probe the member ourselves.
 void failure_detector::verify_accusation(row_id id, std::uint64_t incarnation) {
   request_refutation(id, shared_.table.at(id).subject, incarnation);
   shared_.urgent_probes.push_back(id);
@@ -155,7 +146,6 @@ void failure_detector::dismiss(row_id id) noexcept {
   std::erase_if(suspicions_, [id](const suspicion& running) { return running.subject == id; });
 }
 
-/// Starts a suspicion of this member, or adds an accuser to the one that is running.
 suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation,
                                      const accuser& accused_by) {
   const row& known = shared_.table.at(id);
@@ -212,32 +202,30 @@ base::duration failure_detector::longest_suspicion() const noexcept {
   return shortest_suspicion() * shared_.timing.suspicion_stretch;
 }
 
-/// How many different accusers the failure of this member needs: three, or as many as there can be.
 std::size_t failure_detector::accusers_needed(row_id id) const noexcept {
-  // Possible accusers are ourselves and the other alive members, without the subject.
+  // Every alive member can be an accuser, including ourselves, except the accused member.
   const std::size_t excluded = suspicions_.size() + (shared_.is_alive(id) ? 1 : 0);
   const std::size_t possible =
       shared_.table.present() - std::min(excluded, shared_.table.present());
-  // If we have several peers and suspect them all, the fault may well be ours. So our own
-  // accusation alone is then not enough.
+  // With two or more peers we require at least two accusers. If we alone suspect all our peers, the
+  // fault is probably ours.
   return std::clamp<std::size_t>(possible, shared_.peer_count() >= 2 ? 2 : 1, accusers_needed_max);
 }
 
-/// Sets the suspicion's timeout according to what the accusers found: a closed port, an unreachable
-/// host, or mere silence (see the top of failure_detector.hpp).
 void failure_detector::set_deadline(suspicion& running) {
   const base::duration interval = shared_.probe_interval();
   const base::duration shortest = shortest_suspicion();
   const std::size_t needed = accusers_needed(running.subject);
-  // `tolerated_outage` counts from the start of the outage, which was at least one failed probe
-  // before the suspicion. The margin gives a host that returns just in time the chance to refute.
+  // We subtract one probe interval from the option `tolerated_outage`, because the outage began at
+  // least that long before the suspicion. We add a small margin, in which a host that returns at
+  // the last moment can still refute.
   const base::duration margin = interval / 8;
   const base::duration tolerated = shared_.timing.tolerated_outage - interval + margin;
   if (running.reported_accusers >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
   } else if (running.host_vanished()) {
-    // This timeout may have passed already. We then still wait a moment, in case the report of an
-    // accuser that did reach the host is on its way.
+    // The suspect's host seems to be gone, so the shorter timeout `tolerated` applies. If that has
+    // passed already, we still wait a moment for a report that somebody has reached the host.
     const base::time_point earliest = std::min(running.deadline, shared_.now + margin / 2);
     running.deadline = std::max(running.started + tolerated, earliest);
   } else {
@@ -250,9 +238,9 @@ void failure_detector::set_deadline(suspicion& running) {
         running.started + std::max(tolerated, suspicion_timeout(shortest, longest_suspicion(),
                                                                 confirmations, expected));
   }
-  // The suspect may be reachable again before the deadline without ever having heard that it is
-  // suspected. So shortly before the deadline we ping it once more. If we lack accusers, we make a
-  // full probe instead, which may add ourselves as one.
+  // Schedule a last ping shortly before the deadline, since the suspect may be reachable again and
+  // not know that it is suspected. If too few members have accused it, we schedule a full probe
+  // instead, whose failure makes us one more accuser.
   if (running.accuser_count() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
   } else {
@@ -305,8 +293,6 @@ base::time_point failure_detector::next_deadline() const noexcept {
   return next;
 }
 
-/// The suspicion's timeout has passed. The member is declared failed, unless we have heard from it
-/// meanwhile, are cut off ourselves, or can still wait for more accusers.
 void failure_detector::expire(suspicion& running) {
   const row_id id = running.subject;
   const row& known = shared_.table.at(id);
@@ -316,9 +302,9 @@ void failure_detector::expire(suspicion& running) {
   const base::time_point refutation_due = running.started + 2 * shared_.ping_timeout(id);
   if (known.ever_heard && known.heard > running.started &&
       running.extensions++ < suspicion::extensions_max) {
-    // The suspect has sent us packets since, so it is running and only its refutation is missing.
-    // We ask for that a few times. If it never comes, nobody can reach the suspect at its address,
-    // and it fails after all.
+    // The suspect has sent us packets during the suspicion, so it is running. We extend the
+    // deadline and ask it again to refute. The extensions are limited, so that a member that can
+    // send but not receive is declared failed in the end.
     request_refutation(id, known.subject, known.incarnation);
     running.started = known.heard;
     running.deadline = shared_.now + shortest_suspicion();
@@ -336,7 +322,7 @@ void failure_detector::expire(suspicion& running) {
   } else {
     ++shared_.counters.failures_declared;
     declare_failed(id, known.incarnation, static_cast<std::uint32_t>(running.accuser_count()),
-                   running.reported_accusers > 0 ? running.reported_failures : count_failure(id));
+                   running.reported_accusers > 0 ? running.reported_failures : failure_count(id));
   }
 }
 
@@ -358,13 +344,11 @@ void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
   shared_.gossip.put(id, gossip_class::failure, item);
 }
 
-/// How often the member has failed recently, including this time. Returns 0 if this failure is not
-/// to count towards flap damping, because many members have failed together (see flap_damping.hpp).
-std::uint32_t failure_detector::count_failure(row_id id) const {
+std::uint32_t failure_detector::failure_count(row_id id) const {
   const base::duration base_damping = shared_.timing.hold_down;
   if (base_damping.count() == 0) return 0;
-  // We count suspects as failures too, including this member. In a partition they are all about to
-  // fail, and the first of them would otherwise look like a lone failure.
+  // We count all suspects as failed here. In a partition they are all about to fail, and the first
+  // of them would otherwise look like a single member's failure.
   std::size_t recent_failures = suspicions_.size();
   for (const row& other : shared_.table.rows()) {
     recent_failures += other.state == member_state::failed &&
@@ -385,8 +369,8 @@ bool failure_detector::isolated() const noexcept {
 }
 
 void failure_detector::on_heard(row_id id) {
-  // We were cut off until now, so the other suspects' silence proved nothing. Their suspicions
-  // start over.
+  // This is the first packet after we were cut off from all peers. We could not have heard the
+  // other suspects either, so we restart their timeouts.
   if (!suspicions_.empty() && isolated()) {
     for (suspicion& running : suspicions_) {
       if (running.subject == id) continue;

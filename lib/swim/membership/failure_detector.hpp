@@ -36,8 +36,8 @@ class failure_detector {
   void on_suspect(row_id id, const update& item, row_id from);
   void on_failed(row_id id, const update& item, row_id from);
 
-  /// In an exchange of views, peer `from` lists as suspect or failed a member that our table lists
-  /// as present. That view may be old, so we only ask the member to refute. The peer counts as an
+  /// Called when the member list of peer `from` shows member `id` as suspect or failed, which is
+  /// news to us. That list may be old, so we only ask the member to refute. The peer counts as an
   /// accuser only if we suspect the member already.
   void on_accusing_row(row_id id, const view_row& incoming, row_id from);
 
@@ -55,8 +55,8 @@ class failure_detector {
   void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t accuser_count,
                       std::uint32_t failures);
 
-  /// Sends member `id` a ping that carries a suspicion of `subject`, which is a record with the
-  /// member's name. If the member is running, it answers with a higher incarnation or epoch.
+  /// Tells member `id` that it is suspected, so that it proves to be alive by announcing a higher
+  /// incarnation or epoch. `subject` is the record that the suspicion refers to.
   void request_refutation(row_id id, const record_ptr& subject, std::uint64_t incarnation);
 
   /// Our process did not run for a moment, so the running suspicions last longer by that much.
@@ -65,6 +65,7 @@ class failure_detector {
   /// than that time, and keeps the peers' silence during the stall from counting as isolation.
   void restart(base::duration paused_for) noexcept;
 
+  /// Sends suspects their last ping, and handles the suspicions whose timeout has passed.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -79,29 +80,49 @@ class failure_detector {
 
  private:
   suspicion* find(row_id id) noexcept;
+  /// Starts a suspicion of this member, or adds an accuser to the one that is running.
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& accused_by);
+  /// Whether we should probe this member ourselves instead of believing accusations against it.
+  /// That is so just after our process was paused, since we may have missed the member's
+  /// refutation. It is not so if an accuser has found the member's port closed.
   bool accusation_may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& accused_by);
   void gossip_failure(row_id id, std::uint32_t accuser_count);
+  /// Checks a doubtful accusation: asks the accused member to refute it, and probes that member.
   void verify_accusation(row_id id, std::uint64_t incarnation);
+  /// Tells a peer how a suspicion that it still gossips has ended, so that it does not wrongly
+  /// declare the member `about` failed. Does nothing if the suspicion has only just ended.
   void send_suspicion_outcome(row_id peer, row_id about);
-  bool accepts_accuser(row_id id, const update& item);
+  /// Counts the accusation against its accuser's quota. Returns false if the accuser is not a
+  /// present member or has raised too many suspicions lately. That limits the harm that one faulty
+  /// or hostile member can do.
+  bool try_count_accuser(row_id id, const update& item);
+  /// How many different accusers the failure of this member needs: three, or as many as there can
+  /// be.
   std::size_t accusers_needed(row_id id) const noexcept;
+  /// Sets the suspicion's timeout according to what the accusers found: a closed port, an
+  /// unreachable host, or mere silence (see the top of failure_detector.hpp).
   void set_deadline(suspicion& running);
+  /// The suspicion's timeout has passed. The member is declared failed, unless we have heard from
+  /// it meanwhile, are cut off ourselves, or can still wait for more accusers.
   void expire(suspicion& running);
-  std::uint32_t count_failure(row_id id) const;
+  /// How often the member has failed recently, including this time. Returns 0 if this failure is
+  /// not to count towards flap damping, because many members have failed together (see
+  /// flap_damping.hpp).
+  std::uint32_t failure_count(row_id id) const;
 
   shared_state& shared_;
   std::vector<suspicion> suspicions_;  ///< One per suspect row; few enough for linear search.
   /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
   base::time_point quota_period_end_{};
-  /// Counts the stalls of our process since we last heard a peer. Only a limited number of them
-  /// excuse the peers' silence, or a process that keeps stalling would never notice its isolation.
+  /// Counts the pauses of our process since we last heard a peer. Only the first few restart the
+  /// timer that detects isolation, so that a process that keeps pausing still notices it.
   postponements stalls_since_heard_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
   base::time_point healing_until_{};
+  /// We have told the application that we are cut off from all peers.
   bool isolation_reported_ = false;
 };
 

@@ -10,8 +10,8 @@ namespace {
 
 constexpr unsigned backoff_max = 4;  // The pause grows to at most 2^4 times the first.
 
-/// How often the pause between reconnects may double while a member has failed. In a large cluster
-/// many members look for the failed one, so each of them can try less often.
+/// The most times that the pause between reconnects doubles while we look for a failed member. It
+/// grows with the cluster, because every member looks for the failed one.
 unsigned backoff_limit(std::size_t present) noexcept {
   return std::clamp(static_cast<unsigned>(std::bit_width(present)), 2u, backoff_max + 1) - 1;
 }
@@ -77,8 +77,8 @@ void joiner::look_up_seeds() {
 
 void joiner::on_resolved(const seed_resolved& answer) {
   if (!shared_.active()) return;
-  // The addresses that we remember from before our restart are no longer needed, and other
-  // processes may have them by now.
+  // Once we have joined, we drop the peer addresses that were saved before our restart. Unrelated
+  // processes may have those addresses by now.
   if (answer.is_remembered && has_been_member_) {
     std::erase(seeds_, answer.seed);
     lookups_pending_.erase(answer.seed);
@@ -94,7 +94,7 @@ void joiner::on_resolved(const seed_resolved& answer) {
   const bool is_awaited = lookups_pending_.erase(answer.seed) > 0;
   if (attempt_) {
     join_attempt& join = *attempt_;
-    // This answer is for a lookup that began before the join did.
+    // Ignore the answer if this join is not waiting for it; the lookup began before the join.
     if (std::erase(join.resolving, answer.seed) == 0) return;
     join.first_lookup = std::min(join.first_lookup, shared_.now);
     if (!why.empty()) append(join.lookup_errors, "seed " + answer.seed + why);
@@ -145,19 +145,17 @@ void joiner::try_more_addresses() {
     conclude_join();
 }
 
-/// Called when a join has no address left to try, or no time. If every seed has led to ourselves,
-/// the join succeeds: we are the first member of a new cluster.
 void joiner::conclude_join() {
   join_attempt& join = *attempt_;
-  if (join.admitted) return finish({}, 1);
+  if (join.admitted_via_balancer) return finish({}, 1);
   if (join.refused) return finish(join.refused, 0);
   if (!join.resolving.empty() || !join.lookup_errors.empty() || !join.configured.empty())
     return finish(errc::no_seed_answered, 0);
   // With the option `bootstrap_expect`, a cluster is founded only when that many members are
   // present, so the join ends without founding one.
   if (shared_.settings.bootstrap_expect > 0) return finish({}, 0);
-  // All seeds lead to ourselves. Before we found a new cluster we keep looking them up for a while,
-  // which also gives the members of a running cluster time to find us.
+  // Every seed resolves to our own address, so we may be the first member. Before we bootstrap a
+  // new cluster we repeat the lookups for a while, in case a running cluster shows up.
   const auto wait =
       std::min<base::duration>(10 * shared_.probe_interval(), std::chrono::seconds(5));
   if (!awaits_bootstrap() || join.seeds.empty() || shared_.now - join.first_lookup >= wait) {
@@ -196,7 +194,7 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
   report_seed(address, outcome);
   if (may_be_balancer(address, outcome) && !has_serving_peer() &&
       join.balancer_tries++ < balancer_tries_max) {
-    join.admitted = join.admitted || !error;
+    join.admitted_via_balancer = join.admitted_via_balancer || !error;
     join.untried.push_back(address);
     return try_more_addresses();
   }
@@ -205,26 +203,25 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
     std::erase(join.configured, address);
     return try_more_addresses();
   }
-  // The seed says that we did not answer its pings. If our process has just stalled, that explains
-  // it, and it is worth trying again.
+  // `invalid_address` means that we did not answer the seed's pings. If our process was just
+  // paused, the pause is the likely cause, so we try that seed again.
   const bool missed_pings = error == errc::invalid_address && shared_.now < shared_.stale_until;
   if (outcome.ended_unanswered() && !contains(join.refused_streams, address))
-    join.refused_streams.push_back(address);  // If its UDP port is closed too, nobody is there.
+    // A connection closed without an answer may be a proxy's with nothing behind it. We note it as
+    // refused, so that we give the address up if its UDP port turns out to be closed too.
+    join.refused_streams.push_back(address);
   if (error == errc::busy || error == errc::timed_out || missed_pings) return retry_later(address);
   if (error == errc::unreachable && outcome.detail.empty() && fall_back_to_datagrams(address))
     return;
   append(join.address_errors, address.to_string() + ": " + outcome.why());
-  // These errors are real refusals, which the join reports instead of "no seed answered". A wrong
-  // cluster id counts only at a given seed: an address that we remember from our last run may
-  // belong to another cluster by now.
+  // If a member has refused us, the join reports that error instead of "no seed answered". A wrong
+  // cluster id counts as a refusal only at a configured seed. An address that we saved in our last
+  // run may belong to another cluster by now.
   if (is_refusal(outcome) || (error == errc::wrong_cluster && contains(join.configured, address)))
     join.refused = error;
   try_more_addresses();
 }
 
-/// The address has refused a TCP connection. A firewall may do that and still let datagrams
-/// through, so we introduce ourselves by datagram and try TCP again later. Returns false if the
-/// address has refused too often and should be given up.
 bool joiner::fall_back_to_datagrams(const endpoint& address) {
   constexpr std::ptrdiff_t streams_max = 3;
   join_attempt& join = *attempt_;
@@ -241,19 +238,19 @@ void joiner::on_port_closed(const endpoint& address) {
   if (!attempt_) return;
   join_attempt& join = *attempt_;
   if (!contains(join.refused_streams, address)) return;
-  if (std::erase(join.busy, address) == 0) return;  // A new TCP attempt is running; let it decide.
+  // If the address is not waiting for a retry, a TCP attempt is running, and we await its result.
+  if (std::erase(join.busy, address) == 0) return;
   std::erase(silent_seeds_, address);
   append(join.address_errors, address.to_string() + ": nobody listens there");
   try_more_addresses();
 }
 
-/// Sends our record by datagram to the addresses that have not answered yet.
 void joiner::introduce_by_datagram() {
   join_attempt& join = *attempt_;
   join.introduced = true;
-  // Quick repetition helps against packet loss, but makes things worse if the seed is merely slow.
-  // So the pauses grow while nobody has answered, and in a large cluster. If we are overloaded
-  // ourselves, the answers may just be waiting for us, and we send nothing this time.
+  // We lengthen the pause between these datagrams while nobody has answered, and in a large
+  // cluster, because quick repeats would overload a slow seed. If we are overloaded ourselves, we
+  // skip this round: the answers may be waiting unread in our socket.
   const std::size_t peers = shared_.peer_count();
   if (peers == 0 || peers > mass_join_size) ++join.slow_introductions;
   const base::duration pause =
@@ -270,9 +267,8 @@ void joiner::introduce_by_datagram() {
     anti_entropy_.introduce_to(join.untried.front());
     std::rotate(join.untried.begin(), join.untried.begin() + 1, join.untried.end());
   }
-  // Members that we already know of can send us the view, too. Asking several makes it likely that
-  // one answer arrives despite packet loss. A large cluster that is forming has enough traffic, so
-  // there we ask fewer.
+  // We also ask some members that we know already for their member list. Asking several makes up
+  // for packet loss. In a large cluster we ask fewer, to limit the traffic.
   const std::size_t peers_to_ask = peers <= mass_join_size ? 4 : 2;
   for (std::size_t i = 0; peers > 0 && i < peers_to_ask; ++i)
     anti_entropy_.introduce_to(shared_.random_peer());
@@ -286,7 +282,6 @@ bool joiner::awaits_answer_from(const endpoint& address) const noexcept {
          contains(join.untried, address);
 }
 
-/// When the pending join next sends datagrams to the addresses that have not answered.
 base::time_point joiner::next_introduction() const noexcept {
   const bool waits = !attempt_->trying.empty() || !attempt_->busy.empty();
   return waits ? attempt_->introduce_at : base::never;
@@ -357,12 +352,10 @@ void joiner::stop(std::error_code error, const std::string& detail) {
 
 // Bootstrapping.
 
-/// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
 bool joiner::awaits_bootstrap() const noexcept {
   return !bootstrapped_ && (!shared_.settings.serve_alone || shared_.settings.bootstrap_expect > 0);
 }
 
-/// Whether another member has, or has had, keys. That proves that a cluster is running.
 bool joiner::has_serving_peer() const noexcept {
   return std::ranges::any_of(shared_.table.others(), [this](row_id id) {
     const record& peer = shared_.record_of(id);
@@ -370,21 +363,16 @@ bool joiner::has_serving_peer() const noexcept {
   });
 }
 
-/// Whether this address may be a load balancer's, because the process that has answered there
-/// advertises another address. The next connection to it may then reach another process.
 bool joiner::may_be_balancer(const endpoint& address,
                              const stream_outcome& outcome) const noexcept {
   return outcome.met_ourselves || (!outcome.error && shared_.table.find_address(address) == no_row);
 }
 
-/// Whether a join is still looking for a running cluster behind a load balancer.
 bool joiner::is_retrying_balancer() const noexcept {
   return attempt_ && attempt_->balancer_tries > 0 &&
          attempt_->balancer_tries <= balancer_tries_max && !has_serving_peer();
 }
 
-/// Called when a reconnect, which tries a single address, suggests that no cluster is running.
-/// Starts a whole join to find out whether that is so.
 void joiner::start_background_join() {
   if (awaits_bootstrap() && !attempt_ && shared_.running())
     begin_join(std::nullopt, seeds_, shared_.timing.stream_timeout);
@@ -419,7 +407,6 @@ void joiner::reconnect_soon() noexcept {
   next_reconnect_ = std::min(next_reconnect_, shared_.now + reconnect_pause());
 }
 
-/// The time until the next reconnect: exponential backoff with jitter.
 base::duration joiner::reconnect_pause() {
   const base::duration first = 4 * shared_.probe_interval();
   const unsigned limit = seeks_members_ ? backoff_limit(shared_.table.present()) : backoff_max;
@@ -436,8 +423,8 @@ void joiner::advance() {
 }
 
 void joiner::reconnect() {
-  // We forget a seed's refusal after five reconnects. Counting time instead would let the refusal
-  // expire during a stall of our process, without any seed having been asked.
+  // We forget a seed's refusal after five reconnects without a new one. We count reconnects and not
+  // time, because no seed is asked while our process is paused.
   if (refusal_ && ++reconnects_since_refusal_ > 5) refusal_.clear();
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.peer_count() == 0;
@@ -466,8 +453,6 @@ void joiner::reconnect() {
   }
 }
 
-/// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,
-/// since TCP may be blocked.
 void joiner::reconnect_to_seed(const endpoint& address) {
   streams_.exchange(address, 0, [this, address](const stream_outcome& outcome) {
     report_seed(address, outcome);
@@ -476,12 +461,6 @@ void joiner::reconnect_to_seed(const endpoint& address) {
   anti_entropy_.introduce_to(address);
 }
 
-/// Asks who listens at a failed member's address, and exchanges views if it is that member. If it
-/// is somebody else, the address is not tried again.
-///
-/// A new process with the failed member's name may be that member after a restart, or belong to an
-/// installation that names its members as ours does. We take it for a restart if it stays alone.
-/// Otherwise we leave it to the seeds to bring us together.
 void joiner::reconnect_to_failed(row_id id, bool was_alone) {
   const record_ptr earlier = shared_.table.at(id).subject;
   const auto done = [this, earlier, was_alone](const stream_outcome& outcome) {
@@ -490,7 +469,7 @@ void joiner::reconnect_to_failed(row_id id, bool was_alone) {
     const bool is_alone = has_name && found->known_members <= 1;
     if ((has_name && salt_of(found->epoch) == salt_of(earlier->epoch)) || (is_alone && was_alone)) {
       streams_.exchange(earlier->address, salt_of(found->epoch));
-    } else if (is_alone) {  // New processes all start alone, so we ask this one again later.
+    } else if (is_alone) {  // It may be about to join another cluster, so we check again later.
       possible_restart_ = earlier;
       backoff_doublings_ = 0;
       next_reconnect_ = shared_.now + reconnect_pause();

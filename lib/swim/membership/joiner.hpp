@@ -41,7 +41,7 @@ struct join_attempt {
   std::optional<command_id> id;
   std::vector<std::string> seeds;
   base::time_point deadline{};
-  std::vector<endpoint> untried;
+  std::vector<endpoint> untried;  ///< Seed addresses that wait for a connection attempt.
   /// Addresses that were busy or slow. They are tried again at `retry_at`.
   std::vector<endpoint> busy;
   /// Lists an address once for each time that it has refused a TCP connection.
@@ -51,23 +51,24 @@ struct join_attempt {
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
   /// The addresses of the seeds that the application gave, without those that lead to ourselves.
   std::vector<endpoint> configured;
-  /// We were in a cluster already when the join began. Having the same view as one of those old
-  /// peers then does not complete the join; only a seed's answer does.
+  /// We were in a cluster already when the join began. Only a seed can then complete the join.
+  /// Otherwise any peer whose member list equals ours completes it.
   bool was_member = false;
   /// Addresses to which a stream is open now.
   std::vector<endpoint> trying;
   /// When we next introduce ourselves by datagram, and whether we have done so at all.
   base::time_point introduce_at{};
   bool introduced = false;
-  /// How often we have sent our record by datagram while we had no peer, or a large cluster. The
-  /// pause before the next such datagram grows with this count.
+  /// The backoff counter for sending our record by datagram: the pause grows with it. It counts the
+  /// rounds in which we had no peer yet, or were in a large cluster.
   int slow_introductions = 0;
   /// The reason that a seed gave for refusing us; the join's error if no other seed admits us.
   std::error_code refused;
   /// How often we have tried an address again because it may be a load balancer's.
   unsigned balancer_tries = 0;
-  /// One of the repeated tries at a possible load balancer's address got us admitted.
-  bool admitted = false;
+  /// A member behind a suspected load balancer has admitted us. The join will succeed, but first
+  /// tries that address again, to look for a member that already serves keys.
+  bool admitted_via_balancer = false;
   /// When the first address lookup of a seed was answered, and when the seeds are looked up again.
   base::time_point first_lookup = base::never;
   base::time_point next_lookup = base::never;
@@ -85,10 +86,11 @@ class joiner {
   void join(const join_command& command);
   /// Cancels the pending join, if the command `target` has started it.
   void cancel(command_id target);
+  /// Called with the result of looking up a seed's addresses.
   void on_resolved(const seed_resolved& answer);
 
-  /// Called when the member at this address has the same view as we do. A join that went by
-  /// datagrams is complete at that moment.
+  /// Called when the member at this address has the same member list as we do. That completes a
+  /// pending join, which is how a join succeeds when only UDP works.
   void on_agreement(const endpoint& peer);
 
   /// Whether a join that the application asked for is under way.
@@ -101,9 +103,8 @@ class joiner {
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 
-  /// The error with which a seed of our own cluster has lately turned us away, such as wrong_key.
-  /// The error is kept while that seed restarts, and cleared after five reconnects without another
-  /// refusal.
+  /// The error with which a seed has recently refused our join, such as wrong_key. It is cleared
+  /// after five reconnects without another refusal.
   std::error_code recent_refusal() const noexcept { return refusal_; }
 
   /// Whether the pending join has contacted this address by datagram and still awaits its answer.
@@ -113,6 +114,7 @@ class joiner {
   /// found one. Called after each input.
   void check_bootstrap();
 
+  /// Runs the retries and the timeout of a pending join, and reconnects when that is due.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -131,25 +133,51 @@ class joiner {
   void look_up_seeds();
   void try_more_addresses();
   void advance_join();
+  /// Called when a join has no address left to try, or no time. If every seed has led to ourselves,
+  /// the join succeeds: we are the first member of a new cluster.
   void conclude_join();
+  /// When the pending join next sends datagrams to the addresses that have not answered.
   base::time_point next_introduction() const noexcept;
+  /// Schedules another connection to this seed address, with exponential backoff.
   void retry_later(const endpoint& address);
+  /// Sends our record by datagram to an address that has refused TCP, as a firewall may do, and
+  /// tries TCP again later. Returns false if the address has refused too often and should be given
+  /// up.
   bool fall_back_to_datagrams(const endpoint& address);
   void try_address(const endpoint& address);
   void on_exchange_ended(const endpoint& address, const stream_outcome& outcome);
+  /// Sends our record by datagram to the addresses that have not answered yet.
   void introduce_by_datagram();
   void report_seed(const std::string& seed, const std::string& why);
+  /// Records the result of contacting this seed address, for diagnostics.
   void report_seed(const endpoint& address, const stream_outcome& outcome);
+  /// Asks whoever listens at this address to admit us. We introduce ourselves by datagram as well,
+  /// since TCP may be blocked.
   void reconnect_to_seed(const endpoint& address);
+  /// Asks who listens at a failed member's address, and exchanges views if it is that member. If it
+  /// is somebody else, the address is not tried again.
+  ///
+  /// A new process with the same name may be the restarted member, or a member of an unrelated
+  /// cluster. We contact it only if it has no peers on two checks in a row; `was_alone` is the
+  /// result of the previous check.
   void reconnect_to_failed(row_id id, bool was_alone);
   /// Ends the pending join and reports its result. `contacted` is 1 if a seed has admitted us.
   void finish(std::error_code error, std::uint32_t contacted);
+  /// Contacts a seed and a failed member, to find members that we have lost or never met.
   void reconnect();
+  /// The time until the next reconnect: exponential backoff with jitter.
   base::duration reconnect_pause();
+  /// Whether this member owns no keys yet because it has neither joined nor bootstrapped a cluster.
   bool awaits_bootstrap() const noexcept;
+  /// Whether another member has started to own keys, which proves that a cluster is running.
   bool has_serving_peer() const noexcept;
+  /// Whether this address may be a load balancer's, because the process that has answered there
+  /// advertises another address. The next connection to it may then reach another process.
   bool may_be_balancer(const endpoint& address, const stream_outcome& outcome) const noexcept;
+  /// Whether a join is still looking for a running cluster behind a load balancer.
   bool is_retrying_balancer() const noexcept;
+  /// Starts a join of our own accord, unless we are bootstrapped already. It tries all seeds to
+  /// find out whether a cluster is running, which a reconnect to one address cannot tell.
   void start_background_join();
   /// Emits `bootstrapped`, once, which allows this member to take keys.
   void bootstrap();
@@ -170,12 +198,12 @@ class joiner {
   bool has_been_member_ = false;
   std::size_t next_seed_ = 0;
   unsigned backoff_doublings_ = 0;  ///< How often the pause between reconnects has doubled.
-  /// Reconnects are more frequent while this is set: at the last one we were alone, refused or not
-  /// bootstrapped, or some member was marked as failed.
+  /// We are looking for other members, so reconnects are more frequent. It is set while some member
+  /// is failed, and while we are alone, refused or not bootstrapped.
   bool seeks_members_ = false;
   base::time_point next_reconnect_ = shared_.now + reconnect_pause();
-  /// A failed member at whose address a new process with the same name answered, and had no peers.
-  /// The next reconnect asks that process again.
+  /// A failed member that seems to have restarted: a new process without peers has answered under
+  /// its name and address. The next reconnect checks that process again.
   record_ptr possible_restart_;
   std::vector<seed_report> reports_;  ///< Why seeds have failed lately, for diagnostics.
   std::error_code refusal_;  ///< The error with which a seed has lately refused to admit us.

@@ -27,6 +27,7 @@ class leaver {
   /// The port at this address is closed, so that peer will not acknowledge.
   void on_port_closed(const endpoint& address);
 
+  /// Repeats the pings that announce our leave, or ends the leave at its deadline.
   void advance();
   base::time_point next_deadline() const noexcept;
 

@@ -27,8 +27,8 @@ void local_member::on_update(const update& item, row_id from) {
   const record& self = *shared_.self;
   if (!shared_.running() || item.subject_epoch() < self.epoch) return;
   if (item.subject_epoch() > self.epoch) return on_higher_epoch(item);
-  // We were declared failed, and an operator then marked us as left. That is final for an epoch, so
-  // we can only come back with a new epoch.
+  // An operator has marked us as left while we seemed to have failed. The state `left` cannot be
+  // refuted, so we rejoin under a new epoch, as if we had restarted.
   if (item.kind == update_kind::left) {
     shared_.notify(event_kind::declared_failed, shared_.self_row);
     return raise_epoch(self.epoch);
@@ -40,12 +40,12 @@ void local_member::on_update(const update& item, row_id from) {
     on_accusation(item, from);
   } else if (item.subject && item.incarnation >= self.incarnation && *item.subject != self &&
              !shared_.is_damped) {
-    // We never published this record, so we override it with the true one.
+    // The update has a record of us that we never published. We gossip our true record with a
+    // higher incarnation, which replaces it.
     refute(item.incarnation);
   }
 }
 
-/// Handles a `suspect` or `failed` update about our current epoch.
 void local_member::on_accusation(const update& item, row_id from) {
   const bool is_failure = item.kind == update_kind::failed;
   const precedence failure{shared_.self->epoch, item.incarnation, member_state::failed};
@@ -55,8 +55,8 @@ void local_member::on_accusation(const update& item, row_id from) {
     if (!shared_.out_of_ring()) shared_.notify(event_kind::declared_failed, shared_.self_row);
   }
   if (shared_.is_damped) {
-    // We don't refute during flap damping. A peer that merely suspects us has missed the `failed`
-    // update, so we send it that update.
+    // We have failed repeatedly and deliberately stay out of the ring (flap damping), so we don't
+    // refute. A peer that only suspects us has missed our failure, so we send it that update.
     if (!is_failure && from != no_row) shared_.send_update(from, shared_.self_row);
   } else if (!is_failure && shared_.now < refute_from_) {
     refutation_deferred_ = true;
@@ -86,7 +86,6 @@ void local_member::refute(std::uint64_t accused_incarnation) {
 
 // Being out of the ring, because of flap damping or because peers refuse us.
 
-/// Marks our own row as failed, which takes us out of our own ring.
 void local_member::leave_ring(std::uint64_t incarnation) {
   const row& own = shared_.table.at(shared_.self_row);
   const bool was_present = own.present();
@@ -101,9 +100,6 @@ void local_member::return_to_ring() {
   shared_.notify(event_kind::joined, shared_.self_row);
 }
 
-/// Anybody can claim that we have failed many times. So we keep a count of our own, and trust no
-/// higher one. We count a failure only if we have stalled or had an unanswered probe since the
-/// previous one.
 void local_member::count_failure() noexcept {
   if (shared_.is_damped) return;
   if (shared_.now - failed_at_ >= failure_memory(failures_, shared_.timing.hold_down))
@@ -128,8 +124,6 @@ void local_member::announce_damping() {
   shared_.gossip.put(shared_.self_row, gossip_class::failure, shared_.own_update());
 }
 
-/// Nobody probes a member under flap damping, so nobody would notice that it keeps failing. It
-/// therefore counts further stalls and outages itself, and stays out for longer.
 void local_member::extend_damping() {
   LIFERING_CHECK(shared_.is_damped);
   if (!std::exchange(failed_while_damped_, true)) ++failures_;
@@ -144,11 +138,11 @@ void local_member::after_stall(bool may_be_failed) {
   const base::duration memory = failure_memory(1, shared_.timing.hold_down);
   const bool is_repeated = last_stall_ != base::never && shared_.now - last_stall_ < memory;
   last_stall_ = shared_.now;
-  // We put off refuting a suspicion only until the next stall. A process that keeps stalling would
-  // otherwise never refute.
+  // After a first pause we announce at once that we are alive. We also do so if a refutation is
+  // still deferred from the previous pause, so that repeated pauses cannot defer it for ever.
   if (is_repeated && !std::exchange(refutation_deferred_, false)) {
-    // We have stalled repeatedly. If we refuted at once, we might never hear that peers declared us
-    // failed, and flap damping would not take this unreliable member out of the ring.
+    // We have been paused repeatedly, so we delay our refutation for a moment. That gives us time
+    // to hear whether peers have declared us failed, which is what starts flap damping.
     refute_from_ = shared_.stale_until;
   } else if (!shared_.is_damped) {
     publish(fields_of(*shared_.self), gossip_class::refutation);
@@ -171,10 +165,9 @@ void local_member::on_answer(bool is_member) noexcept {
 void local_member::update_connectivity() {
   epoch_before_input_ = shared_.self->epoch;
   const connectivity before = shared_.connectivity;
-  // A denial is an ack that says that its sender does not count us as a member. News of our join
-  // takes time to spread, so we conclude that we are refused only if the denials go on for a while.
-  // While the view keeps changing, as it does when many members join, we wait up to five times as
-  // long. We also do so in a large cluster, whose members don't gossip joins during a mass start.
+  // We count as refused only when peers have denied our membership in their acks for a whole
+  // `grace_period`, since news of our join takes time to spread. We wait up to five times as long
+  // while the member list keeps changing, and in a large cluster, because the news is slower then.
   const base::duration grace_period = 4 * shared_.probe_interval();
   const base::time_point last_change = shared_.is_large() ? shared_.now : shared_.view_changed_at;
   const base::time_point from =
@@ -201,17 +194,16 @@ void local_member::update_connectivity() {
 
 // Other processes with our name.
 //
-// When we hear of a higher epoch of our name, it usually belongs to a process that has ended. So we
-// ping that process, and raise our own epoch if it stays silent. If it answers, we stop, but only
-// once our peers no longer count us as a member. That protects us against a forger, who can answer
-// a ping but cannot keep our peers from acknowledging our probes.
+// A higher epoch of our name usually belongs to a process that has ended. We ping that process, and
+// raise our own epoch if it stays silent. If it answers, and our peers also stop counting us as a
+// member, we stop. The second condition means that a forged answer alone cannot stop us.
 
 void local_member::on_higher_epoch(const update& item) {
   const record_ptr& rival = item.subject;
   const bool may_be_running = item.kind == update_kind::alive && rival && shared_.epoch_confirmed &&
                               rival->address != shared_.self->address;
   if (!may_be_running) return raise_epoch(item.subject_epoch());
-  if (is_epoch_too_high(rival->epoch)) return;
+  if (reject_high_epoch(rival->epoch)) return;
   const record_ptr known = has_name_conflict() ? conflict_.rival : nullptr;
   if (known &&
       precedence{rival->epoch, rival->incarnation} <= precedence{known->epoch, known->incarnation})
@@ -228,12 +220,11 @@ bool local_member::has_name_conflict() const noexcept {
   return conflict_.rival && conflict_.rival->epoch > shared_.self->epoch && shared_.running();
 }
 
-/// Pings the other process that has our name, directly and through a peer. If it has stayed silent
-/// for long enough, we take the name over by raising our epoch.
 void local_member::ping_name_rival() {
   if (must_yield_name()) return yield_name_to(conflict_.rival);
   const auto interval = shared_.timing.probe_interval;
-  // While we hear no peer at all, we may be cut off, and the rival's silence proves nothing.
+  // If we hear no peer at all, we may be cut off. We then keep pinging, because the silence of the
+  // other process with our name does not show that it is dead.
   const bool is_cut_off =
       shared_.peer_count() > 0 && shared_.now - shared_.last_heard > 2 * interval;
   if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.rival->epoch);
@@ -242,7 +233,8 @@ void local_member::ping_name_rival() {
   conflict_.sequence = shared_.next_sequence();
   shared_.send_ping(*conflict_.rival, conflict_.sequence);
   if (shared_.peer_count() == 0) return;
-  shared_.urgent_probes.push_back(shared_.random_peer());  // Its ack says if we are a member.
+  // We also probe a random peer, whose ack tells us whether we still count as a member.
+  shared_.urgent_probes.push_back(shared_.random_peer());
   shared_.datagram(shared_.random_peer())
       .set_ping_request(conflict_.sequence, *conflict_.rival,
                         static_cast<std::uint32_t>(interval.count()));
@@ -278,9 +270,7 @@ const record& local_member::incumbent() const noexcept {
   return *conflict_.rival;
 }
 
-/// Whether this epoch is implausibly far above ours: if we raised ours above it, peers would reject
-/// that (see generation_window). If so, it also counts the update as dropped.
-bool local_member::is_epoch_too_high(std::uint64_t epoch, bool is_fetched) noexcept {
+bool local_member::reject_high_epoch(std::uint64_t epoch, bool is_fetched) noexcept {
   if (generation_of(epoch) < highest_generation(epoch_before_input_, is_fetched)) return false;
   ++shared_.counters.dropped_beyond_window;
   return true;
@@ -288,7 +278,7 @@ bool local_member::is_epoch_too_high(std::uint64_t epoch, bool is_fetched) noexc
 
 void local_member::raise_epoch(std::uint64_t remembered, bool is_fetched) {
   if (!shared_.running() || remembered < shared_.self->epoch ||
-      is_epoch_too_high(remembered, is_fetched))
+      reject_high_epoch(remembered, is_fetched))
     return;
   record_fields next = fields_of(*shared_.self);
   next.epoch = make_epoch(generation_of(remembered) + 1, salt_of(shared_.self->epoch));
@@ -299,7 +289,7 @@ void local_member::raise_epoch(std::uint64_t remembered, bool is_fetched) {
   if (was_damped && !shared_.out_of_ring()) shared_.notify(event_kind::joined, shared_.self_row);
 }
 
-bool local_member::is_for_earlier_epoch(const ping& request) {
+bool local_member::on_misdirected_ping(const ping& request) {
   if (!shared_.is_self(request.target)) return false;
   if (!shared_.epoch_confirmed) raise_epoch(request.target_epoch);
   return request.target_epoch < shared_.self->epoch;
@@ -325,7 +315,8 @@ void local_member::advance() {
       shared_.now - shared_.last_heard >= detector_.longest_suspicion()) {
     extend_damping();
   } else if (std::exchange(failed_while_damped_, false)) {
-    announce_damping();  // Otherwise peers would expect us back at the earlier time.
+    // Our time out of the ring was extended, so we tell the peers when to expect us back.
+    announce_damping();
   }
   if (shared_.now < damped_until_) return;
   shared_.is_damped = false;

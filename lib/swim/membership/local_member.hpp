@@ -25,22 +25,21 @@ class local_member {
   /// An update about our name has arrived. `from` is the sender's row, or no_row.
   void on_update(const update& item, row_id from);
 
-  /// Continues with a new epoch above `remembered`, the epoch that the cluster remembers for our
-  /// name. Does nothing if ours is higher already. A very large jump is allowed only if
-  /// `is_fetched`, which says that `remembered` came from a peer to which we connected ourselves.
+  /// Raises our epoch above `remembered`, the epoch that the cluster has for our name, so that
+  /// peers take us for the newer process. Does nothing if ours is higher already. `is_fetched` says
+  /// that the value came over a connection that we opened, which permits a much larger jump.
   void raise_epoch(std::uint64_t remembered, bool is_fetched = false);
-  /// Called for a ping whose target is not our name and epoch. Returns true if it was meant for an
-  /// earlier epoch of our name; the caller then answers with our record, so that the sender learns
-  /// of the restart. If no member has confirmed our epoch yet, it is first raised above the
-  /// target's.
-  bool is_for_earlier_epoch(const ping& request);
+  /// Handles a ping that is addressed to another name or epoch than ours. Returns true if it was
+  /// meant for an earlier process with our name; the caller then answers with our record. If no
+  /// member has accepted us yet, this first raises our epoch above the one in the ping.
+  bool on_misdirected_ping(const ping& request);
 
   /// Returns true if the ack answers our ping to a process with our name and a higher epoch.
   bool on_ack(std::uint64_t sequence);
 
-  /// A member has refused us because `other` has our name and answers probes. We stop, unless other
-  /// members have admitted us. In that case the other process may be getting the same refusal, so
-  /// the higher epoch decides instead, and only one of the two stops.
+  /// Called when a member has refused us because the running process `other` has our name. We stop,
+  /// unless other members have admitted us. In that case the epochs settle the conflict (see
+  /// on_higher_epoch()), so that only one of the two processes stops.
   void on_name_in_use(const record_ptr& other);
   /// The record of the process that has taken our name. Only valid after we have stopped because of
   /// it.
@@ -61,6 +60,7 @@ class local_member {
   /// the others to have declared us failed.
   void after_stall(bool may_be_failed);
 
+  /// Pings another process that has our name, if there is one, and extends or ends flap damping.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -68,48 +68,62 @@ class local_member {
   base::time_point damping_end() const noexcept { return damped_until_; }
 
  private:
+  /// Handles a `suspect` or `failed` update about our current epoch.
   void on_accusation(const update& item, row_id from);
+  /// Gossips that we are alive, with an incarnation above the accusation's, which overrides it.
   void refute(std::uint64_t accused_incarnation);
+  /// Marks our own row as failed, which takes us out of our own ring.
   void leave_ring(std::uint64_t incarnation);
   void return_to_ring();
+  /// Adds a reported failure of this member to our own count for flap damping. Reports can be
+  /// forged, so one counts only if we have noticed a fault ourselves since the previous one: a
+  /// pause of our process, or an unanswered probe.
   void count_failure() noexcept;
+  /// Takes us out of the ring for a while, because we have failed repeatedly (flap damping).
   void begin_damping(const update& failure);
   /// Gossips our failure count, from which peers can tell how long we stay out of the ring.
   void announce_damping();
+  /// Prolongs our time out of the ring (flap damping) after another pause or outage. We have to
+  /// notice those ourselves, because peers don't probe a member that they list as failed.
   void extend_damping();
   /// Handles an update that gives our name a higher epoch than ours.
   void on_higher_epoch(const update& item);
   /// Whether another process with our name and a higher epoch may be running.
   bool has_name_conflict() const noexcept;
+  /// Pings the other process that has our name, directly and through a peer. If it has stayed
+  /// silent for long enough, we take the name over by raising our epoch.
   void ping_name_rival();
   /// Whether we must stop, because another process with our name runs and peers no longer accept
   /// us.
   bool must_yield_name() const noexcept;
   /// Stops this member, because the process `other` has taken its name.
   void yield_name_to(record_ptr other);
-  bool is_epoch_too_high(std::uint64_t epoch, bool is_fetched = false) noexcept;
+  /// Returns true, and counts a dropped update, if this epoch is so far above ours that it is
+  /// probably forged (see generation_window).
+  bool reject_high_epoch(std::uint64_t epoch, bool is_fetched = false) noexcept;
 
   shared_state& shared_;
   const failure_detector& detector_;
   base::time_point last_refutation_{};  ///< When we last refuted an accusation.
   /// The latest `failed` update about us that we have reported to the application.
   precedence last_failure_{};
-  /// Our epoch before the current input. The limit on how far our epoch may jump is measured from
-  /// it, so that several updates in one packet cannot add up to a larger jump.
+  /// Our epoch before the packet that is being handled. The limit on raising our epoch is measured
+  /// from here, so that it applies to the whole packet and not to each update in it.
   std::uint64_t epoch_before_input_ = shared_.self->epoch;
 
   // Flap damping.
-  base::time_point damped_until_{};
-  std::uint32_t failures_ = 0;    ///< Our recent failures, by our own count.
-  base::time_point failed_at_{};  ///< When the last of those failures happened.
+  base::time_point damped_until_{};  ///< When we return to the ring after repeated failures.
+  std::uint32_t failures_ = 0;       ///< Our recent failures, by our own count.
+  base::time_point failed_at_{};     ///< When the last of those failures happened.
   /// Since our last counted failure, we have stalled or a probe of ours went unanswered.
   bool noticed_own_fault_ = false;
   /// During flap damping we have stalled or been cut off again, and have counted that as one more
   /// failure.
   bool failed_while_damped_ = false;
+  /// When our process was last paused for long enough to be declared failed.
   base::time_point last_stall_ = base::never;
-  /// We refute no suspicion before this time. After repeated stalls we first have to learn whether
-  /// we were declared failed, because that would start flap damping.
+  /// We refute no suspicion before this time. After repeated pauses of our process we first wait to
+  /// hear whether we were declared failed, because that starts flap damping.
   base::time_point refute_from_{};
   /// We have put off refuting a suspicion of us, because it came before `refute_from_`.
   bool refutation_deferred_ = false;

@@ -38,8 +38,8 @@ void membership::apply_alive(const record_ptr& incoming) {
     return replace(id, incoming);
   if (known.present() && incoming->epoch == known.subject->epoch &&
       incoming->incarnation > known.subject->incarnation) {
-    // We heard a suspicion of this incarnation before we got its record. We store the record's
-    // content, and the member stays a suspect.
+    // The record is newer than the stored one, but we have already heard that this version of it is
+    // suspected. So we store the record and keep the member suspect.
     const record_ptr before = known.subject;
     shared_.set_row(id, shared_.intern(incoming), known.incarnation, known.state);
     report_change(id, *before);
@@ -48,7 +48,7 @@ void membership::apply_alive(const record_ptr& incoming) {
 }
 
 void membership::insert(const record_ptr& incoming) {
-  if (!has_room()) return;
+  if (!check_member_limit()) return;
   const row_id id = shared_.table.insert(shared_.intern(incoming), incoming->incarnation,
                                          member_state::alive, true, shared_.now, shared_.random);
   ++shared_.counters.updates_new;
@@ -64,10 +64,10 @@ void membership::insert(const record_ptr& incoming) {
 
 void membership::replace(row_id id, const record_ptr& incoming) {
   const row before = shared_.table.at(id);
-  if (!before.present() && !has_room()) return;
+  if (!before.present() && !check_member_limit()) return;
   const bool is_new_epoch = incoming->epoch != before.subject->epoch;
-  // A failed member may come back by a change of its record, without ever having heard that it was
-  // failed. We tell it, because its application must learn that it had lost its keys.
+  // The member is returning, and may never have heard that we had declared it failed. We send it
+  // that update, so that its application learns that others have owned its keys meanwhile.
   if (!before.present() && !is_new_epoch) shared_.send_update(*incoming, id);
   detector_.dismiss(id);
   shared_.set_row(id, shared_.intern(incoming), incoming->incarnation, member_state::alive);
@@ -96,7 +96,7 @@ void membership::report_change(row_id id, const record& before) {
   }
 }
 
-bool membership::has_room() noexcept {
+bool membership::check_member_limit() noexcept {
   if (shared_.table.present() < shared_.settings.limits.members) return true;
   return reject(shared_.counters.dropped_member_limit);
 }
@@ -144,8 +144,8 @@ bool membership::merge(const view_row& incoming, row_id from) {
     apply_left(id, incoming.incarnation);
     return false;
   }
-  // The peer has a newer record, which we store. But if both tables list the member as failed,
-  // storing it would bring the member back to life.
+  // We store the peer's record if it is newer, unless both tables list the member as failed:
+  // apply_alive() would mark it as alive.
   if (subject.incarnation > known.subject->incarnation && (incoming.present() || known.present())) {
     apply_alive(incoming.subject);
   }
@@ -158,12 +158,10 @@ bool membership::merge(const view_row& incoming, row_id from) {
 
 // Tombstones.
 
-/// Merges a peer's row about a failed or left process that we have never known. `id` is the row of
-/// an earlier process with the same name, or no_row if the name is unknown too.
 void membership::merge_new_tombstone(const view_row& incoming, row_id id) {
   if (id == no_row) {
-    // The tombstone keeps its age. If each member started the age anew, they would pass the
-    // tombstone around for ever.
+    // We take over the age of the dead member's entry (tombstone) from the peer. If the age
+    // restarted at each member, the entry would be passed around and never expire.
     const base::duration age = std::chrono::seconds(incoming.age_seconds);
     if (age >= shared_.timing.tombstone_time) return;
     id = shared_.table.insert(shared_.intern(incoming.subject), incoming.incarnation,

@@ -39,41 +39,43 @@ class membership {
   /// failed.
   bool forget(std::string_view name);
 
-  /// The failed or left members that no newcomer has replaced. A newcomer is a member with a new
-  /// name. It replaces at most one member, which must have fallen silent before the newcomer
-  /// joined. Observers (weight 0) replace only observers, and other members only other members.
-  /// Members that we never heard from are not listed. O(members).
+  /// The failed or left members for which no replacement has joined. A member with a new name
+  /// replaces one member that fell silent before it joined. Both must be observers (weight 0), or
+  /// neither. Members that we never heard from are not listed. O(members).
   std::vector<view_row> unreplaced() const;
 
-  /// Called after our process has stalled. The members that we have asked to prove that they are
-  /// running get their full time to answer again.
+  /// Restarts the timeouts in `unverified_`. Called after our process was paused, since the answers
+  /// may be waiting unread.
   void postpone() noexcept;
 
+  /// Applies the failure reports whose check has timed out, and erases long-dead members.
   void advance();
   base::time_point next_deadline() const noexcept;
 
  private:
   void insert(const record_ptr& incoming);
+  /// Stores a newer record of a known member, marks the member alive, and gossips the change.
   void replace(row_id id, const record_ptr& incoming);
   /// Tells the application that this member's record has changed from `before`.
   void report_change(row_id id, const record& before);
-  /// Whether the table may take another member. If not, it counts the dropped update.
-  bool has_room() noexcept;
+  /// Returns true if the table has room for another member. Otherwise counts a dropped update.
+  bool check_member_limit() noexcept;
   void apply_left(row_id id, std::uint64_t incarnation);
+  /// Merges a peer's row about a failed or left process that we have never known. `id` is the row
+  /// of an earlier process with the same name, or no_row if the name is unknown too.
   void merge_new_tombstone(const view_row& incoming, row_id id);
+  /// Overwrites row `id` with a newer process of the same name that has failed or left.
   void replace_by_tombstone(row_id id, const view_row& newer);
   void expire_tombstones();
 
-  /// A peer says that a later process (a higher epoch) with the name of one of our members has
-  /// failed or left. The member that we know may still be running, for example if the later process
-  /// was a duplicate started by mistake. So we notify the member, and apply the peer's report only
-  /// if it stays silent for a probe interval. If it is running, it raises its epoch above the other
-  /// one.
+  /// A peer's report that a newer process with the name of one of our members has failed or left.
+  /// Our member may still be running, for example if the newer process was started by mistake. So
+  /// we ping our member, and apply the report only if it stays silent for a probe interval.
   struct pending_tombstone {
     row_id id;
     view_row newer;  ///< The peer's row for the later process, which has failed or left.
     base::time_point notified_at;
-    postponements postponed{};
+    postponements postponed{};  ///< Limits how often pauses of our process extend the wait.
   };
 
   shared_state& shared_;

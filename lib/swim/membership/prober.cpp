@@ -23,8 +23,6 @@ constexpr int ticks_per_interval = 5;
 
 // Choosing targets.
 
-/// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
-/// wake up at the same moments, and waking up is most of what an idle member costs.
 base::time_point prober::probe_time_after(base::duration pause) const noexcept {
   return base::round_up(shared_.now + pause, shared_.timing.probe_interval / ticks_per_interval);
 }
@@ -68,9 +66,6 @@ void prober::start_probe(row_id id, base::time_point deadline) {
   send_ping(probes_.back(), timestamp);
 }
 
-/// Sets the times of a probe that begins now. It lasts until `deadline`, or longer if the round
-/// trip to its target is so long that there would be no time for a second try and for indirect
-/// probes.
 void prober::set_timers(probe& pending, base::time_point deadline) {
   const base::duration timeout = shared_.ping_timeout(pending.target);
   pending.tries = 0;
@@ -80,8 +75,6 @@ void prober::set_timers(probe& pending, base::time_point deadline) {
   pending.deadline = std::max(deadline, shared_.now + 2 * timeout);
 }
 
-/// Extends the probe's timers if our estimate of the round trip to its target has grown since the
-/// probe started.
 void prober::extend_for_round_trip(probe& pending) const noexcept {
   const base::duration timeout = shared_.ping_timeout(pending.target);
   if (pending.udp_refused) return;
@@ -96,10 +89,9 @@ void prober::send_ping(probe& pending, std::uint64_t timestamp) {
                     pending.target);
 }
 
-/// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
 void prober::retry(probe& pending) {
   const base::duration timeout = shared_.ping_timeout(pending.target);
-  // Retries help against random packet loss, but they make congestion worse, so we then send fewer.
+  // We send fewer retries while the network is congested, since they would add to the congestion.
   const bool is_congested = shared_.is_congested();
   if (pending.next_round <= shared_.now) {
     pending.next_round = base::never;
@@ -122,7 +114,6 @@ void prober::retry(probe& pending) {
   pending.next_try = pending.tries < direct_tries_max ? shared_.now + pause : base::never;
 }
 
-/// Asks that many members for an indirect probe, and pings the target over TCP.
 void prober::try_other_paths(probe& pending, std::size_t indirect_probers) {
   if (pending.rounds++ == 0) {
     pending.next_via = shared_.random_index(shared_.peer_count());
@@ -138,8 +129,6 @@ void prober::try_other_paths(probe& pending, std::size_t indirect_probers) {
     pending.host_may_exist = true;
 }
 
-/// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
-/// before is asked first.
 void prober::request_indirect_probes(probe& pending, std::size_t wanted) {
   const record& target = shared_.record_of(pending.target);
   const auto time_left =
@@ -180,12 +169,12 @@ void prober::on_ack(const ack& answer, row_id peer) {
     send_ack(relays_[i]);
     return end_relay(i);
   }
-  // The ack is too late for its probe, but the next probe of this peer will wait longer.
+  // The ack's probe has ended. We still measure the round trip, so that the next probe of this peer
+  // waits longer.
   measure_round_trip(answer.sequence, peer);
   ++shared_.counters.dropped_unknown_sequence;
 }
 
-/// Takes the round trip from the ack of a direct ping, unless our own stall has delayed the ack.
 void prober::measure_round_trip(std::uint64_t sequence, row_id peer) {
   const auto measured = shared_.age_of(sequence);
   if (!measured || peer == no_row || shared_.now < shared_.stale_until) return;
@@ -198,7 +187,6 @@ void prober::measure_round_trip(std::uint64_t sequence, row_id peer) {
   shared_.counters.round_trip_microseconds += to_microseconds(*measured);
 }
 
-/// Records what an ack by UDP says about our path to the target.
 void prober::note_working_path(const probe& pending, row_id peer) {
   std::erase_if(preferred_,
                 [&](const preferred_prober& entry) { return entry.target == pending.target; });
@@ -255,9 +243,9 @@ void prober::on_port_closed(const endpoint& address) {
     if (!target || target->address != address) continue;
     was_probe = true;
     if (!is_current(pending) || std::exchange(pending.udp_refused, true)) continue;
-    // If the process is dead, the indirect probers find its port closed at once too, and the probe
-    // ends before their second round. So unless the target is a suspect already, we now ask as many
-    // members as all rounds together would.
+    // The target's port is closed, so this probe will probably end after one round of indirect
+    // probes. We therefore ask the members of all rounds at once, unless the target is a suspect
+    // already.
     const unsigned rounds = shared_.is_alive(pending.target) ? indirect_rounds : 1;
     try_other_paths(pending, std::size_t{rounds} * shared_.timing.indirect_probes);
     shorten_if_refused(pending);
@@ -268,9 +256,9 @@ void prober::on_port_closed(const endpoint& address) {
     send_nack(relays_[i]);
     end_relay(i);
   }
-  // If the datagram that hit the closed port was gossip, its receiver may have died, so we probe it
-  // now. We don't if the datagram was itself a probe, since probes would then cause each other
-  // without end, or if we know that the member can be reached through an indirect prober.
+  // A member whose port is closed may have died, so we probe it now. There are two exceptions. If
+  // the rejected datagram was itself a probe, another one would start an endless chain. If we reach
+  // the member through an indirect prober, the error is expected.
   const row_id id = was_probe ? no_row : shared_.table.find_address(address);
   const auto is_known = [id](const preferred_prober& entry) { return entry.target == id; };
   if (shared_.is_alive(id) && std::ranges::none_of(preferred_, is_known)) {
@@ -278,14 +266,11 @@ void prober::on_port_closed(const endpoint& address) {
   }
 }
 
-/// When the target has refused both UDP and TCP, we wait only as long as the indirect probers need
-/// to answer.
 void prober::shorten_if_refused(probe& pending) const noexcept {
   if (!pending.udp_refused || !pending.tcp_refused) return;
   pending.deadline = std::min(pending.deadline, shared_.now + 2 * shared_.ping_timeout());
 }
 
-/// Ends a probe that got no ack by UDP.
 void prober::end_without_ack(probe& pending) {
   const probe ended = remove(pending);
   if (!is_current(ended)) return;
@@ -294,8 +279,8 @@ void prober::end_without_ack(probe& pending) {
     return shared_.note_blocked(ended.target, transport_protocol::udp, true);
   }
   ++shared_.counters.probes_failed;
-  // An indirect prober that sent neither an ack nor a nack suggests that we are the one who cannot
-  // hear (Lifeguard IV-A).
+  // Each indirect prober that sent neither an ack nor a nack worsens our local health score, since
+  // its silence suggests that our own network is at fault (Lifeguard IV-A).
   if (!ended.udp_refused) {
     local_.on_unanswered_probe();
     shared_.counters.nacks_missed += ended.indirect_probers - ended.nacks;
@@ -318,15 +303,11 @@ prober::probe prober::remove(probe& pending) noexcept {
   return removed;
 }
 
-/// Whether the probe's target is still alive or suspect, and has not restarted since the probe
-/// began.
 bool prober::is_current(const probe& pending) const noexcept {
   const row& known = shared_.table.at(pending.target);
   return known.present() && known.subject->epoch == pending.target_at_start.epoch;
 }
 
-/// The pending probe that an answer with this sequence number belongs to, or null. `peer` is the
-/// answer's sender, which is needed to match the ack of a repeated direct ping.
 prober::probe* prober::find(std::uint64_t sequence, row_id peer) noexcept {
   for (probe& pending : probes_) {
     const bool is_repeated_ping =
@@ -341,20 +322,20 @@ prober::probe* prober::find(std::uint64_t sequence, row_id peer) noexcept {
 void prober::on_ping(const endpoint& from, const judged_sender& peer, const ping& request) {
   if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
-    if (local_.is_for_earlier_epoch(request)) {
+    if (local_.on_misdirected_ping(request)) {
       shared_.send_update(from, shared_.self_row);
     }
     return;
   }
-  // Another process with our name pings us to see whether the name is taken. We are leaving, so we
-  // stay silent: an ack would make it stop.
+  // Another process with our name is checking whether the name is taken. We are leaving, so we
+  // don't answer, and that process can have the name.
   if (!shared_.running() && peer.state == sender_state::same_name) return;
   packet& answer = shared_.datagram(from);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
   if (!peer.rights.is_served) return;
-  // We tell a suspect of the suspicion only at the address in its record. A member that can send
-  // but cannot be reached at that address must not be able to refute, or it would stay for ever.
+  // We add gossip for a suspect only if its ping came from its advertised address. The gossip lets
+  // it refute the suspicion, and a member that nobody can reach at that address should fail.
   const bool is_suspect = shared_.table.at(peer.row).state == member_state::suspect;
   if (!is_suspect || from == shared_.address_of(peer.row)) shared_.piggyback(answer, peer.row);
 }
@@ -398,7 +379,8 @@ void prober::send_nack(relay& pending) {
 }
 
 void prober::end_relay(std::size_t index) noexcept {
-  std::swap(relays_[index], relays_[--relays_used_]);  // Keeps the storage of the target's name.
+  // We swap instead of erasing, so that the entry's string buffer can be reused.
+  std::swap(relays_[index], relays_[--relays_used_]);
 }
 
 // Timers.
@@ -411,7 +393,7 @@ void prober::advance() {
       end_without_ack(pending);
     } else if (std::min(pending.next_try, pending.next_round) > shared_.now) {
       continue;
-    } else if (admission_.sends_undecryptable(pending.target)) {
+    } else if (admission_.try_presume_ack(pending.target)) {
       detector_.on_heard(remove(pending).target);
     } else {
       retry(pending);
@@ -433,7 +415,7 @@ void prober::advance_relays() {
     if (relayed.retry_at <= shared_.now) {
       relayed.retry_at = base::never;
       const row_id id = shared_.find_epoch(relayed.request.target, relayed.request.target_epoch);
-      if (id != no_row && admission_.sends_undecryptable(id)) send_ack(relayed);
+      if (id != no_row && admission_.try_presume_ack(id)) send_ack(relayed);
       send_ping(relayed);
     }
     if (relayed.nack_at <= shared_.now) send_nack(relayed);
@@ -468,7 +450,8 @@ void prober::restart() {
 
 void prober::postpone(base::duration delay) noexcept {
   for (probe& pending : probes_) {
-    pending.host_may_exist = true;  // We may have missed the host's reaction.
+    // We may have missed a reply while paused, so we must not report the host as unreachable.
+    pending.host_may_exist = true;
     if (!pending.postponed.allow_another()) continue;
     if (pending.next_try != base::never) pending.next_try += delay;
     if (pending.next_round != base::never) pending.next_round += delay;

@@ -48,6 +48,7 @@ class prober {
   /// confirm it.
   void on_port_closed(const endpoint& address);
 
+  /// Retries or ends the pending probes, and starts the next regular probe when it is due.
   void advance();
   base::time_point next_deadline() const noexcept;
 
@@ -71,8 +72,8 @@ class prober {
     row_id target = no_row;
     /// The target's epoch, incarnation and state when the probe started.
     precedence target_at_start{};
-    /// The sequence number of this probe's indirect pings and TCP pings. Each direct ping uses its
-    /// send time as its sequence number instead; that of the first one is `sequence` - 1.
+    /// The sequence number of this probe's indirect pings and TCP pings. Direct pings carry their
+    /// send time as their sequence number; the first one carries `sequence` - 1.
     std::uint64_t sequence = 0;
     base::time_point started{};
     postponements postponed{};  ///< Limits how often stalls of our process may extend this probe.
@@ -92,12 +93,13 @@ class prober {
     bool tcp_answered = false;
     bool udp_refused = false;  ///< A ping got the ICMP error "port unreachable".
     bool tcp_refused = false;
-    /// The target's host has reacted to our TCP connection, or we could not test that. The
-    /// accusation then does not claim that the host is unreachable.
+    /// The target's host has reacted to our TCP connection, or we could not test that. If the probe
+    /// fails, we then do not report the host as unreachable.
     bool host_may_exist = false;
-    /// Silence will not count against the target; see expect_no_answers().
+    /// We will not suspect the target if it stays silent, because the cluster is overloaded.
     bool is_inconclusive = false;
 
+    /// Whether the target's UDP and TCP ports are closed, and no indirect prober has reached it.
     bool refused_on_all_paths() const noexcept {
       return udp_refused && tcp_refused && nacks == indirect_probers;
     }
@@ -125,29 +127,51 @@ class prober {
   row_id next_target();
   /// The member that follows us when all members are ordered in a circle by their names' hashes.
   row_id successor();
+  /// The time of the next probe, rounded up to a fifth of the interval. Members on one machine thus
+  /// wake up at the same moments, and waking up is most of what an idle member costs.
   base::time_point probe_time_after(base::duration pause) const noexcept;
   void start_probe(row_id id, base::time_point deadline);
+  /// Sets the retry times and the deadline of a probe that begins now. The probe lasts until
+  /// `deadline`, but at least two ping timeouts, so that a distant target gets a second try.
   void set_timers(probe& pending, base::time_point deadline);
+  /// Extends the probe's timers if our estimate of the round trip to its target has grown since the
+  /// probe started.
   void extend_for_round_trip(probe& pending) const noexcept;
   void send_ping(probe& pending, std::uint64_t timestamp);
+  /// Updates our round-trip estimates from the ack of a direct ping. Ignores the ack if our own
+  /// process was just paused, since that may have delayed it.
   void measure_round_trip(std::uint64_t sequence, row_id peer);
+  /// Repeats the direct ping, or tries indirect probes and TCP, whichever is due.
   void retry(probe& pending);
+  /// Asks `indirect_probers` members to ping the target for us, and pings the target over TCP.
   void try_other_paths(probe& pending, std::size_t indirect_probers);
+  /// Asks up to `wanted` alive members to ping the target. One that has reached the target for us
+  /// before is asked first.
   void request_indirect_probes(probe& pending, std::size_t wanted);
+  /// Handles the result of a probe's ping over TCP.
   void on_stream_ended(std::uint64_t sequence, const stream_outcome& outcome);
   /// Handles the success of a probe. `not_a_member` says that the ack denied our membership.
   void on_answered(const probe& pending, bool not_a_member);
+  /// Notes whether the target's UDP ack came directly or through the indirect prober `peer`.
   void note_working_path(const probe& pending, row_id peer);
+  /// Shortens the probe if the target's UDP and TCP ports are both closed. We then wait only as
+  /// long as the indirect probers need to answer.
   void shorten_if_refused(probe& pending) const noexcept;
+  /// Ends a probe that got no ack by UDP.
   void end_without_ack(probe& pending);
   /// Takes the probe out of `probes_` and returns it.
   probe remove(probe& pending) noexcept;
+  /// Whether the probe's target is still alive or suspect, and has not restarted since the probe
+  /// began.
   bool is_current(const probe& pending) const noexcept;
+  /// The pending probe that an answer with this sequence number belongs to, or null. `peer` is the
+  /// answer's sender, which is needed to match the ack of a repeated direct ping.
   probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;
 
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
   void send_ack(const relay& pending);
+  /// Runs the timers of the indirect probes that we make for other members.
   void advance_relays();
   /// Removes the indirect probe at this index of `relays_`.
   void end_relay(std::size_t index) noexcept;
@@ -162,7 +186,8 @@ class prober {
   /// the others are kept so that their strings can be reused without allocating.
   std::vector<relay> relays_;
   std::size_t relays_used_ = 0;
-  /// For targets that we reached only indirectly, the member that got through; the latest is last.
+  /// For each target that we could reach only indirectly, the member that relayed our probe. The
+  /// oldest entry comes first.
   std::vector<preferred_prober> preferred_;
   base::time_point next_probe_ = probe_time_after(shared_.jitter(shared_.probe_interval()));
   /// Every second probe goes to successor(), and the others follow a shuffled round robin.
@@ -171,6 +196,7 @@ class prober {
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
   static constexpr std::size_t probes_max = 64;
+  /// The most indirect probes that we make for other members at once.
   static constexpr std::size_t relays_max = 512;
   static constexpr std::size_t preferred_probers_max = 64;
 };

@@ -29,8 +29,8 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
   request.body = sync_request{join, !shared_.epoch_confirmed};
-  // While the members refuse us, we only fetch their view. If we sent our own row, they would
-  // refuse this exchange too.
+  // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
+  // record would make the peer refuse this exchange too.
   if (join || !shared_.is_refused()) {
     send_view(created->stream, own_row_only);
   } else {
@@ -113,7 +113,6 @@ void stream_handler::on_frame(stream_id stream, const packet& content, const jud
   on_reply(*state, content, peer);
 }
 
-/// A frame on a stream that the peer opened.
 void stream_handler::on_request(stream_state& state, const packet& content,
                                 const judged_sender& peer) {
   const sender& from = content.from;
@@ -147,7 +146,6 @@ void stream_handler::on_request(stream_state& state, const packet& content,
   }
 }
 
-/// A frame on a stream that we opened.
 void stream_handler::on_reply(stream_state& state, const packet& content,
                               const judged_sender& peer) {
   const sender& from = content.from;
@@ -186,19 +184,18 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
   const ping& request = std::get<ping>(content.body);
   if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
-    // The ping was meant for an earlier epoch of our name, so we answer with our record. That may
-    // have been impossible by datagram, where a reply to an unknown sender must not be larger than
-    // its ping.
-    if (local_.is_for_earlier_epoch(request))
+    // If the ping was meant for an earlier process with our name, we answer with our record, so
+    // that the sender learns of the restart.
+    if (local_.on_misdirected_ping(request))
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
   packet& answer = shared_.frame(state.stream);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
-  // The sender pings over TCP, so our datagrams may not reach it. We therefore tell it here if our
-  // table lists it as failed or replaced. If its ping carried an accusation, we add our own row as
-  // the refutation.
+  // Gossip by UDP may not reach the sender, so we add two updates to the ack. If our table lists
+  // the sender as failed or outdated, we add that entry. If the ping carried updates, which may
+  // accuse us, we add our own entry as the refutation.
   const row_id id = peer.state == sender_state::replaced ? shared_.table.find(peer.name) : peer.row;
   if (id != no_row && peer.state != sender_state::member) {
     answer.updates.push_back(shared_.update_of(id));
@@ -209,8 +206,8 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
 
 void stream_handler::serve_message(stream_state& state, const judged_sender& peer,
                                    const user_message& message) {
-  // A message carries the hash of its recipient's name as its sequence number. If that is not ours,
-  // the message was meant for an earlier member at our address.
+  // We drop the message if its sender is unknown, or if it was meant for an earlier member at our
+  // address. Its `sequence` field holds the hash of the intended receiver's name.
   if (!peer.rights.is_served || message.sequence != hash_bytes(shared_.self->name())) {
     drop(peer.rights.is_served ? shared_.counters.dropped_not_for_us
                                : shared_.counters.dropped_bad_sender);
@@ -228,8 +225,6 @@ void stream_handler::serve_message(stream_state& state, const judged_sender& pee
 
 // Exchanges.
 
-/// Sends our member table. Our own row comes first, so that the peer can verify us before it
-/// decides whether to trust the other rows.
 void stream_handler::send_view(stream_id stream, bool own_row_only) {
   LIFERING_CHECK(shared_.self_row == 0);
   view_rows* batch = nullptr;
@@ -261,8 +256,6 @@ void stream_handler::resume_exchanges() {
     if (streams_[i].stage != step::opening) resume_exchange(streams_[i]);
 }
 
-/// Takes the next step of an exchange, if the peer's view has arrived and admission has decided on
-/// the peer.
 void stream_handler::resume_exchange(stream_state& state) {
   const candidate* peer = admission_.candidate_on(state.stream);
   const bool is_refused = peer != nullptr && peer->stage == candidate::step::refused;
@@ -298,9 +291,9 @@ void stream_handler::refuse_join(stream_state& state, const sender& from, refusa
 
 void stream_handler::refuse(stream_state& state, refusal answer) {
   packet& sent = shared_.frame(state.stream);
-  // If we refuse the peer because its name is in use, attaching the record of the member with that
-  // name makes the peer stop for good. So we attach it only if that member is known to be running:
-  // either it has just answered a probe, or it is this member.
+  // A `name_in_use` refusal makes the peer stop for good if it includes the record of the member
+  // with that name. So we include the record only if that member is certainly running: it has just
+  // answered a probe, or it is this member.
   const row_id incumbent =
       answer.reason == refusal_reason::name_in_use ? shared_.table.find(state.peer_name) : no_row;
   if (incumbent == shared_.self_row ||
@@ -324,15 +317,16 @@ void stream_handler::on_ended(const stream_ended& input) {
   } else if (!state->connected && (error == errc::unreachable ||
                                    (error == errc::timed_out && state->kind != purpose::probe &&
                                     state->kind != purpose::request))) {
-    // We could not connect. The member may be dead, or TCP may be blocked. We note the latter as a
-    // guess, which the prober confirms if the member answers a ping by UDP.
+    // We could not connect, so the member is dead or TCP is blocked. We record that TCP may be
+    // blocked. The prober marks that as certain if the member then answers a ping by UDP.
     const row_id id = shared_.table.find_address(state->peer);
     if (shared_.is_alive(id) && shared_.table.at(id).since <= state->opened) {
       shared_.note_blocked(id, transport_protocol::tcp, false);
       if (state->kind != purpose::probe) shared_.urgent_probes.push_back(id);
     }
   }
-  // A peer that closes without an answer had no room for the stream.
+  // If the peer has closed the stream without an answer, we assume that it had too many streams
+  // open, and report `busy`.
   erase(*state, {.error = error ? error : std::error_code(errc::busy),
                  .detail = input.detail,
                  .had_no_route = input.had_no_route});

@@ -108,7 +108,7 @@ class stream_handler {
     base::time_point opened{};
     step stage{};
     bool connected = false;
-    /// On an accepted stream: the peer says that no member has accepted its epoch yet.
+    /// On an accepted stream: the peer has just started, and no member has accepted its epoch yet.
     bool fresh = false;
     /// On an accepted stream: the name of the peer that asked to exchange views.
     std::string peer_name{};
@@ -124,15 +124,23 @@ class stream_handler {
   stream_state* open(const endpoint& to, purpose kind, completion done,
                      base::duration deadline = base::duration::max());
   bool send_ping(const record& target, std::uint64_t sequence, purpose kind, completion done);
+  /// Sends our member table. Our own row comes first, so that the peer can verify us before it
+  /// decides whether to trust the other rows.
   void send_view(stream_id stream, bool own_row_only = false);
+  /// A frame on a stream that the peer opened.
   void on_request(stream_state& state, const packet& content, const judged_sender& peer);
+  /// A frame on a stream that we opened.
   void on_reply(stream_state& state, const packet& content, const judged_sender& peer);
   /// Merges a frame of the peer's member table, and continues the exchange.
   void on_rows(stream_state& state, const sender& from, const view_rows& rows);
+  /// Continues an exchange of member lists, once the peer's list has arrived and we have admitted
+  /// or refused the peer.
   void resume_exchange(stream_state& state);
+  /// Answers a ping that has arrived over TCP.
   void serve_ping(stream_state& state, const packet& content, const judged_sender& peer);
   void serve_message(stream_state& state, const judged_sender& peer, const user_message& message);
   void refuse(stream_state& state, refusal answer);
+  /// Refuses the peer's join, and reports the refusal for the log unless we are merely busy.
   void refuse_join(stream_state& state, const sender& from, refusal answer);
   void close(stream_state& state, const stream_outcome& outcome = {});
   /// Forgets the stream and calls its completion handler.

@@ -39,6 +39,7 @@ class broadcast_queue {
   /// new was queued.
   std::uint64_t generation() const noexcept { return generation_; }
 
+  /// The most broadcasts that we keep for gossiping and resending.
   static constexpr std::size_t kept_max = 256;
   static constexpr std::size_t bytes_max = std::size_t{256} * 1024;
 

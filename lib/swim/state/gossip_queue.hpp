@@ -41,6 +41,7 @@ class gossip_queue {
 
   void remove(row_id subject) noexcept;
   void clear(gossip_class kind) noexcept { drop_exhausted(lists_[index_of(kind)], 0); }
+  /// Drops all queued updates.
   void clear() noexcept { drop_exhausted(0); }
 
   /// Appends updates of at most `budget` bytes in all to `out` and counts them as sent. Entries
@@ -82,6 +83,7 @@ class gossip_queue {
   using list = std::list<entry>;
 
   static std::size_t index_of(gossip_class kind) noexcept { return static_cast<std::size_t>(kind); }
+  /// The list in `lists_` for this entry's class and number of transmissions.
   list& list_of(const entry& item);
   void drop(list& from, list::iterator item) noexcept;
   void drop_exhausted(std::vector<list>& lists, unsigned limit) noexcept;

@@ -62,8 +62,8 @@ void member_table::change(row_id id, record_ptr subject, std::uint64_t incarnati
   if (!known.is_peer) return;  // Our own row is never probed and never expires.
   if (was_present && !known.present()) remove_from_probe_order(id);
   if (!was_present && known.present()) add_to_probe_order(id, random);
-  // If the member had failed or left before, `tombstones_` may list it twice now. Readers skip
-  // the outdated one.
+  // If the member has failed or left before, `tombstones_` may now list it twice. The older entry
+  // is skipped when the list is read.
   if (!known.present() && entered_state) add_tombstone(id, now);
 }
 
@@ -164,9 +164,8 @@ void member_table::remove_from_probe_order(row_id id) {
     rows_[probe_order_[to]].order_index = static_cast<std::uint32_t>(to);
   };
   std::size_t hole = rows_[id].order_index;
-  // The last member fills the hole. If the hole is in the part that was already probed in this
-  // round, that member would not be probed in this round, so we first move the hole to the border
-  // between the probed and the unprobed part.
+  // We remove the member by moving the last one into its slot (the hole). A hole before `cursor_`
+  // is first moved up to the cursor, so that the moved member is still probed in this round.
   if (hole < cursor_) {
     --cursor_;
     move(cursor_, hole);
@@ -177,8 +176,6 @@ void member_table::remove_from_probe_order(row_id id) {
   rows_[id].order_index = no_row;
 }
 
-/// Adds a row to the count and the digests of present members, or takes it out. A digest is a sum
-/// of hashes, so it does not depend on order and can be updated in constant time.
 void member_table::update_totals(const row& value, bool add) noexcept {
   if (!value.present()) return;
   const std::uint64_t hash = hash_bytes(value.subject->name());

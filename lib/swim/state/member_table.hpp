@@ -94,6 +94,7 @@ class member_table {
   void mark_heard(row_id id, base::time_point now, std::uint64_t fingerprint) noexcept;
   /// Stores whether the member's last ack said that it does not count us as a member.
   void mark_denial(row_id id, bool denies_us) noexcept { rows_[id].denies_us = denies_us; }
+  /// Notes that another process answers at this failed member's address, so we stop contacting it.
   void mark_address_reused(row_id id) noexcept { rows_[id].address_reused = true; }
   void mark_round_trip(row_id id, base::duration measured) noexcept;
 
@@ -128,8 +129,9 @@ class member_table {
   /// The oldest tombstone, no_row if there is none.
   row_id oldest_tombstone();
 
-  /// A random failed member among the `within` members that have most recently failed or left.
-  /// Returns no_row if all of those have left or have lost their address to another process.
+  /// Picks a random failed member to contact, from the last `within` members that have failed or
+  /// left. Skips those that have left or whose address another process has now. Returns no_row if
+  /// none remains.
   row_id random_failed(base::rng& random, std::size_t within);
 
  private:
@@ -137,6 +139,8 @@ class member_table {
   void add_tombstone(row_id id, base::time_point since);
   void add_to_probe_order(row_id id, base::rng& random);
   void remove_from_probe_order(row_id id);
+  /// Adds a row to the count and the digests of present members, or takes it out. A digest is a sum
+  /// of hashes, so it does not depend on order and can be updated in constant time.
   void update_totals(const row& value, bool add) noexcept;
 
   std::deque<row> rows_;  ///< Not a vector, which wastes a quarter of its memory on average.

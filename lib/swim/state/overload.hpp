@@ -35,8 +35,8 @@ class overload {
   /// has more than `mass_join_size` members.
   void on_late(base::time_point now, base::duration late, bool is_large) noexcept {
     late_until_ = now + 2 * std::min(late, 2 * interval_);
-    // Extend the period in which members count as joining by the time that our process was paused,
-    // because we could not have seen further joins meanwhile.
+    // We assume for longer that members are joining, by the time for which our process was paused.
+    // We could not have seen joins during the pause.
     if (std::exchange(has_seen_joins_, false)) joins_until_ += std::min(late, 2 * window());
     if (is_large) overloaded_until_ = now + window();
   }
@@ -45,8 +45,8 @@ class overload {
   /// differs from ours in size by that many.
   void on_joins(base::time_point now, std::size_t count) noexcept {
     if (count == 0) return;
-    // While member lists still differ by many members, we keep counting as overloaded. Our timers
-    // may be punctual again only because we are skipping work.
+    // We stay in the overloaded state while many members are still joining. Our timers may be on
+    // time again only because that state makes us skip work.
     if (count > mass_join_size / 2 && is_mass_start(now)) overloaded_until_ = now + window();
     const auto extension =
         interval_ / 2 * static_cast<std::int64_t>(std::min(count, mass_join_size));
@@ -68,8 +68,10 @@ class overload {
   /// How long we count as overloaded after the last sign of overload.
   base::duration window() const noexcept { return 6 * interval_; }
 
-  base::duration interval_;
+  base::duration interval_;  ///< The probe interval.
+  /// After this time, we never assume that the whole cluster is starting.
   base::time_point startup_ends_;
+  /// Until this time optional work waits, because a timer has fired late.
   base::time_point late_until_ = base::time_point::min();
   base::time_point overloaded_until_ = base::time_point::min();
   /// Until this time we assume that members are still joining.

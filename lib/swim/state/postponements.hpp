@@ -5,11 +5,9 @@
 
 namespace lifering::swim {
 
-/// When our process wakes late, the answer that we wait for may lie unread in the socket's buffer,
-/// so deadlines move. But a process under a CPU quota wakes late every time, and would never reach
-/// any deadline. After each wake-up it does read its socket, though. So a peer that has stayed
-/// silent through several wake-ups is really silent, and each deadline is postponed only that
-/// often.
+/// Counts how often one deadline was postponed, and limits that. We postpone a deadline when our
+/// process wakes late, since the awaited answer may lie unread in the socket. Without a limit, a
+/// process that always wakes late, as under a CPU quota, would never detect a failure.
 class postponements {
  public:
   /// Counts a postponement. Returns false if there have been too many, and the deadline must stay.

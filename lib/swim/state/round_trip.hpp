@@ -46,10 +46,9 @@ class round_trip {
   bool measured_ = false;
 };
 
-/// Notices congestion. When a link fills up, the round trips to all peers behind it grow at once.
-/// If we learned that peer by peer, the repeated pings of each failing probe would congest the link
-/// further. So when two different peers answer very late, we expect the same of all for a while.
-/// One late peer says nothing about the others: its process may have been paused.
+/// Detects a congested network link. When two different peers answer very late, we expect long
+/// round trips to all peers for a while, so that probes wait longer instead of adding retries to
+/// the congestion. One late peer is not enough, since its process may just have been paused.
 class congestion {
  public:
   /// Called when a peer's ack has come later than the probe timeout. Two late acks count as

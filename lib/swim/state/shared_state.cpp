@@ -111,8 +111,8 @@ packet& shared_state::send_ping(const record& target, std::uint64_t sequence) {
   return outgoing;
 }
 
-// Only an alive member gets a nonzero result. A suspicion can raise the stored incarnation although
-// we have not received the record of that incarnation.
+// Returns 0 for a suspect too, because a suspicion can raise the incarnation in our table before we
+// have the record of that incarnation.
 std::uint64_t shared_state::ring_incarnation_of(row_id id) const {
   if (!is_alive(id)) return 0;
   const record& known = *table.at(id).subject;
@@ -153,8 +153,8 @@ update shared_state::update_of(row_id id) const {
     result.accuser = self->name();
     result.accuser_epoch = self->epoch;
   }
-  // If flap damping makes us announce our own failure, claim the full number of accusers, so that
-  // peers accept the failure without waiting for confirmations.
+  // When we announce our own failure (flap damping), we report the full number of accusers, so that
+  // peers accept it without waiting for confirmations.
   if (result.kind == update_kind::failed && id == self_row)
     result.accuser_count = accusers_needed_max;
   return result;

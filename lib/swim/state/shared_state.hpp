@@ -47,7 +47,7 @@ struct shared_state {
   member_table table;
   gossip_queue gossip;
   broadcast_queue broadcasts;
-  local_health health;
+  local_health health;  ///< Estimates whether we ourselves are slow or badly connected.
   round_trip round_trips;
   swim::congestion congestion;
   /// Any module may add members here. The prober probes them immediately, at the end of the call.
@@ -78,9 +78,11 @@ struct shared_state {
   /// Shortly after our process was paused, the packets that we read may have waited in the socket
   /// throughout the pause. Until this time we therefore treat them as possibly out of date.
   base::time_point stale_until = now;
+  /// Detects that this process gets too little processor time.
   swim::overload overload{now, timing.probe_interval};
 
   bool running() const noexcept { return state == run_state::running; }
+  /// Whether we still take part in the protocol, which includes the time while we are leaving.
   bool active() const noexcept { return running() || state == run_state::leaving; }
   /// Whether the cluster has more than `mass_join_size` members, even if we don't know them yet.
   bool is_large() const noexcept {
@@ -91,6 +93,7 @@ struct shared_state {
   bool is_congested() const noexcept { return congestion.round_trip(now).count() > 0; }
   /// Whether the other members refuse to accept us as a member.
   bool is_refused() const noexcept { return connectivity == connectivity::refused; }
+  /// Whether we own no keys, because we have failed repeatedly or the other members refuse us.
   bool out_of_ring() const noexcept { return is_damped || is_refused(); }
   bool is_self(std::string_view name) const noexcept { return name == self->name(); }
 
@@ -134,8 +137,8 @@ struct shared_state {
   base::duration probe_duration() const noexcept { return health.scale(probe_interval()); }
   /// The time in which gossip brings an update to most members.
   base::duration spread_time() const noexcept { return 2 * gossip_interval(); }
-  /// How long we wait for the ack of a direct ping. It follows the round trips to all peers, and
-  /// grows when our local health is poor.
+  /// How long we wait for the ack of a direct ping. It is derived from the round trips to all
+  /// peers, and grows while we ourselves seem to be slow (see local_health.hpp).
   base::duration ping_timeout() const noexcept;
   /// The timeout of a direct ping to a particular peer, from the round trip that we last measured
   /// to it. For a distant peer or on a congested link this can exceed the option probe_timeout, up
@@ -150,9 +153,9 @@ struct shared_state {
   /// A random duration in [0, limit).
   base::duration jitter(base::duration limit) noexcept;
 
-  // Sequence numbers. An even one is also the time at which its ping was sent, like TCP's timestamp
-  // option (RFC 7323). So every ack gives a round trip, even if the ping was one of several, or if
-  // its probe has long ended. Requests that may be repeated or relayed get an odd number.
+  // Sequence numbers of requests. An even number encodes the time at which its ping was sent, like
+  // TCP's timestamp option (RFC 7323), so the ack alone gives the round trip. Requests that may be
+  // repeated or relayed get an odd number, and are not timed.
 
   /// The sequence number for a request that may be repeated or relayed. It is odd.
   std::uint64_t next_sequence() noexcept { return next_timestamp() + 1; }
@@ -164,8 +167,8 @@ struct shared_state {
 
   /// Writes our name, epoch and view digest into a packet.
   packet& fill_sender(packet& outgoing) const;
-  /// The incarnation (version) of this member's record that our rings contain, which we report to
-  /// it in pings and acks. Returns 0 if they don't contain it, or if `id` is no_row.
+  /// The version (incarnation) of member `id`'s record that our rings are built from. Our pings and
+  /// acks report it to that member. Returns 0 if our rings lack the member, or if `id` is no_row.
   std::uint64_t ring_incarnation_of(row_id id) const;
   /// The bytes that our `sender` header takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }
@@ -193,6 +196,7 @@ struct shared_state {
   update update_of(row_id id) const;
   /// The same information as update_of(), in the form in which member lists are exchanged.
   view_row row_of(row_id id) const;
+  /// Our own entry of the member table, as an update for gossip.
   update own_update() const { return update_of(self_row); }
 
   /// Adds an effect to the buffer of the current call.

@@ -52,8 +52,8 @@ struct suspicion {
   row_id subject = no_row;
   base::time_point started{};
   base::time_point deadline = base::never;
-  /// When a pause of our process has postponed the deadline, further accusers cannot move it before
-  /// this time. That lets us first read a refutation that waits in the socket's buffer.
+  /// The earliest allowed deadline. It is set after a pause of our process, to give us time to read
+  /// a refutation that may be waiting in the socket's buffer.
   base::time_point not_before{};
   postponements postponed{};  ///< How often pauses of our process have moved the deadline.
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
@@ -62,11 +62,12 @@ struct suspicion {
   /// Each accuser is listed once. The first one started the suspicion.
   std::vector<accuser> accusers{};
 
-  /// If a peer's `failed` update started this suspicion, these are that update's number of accusers
-  /// and its number of recent failures of the suspect. Otherwise both are 0.
+  /// Set if a peer's `failed` update started this suspicion, and 0 otherwise: how many members had
+  /// accused the suspect, and how often it had failed recently, according to that update.
   std::uint32_t reported_accusers = 0;
   std::uint32_t reported_failures = 0;
 
+  /// The number of members known to accuse the suspect, directly or from a peer's report.
   std::size_t accuser_count() const noexcept {
     return std::max<std::size_t>(reported_accusers, accusers.size());
   }

@@ -26,9 +26,8 @@ struct config {
 
   /// Bytes that a packet may take in a datagram: the datagram limit less the codec's overhead.
   std::size_t datagram_budget = 1400;
-  /// The bytes beyond `datagram_budget` that a datagram may use if it has no member records. In
-  /// other datagrams the codec needs this room for replay protection
-  /// (wire/encryption/vouchers.hpp).
+  /// Extra bytes, beyond `datagram_budget`, for a datagram that carries no member records.
+  /// Datagrams with records need these bytes for replay protection (wire/encryption/vouchers.hpp).
   std::size_t vouching_room = 0;
 
   /// Bytes that a packet may take in a stream frame. A frame is processed without interruption, so
@@ -62,10 +61,9 @@ struct config {
   /// datagram.
   std::function<bool(const query_request&)> needs_stream;
 
-  /// Tells which version of a member's record the application's rings use, since rings are rebuilt
-  /// some time after the member table changes. Returns the oldest record of `name` that is in a
-  /// ring or is queued for one, or null. If the function is empty, rings count as always up to
-  /// date.
+  /// Returns the oldest record of member `name` that the application's rings use or are about to
+  /// use, or null. Rings are rebuilt with a delay, so it may be older than the member table's. If
+  /// the function is empty, the rings count as always up to date.
   std::function<record_ptr(std::string_view name)> record_in_rings;
 
   /// Lets the members of a simulation share equal records. Empty: each keeps its own copies.

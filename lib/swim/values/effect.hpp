@@ -29,9 +29,9 @@ enum class recipient : std::uint8_t {
   /// A ping to an address that is not known to be a member's. It is dropped if the socket's send
   /// buffer is short of room.
   unknown_sender,
-  /// A reply to an address that is not known to be a member's. It is dropped like `unknown_sender`.
-  /// All replies to one datagram together may be no larger than it, to prevent amplification
-  /// attacks.
+  /// A reply to an address that is not known to be a member's. It is dropped if the send buffer is
+  /// short of room. The replies to a datagram may also be no larger in total than that datagram, to
+  /// prevent amplification attacks.
   unknown_sender_reply,
 };
 
@@ -74,9 +74,9 @@ struct member_changed {
   member_state state;
 };
 
-/// A member has raised its incarnation and changed nothing that the application can see. This is
-/// not an event. It only lets the I/O driver's list of members switch to the newer record, so that
-/// the older one can be freed.
+/// A member has published a new version of its record in which nothing visible has changed. The
+/// application is not told. The I/O driver only switches to the new record, so that the old one can
+/// be freed.
 struct member_renewed {
   record_ptr subject;
   std::uint64_t incarnation;

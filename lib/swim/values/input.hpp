@@ -153,7 +153,7 @@ struct update_command {
   /// Our new address. Peers don't treat the change as a restart.
   std::optional<endpoint> address{};
   std::optional<service_map> services{};
-  /// Replaces the segments and keys that we claim, on all rings.
+  /// Replaces the ring segments and keys that the balancer or an operator has assigned to us.
   std::optional<claim_map> claims{};
 };
 

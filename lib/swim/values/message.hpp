@@ -28,9 +28,9 @@ inline constexpr std::size_t query_payload_max = 65507;
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
-  /// Tells the receiver how up to date the sender's rings are: they contain the receiver's record
-  /// in this incarnation (version) or a later one. Set only in pings and acks; 0 if they don't have
-  /// it.
+  /// The version (incarnation) of the receiver's own record that the sender has built its rings
+  /// from. It tells the receiver whether its last change has taken effect there. Set only in pings
+  /// and acks; 0 if the sender's rings lack the receiver.
   std::uint64_t ring_incarnation = 0;
   std::uint64_t placement = 0;    ///< A hash of the rule that maps keys to members.
   std::uint64_t view_digest = 0;  ///< A hash of the present members in the sender's view.
@@ -88,8 +88,8 @@ struct nack {
 /// Opens a stream to join or to compare views. Followed by `view_rows` packets of the sender.
 struct sync_request {
   bool join = false;  ///< The sender wants to join.
-  /// No member has accepted the sender's epoch yet. If the receiver remembers a higher one for that
-  /// name, the sender may still raise its own.
+  /// The sender has just started, and no member has accepted its epoch yet. It will raise its epoch
+  /// if the receiver remembers a higher one for its name.
   bool fresh = false;
   friend bool operator==(const sync_request&, const sync_request&) = default;
 };
@@ -159,8 +159,8 @@ struct view_summary {
   friend bool operator==(const view_summary&, const view_summary&) = default;
 };
 
-/// Repairs a difference between two member lists. It has the entries that the receiver lacks or has
-/// in another version, and asks for those that the sender needs.
+/// Repairs a difference between two member lists. It carries the entries that the receiver lacks or
+/// has in another version, and requests the entries that the sender needs.
 struct view_delta {
   std::vector<view_row> rows;
   /// The name hashes of the members whose entries the sender asks for.
@@ -193,8 +193,8 @@ struct refusal {
 
 /// A message of the application. It is best-effort in a datagram, and acknowledged on a stream.
 struct user_message {
-  /// Despite its name, this is hash_bytes() of the receiver's name, so that another process at that
-  /// address ignores the message. On a stream, the ack repeats it as its sequence number.
+  /// The number that the receiver's ack repeats on a stream. It is not a counter: we set it to the
+  /// hash of the receiver's name, so that another member at that address ignores the message.
   std::uint64_t sequence = 0;
   std::string payload;
   friend bool operator==(const user_message&, const user_message&) = default;
@@ -318,8 +318,8 @@ struct packet {
   /// allocation.
   std::string spare;
 
-  /// clear() keeps the vectors' memory up to this capacity, which is enough for a datagram's
-  /// updates or broadcasts.
+  /// clear() keeps the memory of `updates` and `broadcasts` up to this many elements, which is
+  /// enough for one datagram.
   static constexpr std::size_t updates_kept = 64;
 
   /// Empties the packet, but keeps enough memory that refilling it normally allocates nothing.

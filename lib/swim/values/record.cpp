@@ -41,7 +41,8 @@ constexpr std::size_t segment_bytes = 3;     ///< The encoded size of a segment'
 constexpr std::size_t generation_bytes = 6;  ///< The encoded size of a pinned key's version number.
 static_assert(pin_generation_max >> (8 * generation_bytes) == 0);
 
-/// Encodes the claims in the format that wire/record.proto describes.
+/// Encodes the segments and keys that are assigned to a member (its claims), in the format that
+/// wire/record.proto describes.
 std::string to_text(const claim_map& value) {
   std::string text;
   const auto add_byte = [&text](std::size_t byte) {

@@ -24,8 +24,8 @@ inline constexpr std::size_t service_max = 255;
 /// pair.
 inline constexpr std::size_t services_max = 512;
 inline constexpr std::size_t metadata_max = 512;
-/// The size limit for the segments and keys that a member claims, encoded, on all rings together.
-/// `claim_map` says how the bytes are counted.
+/// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or
+/// an operator has assigned to it, on all rings together. `claim_map` says how they are counted.
 inline constexpr std::size_t claims_max = 1000;
 inline constexpr std::size_t version_max = 32;
 inline constexpr std::size_t unknown_fields_max = 1024;
@@ -208,18 +208,17 @@ constexpr std::uint64_t make_epoch(std::uint64_t generation, std::uint64_t salt)
 // forged or corrupt packet with the highest possible number would make that impossible. So both
 // numbers have limits, and updates beyond them are dropped.
 
-/// The highest incarnation that we accept. A member that is accused with more than half of this
-/// value refutes by moving to its next epoch, where incarnations begin at 1 again.
+/// The highest incarnation that we accept. When an accusation uses more than half of this range,
+/// the accused member moves to its next epoch, in which incarnations begin at 1 again.
 inline constexpr std::uint64_t incarnation_max = std::uint64_t{1} << 48;
 
 /// The most by which one packet may raise a member's generation (the high bits of its epoch), so
 /// that a forged packet can't use up the range.
 inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
 
-/// The highest generation (the high bits of an epoch) that we accept for a member whose epoch we
-/// know as `known`, or 0 if unknown. The limit is much higher if the value is from a member list
-/// that we requested ourselves (`is_fetched`). Otherwise a newcomer could never learn of a member
-/// whose generation an attacker had once pushed up.
+/// The highest generation (the high bits of an epoch) that we accept for a member. `known` is the
+/// epoch that we have for it, or 0. The limit is much higher for a member list that we have fetched
+/// ourselves (`is_fetched`), so that a newcomer can learn of members with any valid generation.
 constexpr std::uint64_t highest_generation(std::uint64_t known, bool is_fetched) noexcept {
   return is_fetched ? std::uint64_t{1} << 31 : generation_of(known) + generation_window;
 }

@@ -52,10 +52,12 @@ struct stats {
                                 "Rows of our view sent because a peer's differed."};
 
   // Dropped input, by reason.
+  /// The sender maps keys to members by another algorithm than we do.
   base::counter dropped_wrong_placement = base::dropped("wrong_placement");
   base::counter dropped_from_self = base::dropped("from_self");
   /// The sender is invalid, or is not allowed to send this.
   base::counter dropped_bad_sender = base::dropped("bad_sender");
+  /// The packet was addressed to another process, such as an earlier one at our address.
   base::counter dropped_not_for_us = base::dropped("not_for_us");
   /// An ack or nack that matches no pending probe.
   base::counter dropped_unknown_sequence = base::dropped("unknown_sequence");
@@ -110,8 +112,7 @@ struct gauges {
   std::uint64_t queued_broadcasts = 0;
 
   std::uint64_t suspicions = 0;  ///< Running suspicion timers.
-  /// Exchanges of member lists in which the peer has accepted our connection, but has not answered
-  /// yet.
+  /// Exchanges of member lists that are connected and wait for the peer's answer.
   std::uint64_t exchanges_awaited = 0;
 
   // The round trip over all peers, in microseconds.
