@@ -22,7 +22,7 @@ void admission::on_foreign_view(const view& peer_view) {
     routes_.schedule_report(each.id);
 }
 
-bool admission::admits(node_id newcomer, const report& peer_report) {
+bool admission::consider_join(node_id newcomer, const report& peer_report) {
   if (!peer_report.asks_admission) return false;
   note_crashes();
   const node_record* record = peer_report.current.find(newcomer);
@@ -50,16 +50,16 @@ void admission::note_crashes() {
     return context_.now >= each.second + crash_memory_factor * context_.reconnect_time();
   });
   if (std::exchange(seen_round_, view_.current().round) == view_.current().round) return;
-  for (auto& [id, name] : std::exchange(staying_, {})) {
+  for (auto& [id, name] : std::exchange(non_leaving_members_, {})) {
     if (!view_.contains(id)) crashes_.emplace(std::move(name), context_.now);
   }
   for (const node_record& each : view_.current().members) {
     if (each.leaving) {
-      // An orderly leave forgives earlier crashes, so that the rollout of a fix doesn't have to
-      // wait.
+      // Forget the crashes of a member that leaves in an orderly way. A fixed version that is then
+      // started under its name is admitted without delay.
       crashes_.erase(each.name);
     } else {
-      staying_.emplace(each.id, each.name);
+      non_leaving_members_.emplace(each.id, each.name);
     }
   }
 }

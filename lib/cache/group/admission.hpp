@@ -1,16 +1,18 @@
 // Decides when a new node is admitted to a running cache group.
 //
-// A view settles only when every member has reported it, and until then no shard is taken over. So
-// a new node that dies at once, or that most members can't reach, delays all others until it has
-// been removed. Three rules keep such a node from doing that repeatedly:
-//   - A new node asks for admission only when it has connections to most members; relays can bridge
-//     the rest. It adopts the group's view only when that view lists it.
-//   - Members admit new nodes only into a settled view.
-//   - A member that has recently seen a name crash twice admits a node of that name only after the
-//     node has stayed up for reconnect_time(). A member that has joined since may admit it sooner.
+// After each change of the group's member list (its view), every member must confirm the new view,
+// which is then *settled*. Until then no shard gets a new owner. So a new node that dies at once,
+// or that most members can't reach, holds up the group until it has been removed. Three rules keep
+// such a node from doing that repeatedly:
+//   - A new node asks for admission only when it has connections to most members. It adopts the
+//     group's view only when that view lists it.
+//   - Members admit new nodes only while their view is settled.
+//   - If a member has recently seen two nodes of the same name crash, it admits the next node of
+//     that name only after that node has stayed up for reconnect_time().
 //
 // Invariant: between two settled views, the group grows by at most the new nodes that were waiting
-// at the first. So the quorum sets never fill up with the ids of a node in a crash loop.
+// at the first. So the dead ids of a node in a crash loop can't pile up among the voters and cost
+// the group its majority.
 #pragma once
 
 #include <cstdint>
@@ -32,8 +34,9 @@ class admission {
   void on_foreign_view(const view& peer_view);
   bool asks_admission() const { return asks_admission_ && view_.current().group_id == 0; }
 
-  /// Whether we, as a member of a group, let in a new node that has sent us this report now.
-  bool admits(node_id newcomer, const report& peer_report);
+  /// Handles a report from a new node that is outside our group. Returns true if the node may join
+  /// now. If it has asked too early, remembers the node, so that advance() asks it to apply again.
+  bool consider_join(node_id newcomer, const report& peer_report);
 
   /// Records which members have crashed. Once a new node that we turned away may be admitted, asks
   /// it to apply again. Call it again after all members have agreed on the view.
@@ -52,13 +55,14 @@ class admission {
   const machine_context& context_;
   route_table& routes_;
   const group_view& view_;
+  /// We have connections to most members of a running group, so our reports ask to join it.
   bool asks_admission_ = false;
   std::map<node_id, applicant> applicants_;
   /// The round (version) of the view that note_crashes() examined last.
   std::uint32_t seen_round_ = 0;
   /// The names of the members that were not leaving in that view. If one of them disappears from
   /// the view, it has crashed.
-  std::map<node_id, std::string> staying_;
+  std::map<node_id, std::string> non_leaving_members_;
   /// The times of recent crashes, by the member's name.
   std::multimap<std::string, instant> crashes_;
 };

@@ -31,6 +31,7 @@ class bootstrapper {
                const group_view& membership)
       : context_(context), gossip_(gossip), routes_(routes), view_(membership) {}
 
+  /// Takes gossip's current state, and notes which nodes we must hear from before a bootstrap.
   void observe(const gossip_view& gossip);
   /// Notes that the application wants the node to serve. Before that, the member may still be about
   /// to join a cluster, so no group is bootstrapped.
@@ -68,7 +69,9 @@ class bootstrapper {
   /// The reachable nodes that belong to a group which we haven't joined.
   std::set<node_id> nodes_with_group_;
   instant forbidden_until_{};  ///< No group is bootstrapped before this time.
+  /// Explains in which setting we differ from a running group that we have met.
   std::string incompatibility_;
+  /// `incompatibility_` counts as current until then, unless we meet that group again.
   instant incompatible_until_{};
 };
 

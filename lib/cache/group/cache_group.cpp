@@ -6,8 +6,8 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// A large group's view must be unchanged for this long, times the number of peers, before each
-/// node reports it to all others.
+/// In a large group, a node sends its changed view to all peers only after the view has stayed the
+/// same for a while. That wait is this time multiplied by the number of peers.
 constexpr duration quiet_time_per_node = std::chrono::milliseconds{2};
 
 }  // namespace
@@ -18,9 +18,9 @@ cache_group::cache_group(machine_context& context, node_record self)
       view_(context, std::move(self), peers_, routes_) {}
 
 void cache_group::observe(const gossip_view& gossip, bool leaving) {
-  // A member that reaches no peer at all declares none of them failed, so its cache node would wait
-  // for them for ever. That is right if the entries exist nowhere else. If a loader can fetch them
-  // again, waiting would only keep the last survivor from caching, so we treat all peers as gone.
+  // When this member is cut off from all peers, gossip keeps listing them, so we would wait for
+  // them for ever and serve nothing. If a loader can fetch the entries again, we treat all peers as
+  // gone instead, so that the last surviving node goes on caching.
   const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
   const std::set<std::string> nobody;
   if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
@@ -51,8 +51,9 @@ void cache_group::refused(const std::string& address, instant dialed) {
   bootstrapper_.refused(address);
 }
 
-// Two incompatible groups can't exchange reports, so both would serve for ever. A group therefore
-// continues only if it has a majority of the nodes that gossip lists.
+// Two groups with incompatible versions or settings can't talk, so they can't agree on which of
+// them dissolves. Each decides alone instead: our group dissolves unless it contains a majority of
+// the nodes that gossip lists.
 void cache_group::met_incompatible_group(std::string difference, bool is_certain) {
   bootstrapper_.saw_incompatible_group(std::move(difference));
   const bool has_majority = 2 * current().members.size() > gossip_.all().size() + 1;
@@ -66,9 +67,10 @@ void cache_group::connected(node_id to) {
 
 void cache_group::meet_other_group(node_id from, const report& peer_report) {
   split_brain_.meet(from);
-  // Which of the two groups must dissolve depends on which can get a lease, so we decide only after
-  // both have tried to get one. We also need the other group's complete view, which it sends as
-  // soon as it learns of the split from our report.
+  // One of the two groups must dissolve, and a group that can't get a lease loses. So request a
+  // lease, and put off the decision until both groups have tried to get one. The decision also
+  // needs the other group's full member list, which that group sends once it has received our
+  // report.
   need_lease();
   const bool have_tried = (has_lease() || !can_serve()) && peer_report.lease != lease_state::idle;
   const bool can_decide = have_tried && !peer_report.is_partial();
@@ -92,10 +94,13 @@ void cache_group::set_seniority(const view& peer_view) {
   update_own_record(std::move(next));
 }
 
-// Returns whether a new node, which is either this node or the sender, must still wait for its
-// admission to the group. Even then, earlier nodes at the new node's address are removed: their
-// processes must have ended, and the group may be stuck waiting for them.
-bool cache_group::defers_admission(node_id from, const report& peer_report) {
+// Handles a report between a group and a new node that wants to join it. The new node may be this
+// node or the sender. Returns true if the new node is not admitted yet, so that the report must not
+// be merged.
+//
+// Even then, a member that has the new node's address is removed. Its process must have ended, and
+// the group may be stuck waiting for it.
+bool cache_group::hold_back_joiner(node_id from, const report& peer_report) {
   if (current().group_id == 0) {
     set_seniority(peer_report.current);
     if (peer_report.current.group_id == 0 || peer_report.lists(self())) return false;
@@ -104,7 +109,8 @@ bool cache_group::defers_admission(node_id from, const report& peer_report) {
     if (view_.remove_predecessors(peer_report.current)) view_changed();
     return true;
   }
-  if (contains(from) || peer_report.current.group_id != 0 || admission_.admits(from, peer_report))
+  if (contains(from) || peer_report.current.group_id != 0 ||
+      admission_.consider_join(from, peer_report))
     return false;
   const node_record* newcomer = peer_report.current.find(from);
   for (const tombstone& each : peer_report.tombstones) {
@@ -117,9 +123,9 @@ bool cache_group::defers_admission(node_id from, const report& peer_report) {
 }
 
 bool cache_group::merge(node_id from, const report& peer_report) {
-  // We accept reports only from members, and from nodes that have answered at an address that
-  // gossip announced. This also keeps out a new node behind a firewall, which would only cost us
-  // our majority.
+  // Ignore the report unless its sender is a member, or we have connected to the sender at an
+  // address from gossip. This also keeps out a new node that a firewall hides from us: as a member
+  // it would count as a voter, but we could never get its vote.
   if (!contains(from) && !routes_.reaches(from)) return false;
   if (peer_report.wants_reply) routes_.schedule_report(from);
   if (split_brain_.is_revealed_by(from, peer_report)) {
@@ -128,7 +134,7 @@ bool cache_group::merge(node_id from, const report& peer_report) {
   }
   if (view_.was_removed(from) || (peer_report.is_partial() && !contains(from))) return false;
   must_rejoin_ = peer_report.removes(self());
-  if (must_rejoin_ || defers_admission(from, peer_report)) return false;
+  if (must_rejoin_ || hold_back_joiner(from, peer_report)) return false;
 
   split_brain_.forget(from);
   has_entries_ = has_entries_ || peer_report.has_entries;
@@ -175,9 +181,9 @@ bool cache_group::accept(node_id from, const message& incoming) {
     sender.link.ack_if_pending();
     return false;
   }
-  // A peer can still send to us although a firewall blocks our messages to it. So its message
-  // counts as an answer to our ping only if we can reach it too: by a connection of our own, or
-  // through a relay that has already brought back a pong.
+  // Any other message also ends our wait for a pong, but only if we know that our own messages
+  // reach the peer: we have a direct connection to it, or a pong has come back through the current
+  // relay. A firewall may block just one direction.
   const auto* received_pong = std::get_if<pong>(&incoming.body);
   if (received_pong != nullptr && sender.link.is_open()) sender.route.has_answered = true;
   if (sender.route.has_answered || (sender.link.is_open() && sender.route.relay == 0))
@@ -234,17 +240,17 @@ bool cache_group::includes_all_nodes() const {
   return gossip_.has_only_members_since(context_.now - context_.reconnect_time(), current());
 }
 
-// Arranges for our changed view to be reported to all peers. In a large group it first goes only to
-// the oldest node (the lease delegate), which spreads it; see report_to_all_at().
+// Arranges for our changed view to be sent to all peers. In a large group the view first goes only
+// to the oldest node, which passes it on to the others; see report_to_all_at().
 void cache_group::schedule_reports() {
   unreported_change_at_ = context_.now;
   routes_.schedule_report(lease_.delegate());
 }
 
-// If every node of a large group reported each change to every other, many simultaneous joins would
-// cost the cube of their number. So the lease delegate collects and spreads the changes. The other
-// nodes report to each other only when the view has stopped changing, or when the delegate doesn't
-// react.
+// In a large group, the oldest node (`lease_.delegate()`) collects the changes of the view and
+// passes them on, since it would cost too many messages if every node sent every change to all
+// others. So we send our view to all peers only once it has stopped changing, or if the oldest node
+// hasn't confirmed it within a lease period.
 //
 // A new node waits twice as long. By then it has received the members' views, so it needs to send
 // them only the differences.
@@ -271,7 +277,8 @@ void cache_group::flush(const assignment_source& source) {
     if (std::exchange(route.report_due, false) || to_all) report_to(id);
   }
   for (auto& [id, peer] : peers_) {
-    // Until we are in a peer's view, that peer ignores all our messages but reports.
+    // Open the channel only once the peer counts us as a member. Before that, the peer would ignore
+    // the channel's messages.
     if (!peer.link.is_open() && peer.agreement.lists_us && routes_.reaches(id)) {
       if (!peer.route.has_assignments) report_to(id);
       peer.link.open();
@@ -293,8 +300,8 @@ void cache_group::send_report(node_id to, const reported_assignments& assignment
   outgoing.asks_admission = admission_.asks_admission();
   if (!outgoing.preliminary) {
     outgoing.assignments = assignments.always;
-    // Most assignments are sent only once for each connection. But a relay may have dropped that
-    // report, so every relayed report carries all of them.
+    // The assignments in `once` go only into the first report on a direct connection. A relay may
+    // drop a report, so every report that goes through a relay includes them.
     if (!std::exchange(member->route.has_assignments, true) || member->route.relay != 0)
       std::ranges::copy(assignments.once, std::back_inserter(outgoing.assignments));
   }
@@ -324,8 +331,9 @@ bool cache_group::silent(node_id id) const {
   };
   if (id == self()) return false;
   if (const auto found = peers_.find(id); found != peers_.end()) return is_silent(*found);
-  // The node has been removed, and its shards get new owners once the group agrees on the new view.
-  // Report it as silent, so that requests stop waiting, if that will take more than a round trip.
+  // The node has been removed, and requests for its shards are waiting for new owners. Return true,
+  // so that those requests fail, if the wait will be long: a removed node's lease must run out
+  // first, or some peer that has to confirm the new view doesn't answer.
   return view_.removed_may_serve() || lease_.is_cut_off() || std::ranges::any_of(peers_, is_silent);
 }
 

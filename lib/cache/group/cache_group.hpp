@@ -26,6 +26,8 @@ struct reported_assignments {
   std::vector<assignment> once;    ///< Sent only with the first report on each connection.
 };
 
+/// This node's membership in a cache group: the agreed member list, the lease that lets the node
+/// serve, and reliable messaging to the other members.
 class cache_group {
  public:
   /// Computes the assignments for a report. It is called only if a report is due.
@@ -37,7 +39,8 @@ class cache_group {
 
   // Inputs.
 
-  /// Takes gossip's current state. A node that is leaving has no weight, whatever gossip says.
+  /// Takes gossip's current state. If `leaving` is set, this node publishes the weight 0 instead of
+  /// its weight from gossip, so that its shards move to other nodes.
   void observe(const gossip_view& gossip, bool leaving);
   /// The module that decides when to found a group. It matters only while we belong to none.
   bootstrapper& bootstrap() { return bootstrapper_; }
@@ -56,24 +59,25 @@ class cache_group {
   /// Merges a report into our view. Returns false if its sender is not in this group, and then the
   /// caller must ignore the report's assignments.
   bool merge(node_id from, const report& peer_report);
-  /// Handles pings, pongs and acks. Returns true for any other message that the caller must now
-  /// process, and false for a duplicate or a message from a non-member. Reports go to merge()
-  /// instead.
+  /// Handles a message other than a report. Pings, pongs and acks are dealt with here, and
+  /// duplicates and messages from non-members are dropped. Returns true if the message is none of
+  /// those, so that the caller must process it.
   bool accept(node_id from, const message& incoming);
   /// Handles a message that travels through a third node. Returns true if it is meant for this
   /// node.
   bool on_relayed(node_id via, const relayed& envelope) {
     return routes_.on_relayed(via, envelope);
   }
-  /// Notes that the group has entries, so that it wins a split brain against an empty group.
+  /// Notes that the group now stores entries. If it later meets a separately founded group that is
+  /// empty, the empty group is the one that dissolves.
   void note_write();
 
   /// Notes that this process was paused for the time `stall`. We couldn't read answers meanwhile,
   /// so that time is not counted towards the peers' timeouts.
   void discount_stall(duration stall);
-  /// Does the work that is due: removes failed nodes, marks removed nodes as fenced once their
-  /// leases have ended, and bootstraps a group. Returns true if all members have just agreed on a
-  /// new view.
+  /// Does the work that is due: removes failed nodes, notes when the leases of removed nodes have
+  /// run out, and founds a group if there is none. Returns true if all members have just agreed on
+  /// a new view.
   bool advance();
   /// Sends the reports, pings and acks that are due.
   void flush(const assignment_source& source);
@@ -82,7 +86,8 @@ class cache_group {
 
   // Sending.
 
-  /// Sends reliably, and returns the sequence number. A removed peer never acknowledges it.
+  /// Sends a message that is retransmitted until it is acknowledged, and returns its sequence
+  /// number. If `to` is not a member, the message is dropped.
   std::uint64_t send(node_id to, payload body) { return routes_.send(to, std::move(body)); }
   /// Pings a peer that a request is waiting for, unless we have just heard from it.
   void ping_if_quiet(node_id id);
@@ -111,11 +116,11 @@ class cache_group {
   /// Whether we have a lease, or have only let it lapse because no request needed it.
   bool can_serve() const { return lease_.can_serve(); }
   instant lease_until() const { return lease_.until(); }
-  /// Whether requests should give up waiting for our lease. As a side effect, it requests the
-  /// lease.
-  bool lease_is_overdue() { return lease_.is_overdue(); }
-  /// Whether the node has left a ping unanswered for `peer_timeout`. For a removed node, whether
-  /// the takeover of its shards will take longer than a round trip.
+  /// Requests a lease on behalf of a waiting request. Returns true if the request should fail
+  /// instead, because the lease is taking too long; see lease::poll_timeout().
+  bool poll_lease_timeout() { return lease_.poll_timeout(); }
+  /// Whether the node has left a ping unanswered for `peer_timeout`. A node that has been removed
+  /// counts as silent if its shards can't get new owners promptly.
   bool silent(node_id id) const;
   /// Whether the node doesn't answer pings, or answers them but acknowledges no other messages.
   /// Requests give up on such a node instead of waiting for their deadline.
@@ -126,6 +131,7 @@ class cache_group {
   bool congested(node_id id) const;
   /// How long a ping takes to a member other than ourselves, and back.
   duration round_trip(node_id id) const { return peers_.at(id).round_trip; }
+  /// Whether every peer has acknowledged all messages that we have sent to it.
   bool all_acknowledged() const;
   /// The addresses to which connections are needed.
   std::set<std::string> addresses() const;
@@ -133,11 +139,16 @@ class cache_group {
 
  private:
   void update_own_record(node_record next);
+  /// Ranks this node as having joined later than all members of the peer's group.
   void set_seniority(const view& peer_view);
-  bool defers_admission(node_id from, const report& peer_report);
+  /// Handles a report from or to a joining node. Returns true if that node isn't admitted yet.
+  bool hold_back_joiner(node_id from, const report& peer_report);
   /// Handles a report from the other side of a split brain, and decides whether we must rejoin.
   void meet_other_group(node_id from, const report& peer_report);
+  /// Gives our changed view a new version number of at least `round_min`, schedules the reports
+  /// that announce it, and recounts the votes for our lease.
   void view_changed(std::uint32_t round_min = 0);
+  /// Arranges for our view to be sent to the peers.
   void schedule_reports();
   /// When a node of a large group sends its changed view to all peers itself.
   instant report_to_all_at() const;
@@ -145,7 +156,7 @@ class cache_group {
 
   machine_context& context_;
   peer_map peers_;
-  discovery gossip_;
+  discovery gossip_;  ///< The addresses of the other cache nodes, according to gossip.
   route_table routes_;
   group_view view_;
   lease lease_{context_, peers_, routes_, view_};
@@ -156,7 +167,7 @@ class cache_group {
 
   /// The time of the last change that has not been reported to all peers.
   std::optional<instant> unreported_change_at_;
-  bool has_entries_ = false;
+  bool has_entries_ = false;  ///< Some node of our group has executed a write.
   bool must_rejoin_ = false;
   /// After a lost split brain, the last round (version) of our view before the split.
   std::optional<std::uint32_t> last_common_round_;

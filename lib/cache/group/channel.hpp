@@ -17,9 +17,9 @@ class channel {
 
   explicit channel(std::function<void(const message&)> transmit) : transmit_(std::move(transmit)) {}
 
-  /// Starts transmitting on a new connection. It first repeats all unacknowledged messages, and
-  /// only then sends our ack. If the small ack went first, it could get through a faulty link that
-  /// blocks large messages, and the peer would wrongly take us for responsive after each reconnect.
+  /// Starts transmitting on a new connection: repeats all unacknowledged messages, and then sends
+  /// our ack. The ack goes last so that it arrives only if the link also carries the larger
+  /// messages. The peer takes an ack as a sign that we are responsive.
   void open() {
     open_ = true;
     for (const message& each : unacknowledged_)
@@ -44,7 +44,8 @@ class channel {
     }
   }
 
-  /// Whether the message is the next in order, rather than a duplicate.
+  /// Records a received message and returns true if it is the next in order. Returns false for any
+  /// other, such as a duplicate.
   bool accept(const message& incoming) {
     if (incoming.sequence != last_received_ + 1) return false;
     ++last_received_;
@@ -55,9 +56,11 @@ class channel {
     return true;
   }
 
+  /// Sends an ack if a received message needs one at once, or if many bytes are unacknowledged.
   void ack_if_due() {
     if (unacked_received_ >= ack_threshold) send_ack();
   }
+  /// Sends an ack if any received message is unacknowledged.
   void ack_if_pending() {
     if (unacked_received_ != 0) send_ack();
   }
@@ -70,6 +73,7 @@ class channel {
     return sequence <= last_sent_ - unacknowledged_.size();
   }
   std::uint64_t last_sent() const { return last_sent_; }
+  /// The approximate bytes of the messages that the peer has not acknowledged yet.
   std::size_t backlog() const { return backlog_; }
 
  private:

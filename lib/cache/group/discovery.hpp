@@ -23,8 +23,9 @@ class discovery {
     return has_shrunk;
   }
 
+  /// Whether gossip currently knows of a cache node at this address.
   bool lists(const std::string& address) const { return listed_since_.contains(address); }
-  /// Whether every node that gossip has begun to list after `time` is a member of the view.
+  /// Whether the view contains every node that gossip first listed after `time`.
   bool has_only_members_since(instant time, const view& current) const {
     return std::ranges::all_of(listed_since_, [&](const auto& each) {
       return each.second <= time || current.has_address(each.first);

@@ -21,8 +21,9 @@ void failure_detector::discount_stall(duration stall) {
 
 std::vector<tombstone> failure_detector::failed() {
   const instant now = context_.now;
-  // After an outage the links come back one by one. The nodes that regain a majority first must not
-  // remove the others for having been silent during the outage.
+  // After a time without a lease, which suggests a network outage, remove no silent peer for a
+  // while. The links come back one by one, and the nodes that regain a majority first would
+  // otherwise remove healthy peers that haven't reconnected yet.
   if (leaseless_since_) {
     no_removal_until_ = std::max(no_removal_until_, now + std::min(2 * (now - *leaseless_since_),
                                                                    context_.reconnect_time()));
@@ -44,17 +45,19 @@ std::vector<tombstone> failure_detector::failed() {
     if (absent && peer.evidence.refused_at) {
       found.push_back({id, round, removal_state::ended});
     } else if (peer.silent_for(allowed, now) && may_remove && !lease_.is_cut_off() &&
-               hears_majority()) {
+               probe_majority()) {
       found.push_back({id, round, removal_state::silent});
     }
   }
   return found;
 }
 
-// A node with a delegated lease pings few peers, so its lease doesn't prove that it reaches a
-// majority. If it has not heard from a majority recently, it pings all peers now. Otherwise a node
-// that reaches only the lease delegate could remove all the others.
-bool failure_detector::hears_majority() {
+// Returns whether a majority of the voters has sent us a message within the last lease period. If
+// not, pings the peers, so that a later call can succeed.
+//
+// Holding a lease doesn't prove this, since in a large group we may get our lease from the oldest
+// node alone. A node that reaches only the oldest node must not remove all the others.
+bool failure_detector::probe_majority() {
   const instant lately = context_.now - context_.settings.lease;
   if (view_.has_majority([&](const peer_state& peer) { return peer.heard_at > lately; }))
     return true;
@@ -82,10 +85,9 @@ node_list failure_detector::nodes_to_abandon() {
     if (context_.now < peer.evidence.listed_at + context_.reconnect_time()) return {};
     lost.push_back(id);
   }
-  // A new node gets no lease until all members have confirmed its view, which one sick member can
-  // prevent. If all peers answer our pings, this is no partition, and they still have their
-  // majority. So we don't start to serve without them, which would only make them drop their
-  // entries.
+  // If we have only just joined and all peers answer our pings, keep waiting. We then lack a lease
+  // because some member is slow to confirm our view, not because of a partition. Serving as a
+  // separate minority would only make the other nodes drop their entries.
   if (lost.empty() && context_.now < newcomer_waited_at_ + context_.reconnect_time()) return {};
   for (const auto& [id, removed] : view_.tombstones()) {
     if (!removed.fenced()) lost.push_back(id);

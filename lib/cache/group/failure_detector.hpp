@@ -1,14 +1,14 @@
 // Decides to remove a member of the view, based on gossip, unanswered pings and refused
 // connections.
 //
-// Safety doesn't depend on these decisions being right, since a removed node is fenced before any
-// node takes over its shards. There are two exceptions, which the public headers name as limits: a
-// refused connection is taken as proof that the process is gone, and a minority serves without a
-// quorum after `partition_timeout`.
+// A wrong removal is harmless, since no node takes over a removed node's shards until that node's
+// lease has run out. There are two exceptions, which the public headers name as limits: a refused
+// connection is taken as proof that the process is gone, and a minority serves without a quorum
+// after `partition_timeout`.
 //
-// Invariant: an outage in which no node has a majority removes no live node, unless gossip reports
-// that node as failed for `partition_timeout`. Silence counts only after we have had a lease for a
-// while.
+// Invariant: during an outage in which no node has a majority, a live node is removed only if
+// gossip reports it as failed for `partition_timeout`. That holds because we remove a peer for mere
+// silence only after we have held a lease for a while.
 #pragma once
 
 #include <optional>
@@ -45,7 +45,7 @@ class failure_detector {
   instant next_deadline() const;
 
  private:
-  bool hears_majority();
+  bool probe_majority();
 
   machine_context& context_;
   peer_map& peers_;
@@ -54,9 +54,10 @@ class failure_detector {
   lease& lease_;
   /// Since when we have needed a lease without getting one.
   std::optional<instant> leaseless_since_;
+  /// Until then we remove no peer for being silent, because an outage has only just ended.
   instant no_removal_until_{};
-  /// The last time at which we were a new node and still waited for some member to confirm our
-  /// view.
+  /// The last time at which this node, being new in the group, was still waiting for all members to
+  /// confirm a view that includes it.
   instant newcomer_waited_at_{};
 };
 

@@ -40,7 +40,7 @@ bool group_view::remove(tombstone removed) {
     view_.members.erase(position);
     ended_at = member.mapped().evidence.refused_at.value_or(ended_at);
   }
-  if (removed.state == removal_state::ended && ended_at < unfenceable_until_)
+  if (removed.state == removal_state::ended && ended_at < own_lease_until_)
     ended_during_lease_.insert(removed.id);
   const auto [known, is_new] = tombstones_.emplace(removed.id, removed);
   if (is_new || removed.state > known->second.state) note_change(removed.id);
@@ -151,8 +151,9 @@ void group_view::on_reported(node_id from, const report& peer_report) {
     if (!peer_report.preliminary && !std::exchange(state.agrees, true)) ++agreeing_;
   }
 
-  // Views are compared by a digest that doesn't cover the tombstones. So if the report shows that
-  // the peer has missed a removal or a fencing, include that tombstone in our next reports again.
+  // If the report shows that the peer has missed a removal, or doesn't know yet that a removed
+  // node's lease has run out, mark that tombstone as changed so that our next reports repeat it.
+  // Comparing digests wouldn't reveal this, since they don't cover tombstones.
   for (const tombstone& each : peer_report.tombstones) {
     if (!each.fenced() && is_fenced(each.id)) note_change(each.id);
   }
@@ -164,13 +165,13 @@ void group_view::on_reported(node_id from, const report& peer_report) {
 }
 
 void group_view::note_lease(instant until) {
-  unfenceable_until_ =
-      std::max(unfenceable_until_, std::min(until, context_.now + context_.settings.lease));
+  own_lease_until_ =
+      std::max(own_lease_until_, std::min(until, context_.now + context_.settings.lease));
 }
 
-// Once all members have reported a view, none of them votes for a removed node's lease. If they are
-// a majority, the removed nodes stop serving within their lease periods. That stays true whatever
-// else changes in the view, so only a further removal restarts the wait.
+// The wait for the removed nodes' leases begins when all remaining members have confirmed the view
+// and are a majority. From then on the removed nodes get no more votes, so their leases end within
+// one lease period. Only a further removal restarts the wait.
 void group_view::fence() {
   if (all_fenced()) return fence_at_.reset();
   if (!fence_at_) {
@@ -211,7 +212,8 @@ bool group_view::is_fenced(node_id id) const {
   return removed != nullptr && removed->fenced();
 }
 
-// Only members that have had a weight on the ring vote. If there is no such member, all vote.
+// Returns the members that count towards a majority: those that have ever had a weight above 0. If
+// no member ever had one, all members count.
 node_list group_view::voters() const {
   const bool all_vote = std::ranges::none_of(view_.members, &node_record::votes);
   node_list ids;

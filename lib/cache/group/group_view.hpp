@@ -50,8 +50,9 @@ class group_view {
 
   /// Adds a node, or takes a newer version of a member's record.
   bool admit(const node_record& newcomer);
-  /// Removes a node from the view, or advances the state of its tombstone. If the node is still a
-  /// member, the tombstone gets the lease period from the node's record, not `removed.lease_ms`.
+  /// Removes a node from the view and keeps `removed` as its tombstone. If the node already has a
+  /// tombstone, only advances that tombstone's state. For a current member, `removed.lease_ms` is
+  /// ignored and taken from the member's record.
   bool remove(tombstone removed);
   /// Adopts the group id, the members and the tombstones from a report of our group.
   bool merge(const report& peer_report);
@@ -72,14 +73,15 @@ class group_view {
   report changes_since(std::uint32_t common_round) const;
   /// Notes which view a member has. Call it after merge() and next_round().
   void on_reported(node_id from, const report& peer_report);
-  /// Notes until when our lease lasts. Before then, no other node can have taken over from us.
+  /// Notes until when our lease lasts. has_majority() needs to know whether a peer's process ended
+  /// while we held a lease.
   void note_lease(instant until);
   /// Marks the removed nodes as fenced (unable to serve), once their leases must have ended.
   void fence();
   /// Marks the view as settled if all members have confirmed it and no removed node can still
   /// serve. Returns true only in the call that does so.
   bool settle();
-  /// Whether the state of a tombstone has advanced since the last call.
+  /// Whether we have learned since the last call that a removed node's process or lease has ended.
   bool take_tombstone_change() { return std::exchange(has_tombstone_change_, false); }
 
   node_id self() const { return self_; }
@@ -106,8 +108,8 @@ class group_view {
   bool agreed() const { return agreeing_ == peers_.size(); }
   /// Whether all members have confirmed the current view, and no removed node can still serve.
   bool settled() const { return settled_round_ == view_.round && view_.group_id != 0; }
-  /// Whether we know among which nodes a majority must be found, without which we get no lease. We
-  /// know that once we have bootstrapped a group or have been in a view that all members confirmed.
+  /// Whether we know which nodes vote on our lease. That is so once we have founded a group, or
+  /// have been in a view that all members confirmed. Until then we can't get a lease.
   bool has_quorum_sets() const { return !quorum_sets_.empty(); }
   /// When the leases of all removed nodes will have ended, if that is known yet.
   std::optional<instant> fence_at() const { return fence_at_; }
@@ -118,8 +120,11 @@ class group_view {
   bool has_majority(Supports supports) const;
 
  private:
+  /// Records when a node's record or tombstone last changed, so that a report can leave out what
+  /// its receiver already has.
   struct change {
-    /// The first round (version) of the view that includes this change, or an earlier round.
+    /// The change is sent to each peer that has only confirmed a round (version) of the view below
+    /// this one.
     std::uint32_t round;
     node_id id;  ///< The node whose record or tombstone has changed.
   };
@@ -130,6 +135,7 @@ class group_view {
   machine_context& context_;
   const node_id self_;
   view view_;
+  /// The hash of `view_`, by which peers compare their views with ours.
   std::uint64_t digest_ = 0;
   node_id oldest_ = self_;
   instant bootstrapped_at_{};
@@ -137,6 +143,7 @@ class group_view {
   peer_map& peers_;              ///< The other members of `view_`.
   route_table& routes_;
   std::map<node_id, tombstone> tombstones_;
+  /// How many removed nodes are not yet known to be unable to serve.
   std::size_t unfenced_count_ = 0;
   bool has_tombstone_change_ = false;
   /// The voters of the last settled view and of each later one. A lease needs a majority of each.
@@ -146,9 +153,10 @@ class group_view {
   std::size_t agreeing_ = 0;  ///< How many peers have reported the current view.
   /// When the removed nodes' leases will have ended. It is set once a majority has removed them.
   std::optional<instant> fence_at_;
-  /// The latest end of our own lease. Before then, no other node can have taken over from us.
-  instant unfenceable_until_{};
-  /// The nodes whose processes ended while we held a lease; see has_majority().
+  /// The latest time until which we have held, or will hold, a lease.
+  instant own_lease_until_{};
+  /// The removed nodes whose processes ended while we held a lease. Unlike other dead nodes, they
+  /// can't have voted for the other side of a partition; see has_majority().
   std::set<node_id> ended_during_lease_;
 };
 

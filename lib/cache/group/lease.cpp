@@ -46,9 +46,9 @@ void lease::count_votes() {
 void lease::discount_stall(duration stall) {
   if (awaited_since_) *awaited_since_ += stall;
   if (needs_all_votes_until_ > context_.now - stall) needs_all_votes_until_ += stall;
-  // If this process and most others were paused for this long, the remaining minority may have
-  // begun to serve without us, so our values may be stale. To make sure that we hear of that before
-  // we serve again, our lease needs the votes of all peers for a while.
+  // After a very long pause, our lease needs the votes of all peers for a while, not only of a
+  // majority. Most nodes may have been paused with us, and the few others may have begun to serve
+  // on their own. We must hear from those before we serve values that may be stale.
   if (stall >= context_.settings.partition_timeout)
     needs_all_votes_until_ = context_.now + context_.reconnect_time();
 }
@@ -63,10 +63,9 @@ void lease::give_up() {
   is_idle_ = false;
 }
 
-// In a large group, a node that needs no lease becomes idle and stops renewing it. Only a node that
-// has a lease may do so, so that a node which is cut off keeps pinging and knows that it can't
-// serve. A peer that stops answering ends the idle state, since either we are cut off or we need a
-// lease to remove that peer.
+// In a large group, a node stops renewing its lease (becomes idle) while no request needs it. The
+// node becomes idle only while it holds a lease, so a node that is cut off keeps pinging. It also
+// wakes up when a peer stops answering, because removing that peer requires a lease.
 void lease::update_idle_state() {
   const bool wanted = group_is_small() || context_.now < needed_until_ ||
                       std::ranges::any_of(peers_, [&](auto& each) {
@@ -82,8 +81,8 @@ void lease::update_idle_state() {
 }
 
 void lease::ask_delegate() {
-  waking_until_ = context_.now +
-                  std::min<duration>(context_.ping_interval(), context_.settings.peer_timeout / 2);
+  delegate_reply_by_ = context_.now + std::min<duration>(context_.ping_interval(),
+                                                         context_.settings.peer_timeout / 2);
   if (delegate() != view_.self()) peers_.at(delegate()).vote.pinged_at.reset();
 }
 
@@ -119,16 +118,17 @@ void lease::send_pings() {
     // A peer acknowledges our messages when it gets a ping. The last ping may have arrived before
     // those messages, so ping again soon.
     if (peer.ack_awaited_since) interval = std::min(interval, context_.stall_time() / 4);
-    // If a large group is slow to answer because it is overloaded, we must not add to the load.
+    // In a large group, ping a peer that hasn't answered only once in each lease period. It may be
+    // overloaded, and more pings would add to its load.
     if (peer.awaited_since && !group_is_small()) interval = context_.settings.lease;
     if (!pinged_at || now >= *pinged_at + interval) send_ping(id, peer);
     next_ping_ = std::min(next_ping_, *pinged_at + interval);
   }
 }
 
-// Answers the peer's latest ping. If the peer has asked to share our lease (a delegated lease), the
-// pong grants it the time that is left of the lease which a majority has voted us. If that is too
-// short to last until the peer's next ping, we send another pong once our lease is renewed.
+// Answers the peer's latest ping. If the peer has asked to share our lease, the pong tells it how
+// much of our lease is left. If that is less than two ping intervals, `awaits_delegation` stays
+// set, and send_pings() sends another pong once our lease has been renewed.
 void lease::send_pong(node_id id, peer_state& peer) {
   if (peer.vote.awaits_delegation) {
     const duration left =
@@ -140,8 +140,9 @@ void lease::send_pong(node_id id, peer_state& peer) {
 }
 
 void lease::send_ping(node_id id, peer_state& peer) {
-  // Pings travel on the connection that the peer has dialed. Send an ack on our own connection too,
-  // because a broken connection is noticed only if it carries a message.
+  // If the peer is slow to answer or to acknowledge, also send an ack, just to test the connection
+  // that we have dialed. A broken connection is noticed only when it carries a message, and the
+  // ping doesn't test this one, since pings use the connection that the peer has dialed.
   if (peer.link.backlog() != 0 || peer.silent_for(context_.ping_interval() / 2, context_.now))
     peer.link.send_ack();
   peer.vote.pinged_at = context_.now;
@@ -169,7 +170,7 @@ bool lease::is_cut_off() const {
   return view_.has_quorum_sets() && !view_.has_majority(answers);
 }
 
-bool lease::is_overdue() {
+bool lease::poll_timeout() {
   need();
   if (is_held()) return false;
   if (!awaited_since_) awaited_since_ = context_.now;

@@ -20,6 +20,8 @@
 
 namespace lifering::cache_detail {
 
+/// This node's time-limited permission to serve, which a majority of the group grants and renews by
+/// answering its pings.
 class lease {
  public:
   lease(machine_context& context, peer_map& peers, route_table& routes,
@@ -38,11 +40,13 @@ class lease {
   /// Recomputes the end of our lease from the peers' votes. Call it whenever the set of voters has
   /// changed.
   void count_votes();
-  /// Restarts the timeout of is_overdue(), because we have just been admitted to a group.
+  /// Restarts the timeout of poll_timeout(), because we have just been admitted to a group.
   void restart_wait() { awaited_since_.reset(); }
   /// Extends the running timeouts, because this process was paused for the time `stall`.
   void discount_stall(duration stall);
+  /// Extends the lease by the votes that have arrived since the last call.
   void advance();
+  /// Stops renewing the lease if nothing needs it, or resumes renewing it.
   void update_idle_state();
   void send_pings();
   /// Pings a peer that a request is waiting for, unless we have just heard from it.
@@ -53,17 +57,18 @@ class lease {
   bool is_held() const { return context_.now < until(); }
   /// The end of the lease. It is instant::max() if our own vote is a majority.
   instant until() const { return until_; }
-  /// Whether we have a lease, or have only let it lapse because no request needed it. In that case
-  /// the result stays true for one lease period after we begin to ask for a lease again.
+  /// Whether we have a lease or can expect one on demand. The latter is so while we have let the
+  /// lease lapse because no request needed it, and for one lease period after we ask for it again.
   bool can_serve() const { return is_held() || is_idle_ || context_.now < expected_by_; }
   /// Whether we have stopped renewing the lease because nothing needs it.
   bool is_idle() const { return is_idle_; }
   /// Whether so many peers are silent that no lease can be expected.
   bool is_cut_off() const;
-  /// Whether a request should stop waiting for a lease: we have none, and either most peers don't
-  /// answer or requests have been waiting for `peer_timeout`. As a side effect, it requests the
-  /// lease and starts that timeout.
-  bool is_overdue();
+  /// Requests a lease on behalf of a waiting request, and starts timing the wait. Returns true if
+  /// the request should fail instead: we have no lease, and either most peers don't answer or the
+  /// wait has lasted `peer_timeout`.
+  bool poll_timeout();
+  /// Whether the group is small enough for every node to ping all others all the time.
   bool group_is_small() const { return peers_.size() < context_.small_group_max; }
   /// The node that collects the votes in a large group, and shares its lease with the others.
   node_id delegate() const { return view_.oldest(); }
@@ -85,7 +90,7 @@ class lease {
   /// Until this time we rely on the oldest node to share its lease with us. Afterwards we ping all
   /// peers for their votes.
   instant trusts_delegate_until() const {
-    return std::max(delegated_until_ - context_.ping_interval(), waking_until_);
+    return std::max(delegated_until_ - context_.ping_interval(), delegate_reply_by_);
   }
   void send_ping(node_id id, peer_state& peer);
   void send_pong(node_id id, peer_state& peer);
@@ -107,16 +112,16 @@ class lease {
   instant needed_until_{};  ///< We keep renewing the lease until then.
   /// Since when requests have been waiting for a lease.
   std::optional<instant> awaited_since_;
-  bool is_idle_ = false;
+  bool is_idle_ = false;  ///< We have stopped renewing the lease because nothing needs it.
   /// Until then we wait for the oldest node to share its lease, before we ping all peers.
-  instant waking_until_{};
+  instant delegate_reply_by_{};
   /// After an idle period, the time by which we should have a lease again.
   instant expected_by_{};
 
   /// A node that doesn't ping all peers still pings one in each lease period, in rotation, to
   /// detect failures. This is the peer that it pinged last.
   node_id last_probed_ = 0;
-  instant next_probe_{};
+  instant next_probe_{};  ///< When the next peer in that rotation is pinged.
   instant next_ping_{};
 };
 

@@ -36,13 +36,13 @@ struct peer_state {
 
   channel link;
   std::string address;
-  instant added_at;
+  instant added_at;  ///< When the peer entered our view.
   instant heard_at;  ///< When the peer's last message arrived.
   /// When we sent the first ping that is still unanswered.
   std::optional<instant> awaited_since{};
-  /// Since when we have waited for the peer to acknowledge our messages, counted from the first
-  /// ping after them. It detects a peer that answers pings, which take another connection, while
-  /// our messages to it are stuck. Only the embedded cache sets this.
+  /// When we first pinged the peer while it owed us an ack. Pings use a different connection from
+  /// our other messages, so this detects a peer that answers pings while those messages are stuck.
+  /// It is set only in a cache that has a loader.
   std::optional<instant> ack_awaited_since{};
   /// The sequence number that the peer must acknowledge to end the wait of `ack_awaited_since`.
   std::uint64_t awaited_ack = 0;
@@ -52,11 +52,13 @@ struct peer_state {
   struct route_state {
     instant relay_at{};  ///< When to try a relay if there is still no connection.
     node_id relay = 0;   ///< The member that relays our messages to the peer, or 0.
+    /// The relay that we tried last. The next attempt picks the member after it.
     node_id last_relay = 0;
     bool has_answered = false;  ///< A pong has come since the present route was opened.
     /// We have sent the peer all our shard assignments since the last reconnect.
     bool has_assignments = false;
-    /// The members whose messages we have relayed to the peer.
+    /// The members whose messages we have relayed to the peer. We tell them if our connection to
+    /// the peer breaks, so that they retransmit.
     std::set<node_id> relayed_senders{};
   } route{};
 
@@ -66,8 +68,8 @@ struct peer_state {
     std::uint32_t common_round = 0;
     /// The peer has confirmed our current view, and has sent its shard assignments with it.
     bool agrees = false;
-    bool lists_us = false;
-    bool has_group = false;
+    bool lists_us = false;   ///< The peer has reported a view that has us as a member.
+    bool has_group = false;  ///< The peer has reported that it belongs to a cache group.
   } agreement{};
 
   /// The pings and pongs by which we and the peer grant each other leases. `lease` maintains them.

@@ -14,13 +14,15 @@
 
 namespace lifering::cache_detail {
 
+/// Knows how each other cache node can be reached, directly or through a relaying member, and sends
+/// messages that way.
 class route_table {
  public:
   /// A route that is open at the moment, to a member or to any other node.
   struct open_route {
     bool report_due = true;  ///< Our view must be sent to the node at the next flush.
-    /// Our next report asks the other node to send its view again, since we may have ignored it so
-    /// far.
+    /// Our next report asks the other node to send its view again. We may have ignored its earlier
+    /// reports, which we accept only from members and from nodes that we can reach.
     bool wants_reply = true;
   };
 
@@ -40,18 +42,22 @@ class route_table {
 
   /// Sends a message once, without retransmission. The route must be open.
   void transmit(node_id to, const message& outgoing);
-  /// Sends reliably, and returns the sequence number. A removed peer never acknowledges it.
+  /// Sends a message that is retransmitted until it is acknowledged, and returns its sequence
+  /// number. If `to` is not a member, the message is dropped.
   std::uint64_t send(node_id to, payload body);
   /// Makes the next cache_group::flush() send our view to that node, if we can reach it.
   void schedule_report(node_id to);
   /// Like schedule_report(), and asks the other node to answer with its own report.
   void ask_for_report(node_id from);
 
+  /// Whether we have an open route to the node, directly or through a relay.
   bool reaches(node_id id) const { return open_.contains(id); }
+  /// The routes that are open, by the node at their other end.
   std::map<node_id, open_route>& open() { return open_; }
 
  private:
   void stop_relaying_through(node_id relay);
+  /// Whether the peer can pass our messages on to others: we reach it directly, and it answers.
   bool can_relay(const peer_state& peer) const;
 
   machine_context& context_;

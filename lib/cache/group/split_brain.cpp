@@ -18,9 +18,9 @@ void split_brain::meet(node_id from) {
   if (other_side_.insert(from).second) routes_.schedule_report(from);
 }
 
-// We may have admitted the sender, or an earlier node at its address, before it joined the other
-// group instead. Such a node has never confirmed a view of ours, so it holds none of our shards. It
-// must be removed, or we would wait for its vote.
+// A new node can be admitted to our group and yet end up joining another. It then holds none of our
+// shards, but our view still lists it and we would wait for its vote. This finds such members: the
+// sender itself, and any node at the sender's address that has never reported having a group.
 node_list split_brain::foreign_members(node_id from, const view& peer_view) const {
   if (peer_view.group_id == view_.current().group_id) return {};
   const node_record* sender = peer_view.find(from);
@@ -32,19 +32,20 @@ node_list split_brain::foreign_members(node_id from, const view& peer_view) cons
   return found;
 }
 
-// Of two groups that were bootstrapped separately, one that has entries wins against an empty one.
-// Next, a group of several nodes wins against a single node, and then the older group wins. Entries
-// that a loader has fetched count too. Otherwise a new node that has merely erased one key would
-// win against a full cache that has only served reads, and would empty it.
+// Two groups that were founded separately are ranked by these rules, in this order:
+//   - A group that has entries beats an empty one. Entries that a loader has fetched count too.
+//   - A group of several nodes beats a single node.
+//   - The older group beats the younger.
 //
-// No group yields to a group without a lease, which may be a leftover of a restarted cluster and
-// have old values. Such a group gets some time to regain its lease, and then it yields.
+// If the other group has a lease, we dissolve if we rank lower or have long been without a lease.
+// If it has none, we dissolve only if both are true, since such a group may be a leftover of a
+// restarted cluster and have old values.
 bool split_brain::yields_to(node_id from, const report& peer_report, bool has_entries) const {
   if (peer_report.current.group_id == view_.current().group_id)
     return yields_to_other_part(from, peer_report);
-  // The two ages are measured by different clocks at different moments. So both sides ignore a
-  // small difference, and compare the group ids instead. They do the same if one node has protocol
-  // version 5, which reports no age.
+  // The ages of the two groups are measured by different clocks at different moments. So if the
+  // ages are close, both groups compare their group ids instead. They also do so if one node speaks
+  // protocol version 5, which reports no age.
   const duration age = view_.group_age();
   const duration margin = std::chrono::seconds{1} + std::max(age, peer_report.group_age) / 16;
   const bool ages_differ =
@@ -72,8 +73,9 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
                             std::ranges::any_of(peer_view.members, [&](const node_record& each) {
                               return view_.is_fenced(each.id);
                             });
-  // We count as replaced only after a whole lease period without a lease, because a short gap is
-  // normal while we or other nodes are joining.
+  // The other part has taken over our shards if it regards one of our members as removed for good,
+  // and we have had no lease for a whole lease period. A shorter gap in our lease is normal while
+  // nodes are joining.
   const bool they_took_over =
       failures_.lacks_lease_for(context_.settings.lease) &&
       std::ranges::any_of(peer_report.tombstones, [&](const tombstone& each) {
@@ -87,9 +89,9 @@ bool split_brain::yields_to_other_part(node_id from, const report& peer_report) 
   return order(peer_view, from) < order(own_view, view_.self());
 }
 
-// The other group has all writes from the time when its members were still in our view, since each
-// write reached all replicas of its shard. A shard that had no replica among those members was
-// restarted empty there, so it has no stale values either.
+// Returns the last round (version) of our view that still contained all those members of the other
+// group that we have ever known. Up to that round the other group has no stale values: our writes
+// reached all replicas of a shard, and a shard without a replica over there was restarted empty.
 std::uint32_t split_brain::last_common_round(const view& peer_view) const {
   if (peer_view.group_id != view_.current().group_id) return 0;
   std::set<std::uint32_t> rounds;

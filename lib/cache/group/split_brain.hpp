@@ -27,11 +27,14 @@ class split_brain {
         lease_(own_lease),
         failures_(failures) {}
 
-  /// Whether the sender belongs to a group that has served independently of ours.
+  /// Whether the report reveals a split brain: its sender belongs to a group that has served
+  /// independently of ours.
   bool is_revealed_by(node_id from, const report& peer_report) const;
   /// Notes a node of the other group. We keep sending it our view until one group has dissolved.
   void meet(node_id from);
+  /// Stops treating the node as a member of the other group.
   void forget(node_id id) { other_side_.erase(id); }
+  /// Whether the node is known to belong to the other group of a split brain.
   bool is_other_side(node_id id) const { return other_side_.contains(id); }
   /// Returns the members of our view that turn out to belong to the sender's separately
   /// bootstrapped group.
@@ -42,6 +45,7 @@ class split_brain {
   /// The last round (version) of our view before the split. The other group may lack the writes
   /// that we made in later rounds.
   std::uint32_t last_common_round(const view& peer_view) const;
+  /// Sends our view to the nodes of the other group again, at intervals.
   void advance();
 
  private:
@@ -55,7 +59,7 @@ class split_brain {
   const lease& lease_;
   const failure_detector& failures_;
   std::set<node_id> other_side_;  ///< The nodes that we know to be in the other group.
-  instant next_report_{};
+  instant next_report_{};         ///< When our view is next sent to the nodes of the other group.
 };
 
 }  // namespace lifering::cache_detail

@@ -1,5 +1,7 @@
-// The keys that this node has changed. It must erase them in the other group if its own group loses
-// a split brain; see group/split_brain.hpp. For the oldest changes, only the shards are remembered.
+// Remembers which keys this node has changed. If the node's group turns out to be the losing half
+// of a split brain, the node joins the winning half and erases these keys there, since that half
+// has older values for them; see group/split_brain.hpp. The log is bounded: of the oldest changes
+// it remembers only the shards.
 #pragma once
 
 #include <cstddef>

@@ -28,19 +28,22 @@ class forwarder {
   void submit(shard_request request);
   void on_response(node_id from, response answer);
   void disconnected(node_id member);
+  /// Fails the requests that have timed out, and sends slow ones to the next member.
   void advance();
   instant next_deadline() const;
   /// Fails every request.
   void abort();
 
  private:
+  /// A forwarded request that has not ended yet.
   struct call {
     shard_request request;
     instant deadline;
     /// When the request is sent to the next member, if it is still unanswered.
     instant ask_next_at{};
-    node_list tried{};
+    node_list tried{};    ///< The members to which the request has been sent.
     node_list awaited{};  ///< The members in `tried` that have not answered yet.
+    /// A member may have executed the request, although none has reported success.
     bool may_have_run = false;
   };
 

@@ -50,7 +50,8 @@ void machine::leave() {
 void machine::receive(node_id from, message incoming) {
   if (group_.must_rejoin()) return;
   if (incoming.sequence != 0) return handle(from, std::move(incoming));
-  // Only the `forwarder` of a node that has left sends requests without a sequence number.
+  // A request without a sequence number comes from a node that has left the group, and asks us to
+  // execute the request on its behalf; see forwarder.hpp.
   if (auto* request = std::get_if<shard_request>(&incoming.body)) {
     const bool accepts = !closed_ && (group_.contains(from) || group_.was_removed(from));
     return accepts ? router_.submit_forwarded(from, std::move(*request))
@@ -121,13 +122,11 @@ void machine::advance() {
   }
 }
 
-// Drops all entries when our part of the group starts to serve as a minority (a new *branch*),
-// because we may have missed the majority's writes. We had no lease until now, so the application
-// has been loading every value anyway, and its load doesn't rise.
+// In a cache with a loader, drops all entries when our part of the group starts to serve without
+// the majority (a new *branch*), because we may have missed the majority's writes.
 //
-// The nodes of the minority clear their stores at different moments, and perhaps more than once. So
-// writes pause until all agree on the view. Otherwise a late clearing would make an owner differ
-// from its backups.
+// Writes then pause until all our members have confirmed the view. The members clear their stores
+// at different moments, so an earlier write could survive on one replica and be erased on another.
 void machine::clear_on_new_branch() {
   if (std::exchange(branch_, group_.current().branch) != branch_ &&
       context_.source == entry_source::loader) {
@@ -157,11 +156,12 @@ bool machine::others_replicate_all() const {
   });
 }
 
-// A peer sends us no request after it has acknowledged our last hand-over. So once everything is
-// acknowledged, no request is on its way here.
+// Normally a leave is complete when all our shards are handed over and the peers have acknowledged
+// all our messages. Each peer then knows the new owners, so no further request is on its way here.
 bool machine::has_left() const {
-  // A node that has lost its connections, for example because its sidecar ended first, can hand
-  // nothing over. Staying would only keep the other replicas from taking over.
+  // Leave at once if we can't get a lease and all our shards have replicas elsewhere. We have
+  // probably lost our connections and can hand nothing over, so staying would only delay the
+  // takeover by those replicas.
   if (leaving_ && group_.lacks_lease_for(context_.settings.lease) && others_replicate_all())
     return true;
   if (!leaving_ || router_.busy() || server_.busy() || !group_.all_acknowledged()) return false;
@@ -181,8 +181,8 @@ rejoin_state machine::end() {
   key_set erasures = std::move(router_.erasures());
   if (const auto round = group_.last_common_round())
     erasures.merge(server_.changes().after(*round));
-  // The winning group exists even if gossip lists none of its nodes at the moment, so don't
-  // bootstrap another one.
+  // Forbid founding a new group for a while. The group that we must rejoin exists, even if gossip
+  // lists none of its nodes at the moment.
   return {.erasures = std::move(erasures),
           .used_since = group_.bootstrap().used_since(),
           .no_bootstrap_until = context_.now + context_.settings.partition_timeout,
@@ -208,7 +208,8 @@ std::optional<node_condition> machine::report_condition() const {
   if (!state.serving) {
     condition.available = condition.degraded = true;
     condition.summary += ", loading without caching";
-    // A drain or a leave must not wait for entries that we don't have or can't hand over.
+    // Let a drain or a leave finish if waiting is pointless: our settings keep us out of the group,
+    // we have long been without a lease, or we have neither a group nor a weight.
     condition.settled = !difference.empty() || group_.lacks_lease_for(context_.reconnect_time()) ||
                         (group_.current().group_id == 0 && gossip_.weight == 0);
   }

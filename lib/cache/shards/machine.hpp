@@ -18,19 +18,22 @@ namespace lifering::cache_detail {
 /// The state that a node keeps when it rejoins with a new id.
 struct rejoin_state {
   key_set erasures{};  ///< The keys that the node has to erase in the group that it joins.
+  /// When the application first wanted the node to serve, if it has yet.
   std::optional<instant> used_since{};
+  /// Until then the node must not found a new group, but wait to join the existing one.
   instant no_bootstrap_until{};
-  bool leaving = false;
+  bool leaving = false;  ///< The node had begun to leave, and goes on with that.
 };
 
 /// The cache node's health, for its member's readiness and status; see component_report.
 struct node_condition {
-  bool available = false;
+  bool available = false;  ///< The node is ready to take requests.
   /// No shard is left to move to or from this node, so a drain need not wait for it.
   bool settled = false;
   /// The names of the members that hold up the moves of shards.
   std::vector<std::string> waiting_for{};
-  std::string summary{};
+  std::string summary{};  ///< One line about the node's state, for operators.
+  /// Requests succeed, but some or all values are loaded without being cached.
   bool degraded = false;
   /// The members that don't answer, so that we load their keys locally.
   std::vector<std::string> unresponsive{};
@@ -51,11 +54,12 @@ class machine {
   /// Takes gossip's current state. Call it after construction, after each change, and often while
   /// wants_gossip() is true.
   void observe(gossip_view gossip);
-  /// The message must have passed decode().
+  /// Handles a message from another node. It must come from decode(), which checks its values.
   void receive(node_id from, message incoming);
   /// Notes that the application wants the node to serve, so that it may bootstrap a group. Each
   /// request implies this.
   void note_use() { group_.bootstrap().note_use(context_.now); }
+  /// Starts a read or a write. The outcome goes to effects::complete().
   void submit(shard_request request);
   /// Submits one or more reads. They end together with effects::complete_many(), within
   /// `request_timeout`.
@@ -66,6 +70,8 @@ class machine {
   /// Begins to hand all shards over to other nodes.
   void leave();
 
+  /// Does all the work that the inputs and the time have made due, and sends the resulting
+  /// messages.
   void advance();
   instant next_deadline() const { return server_.iteration_is_full() ? context_.now : deadline_; }
 
@@ -75,7 +81,8 @@ class machine {
   /// Whether we can serve, hold exactly the shards that the ring gives us, and know of no node that
   /// is about to join.
   bool is_balanced() const;
-  /// Whether a leave has handed all shards over. We must then submit no further request of our own.
+  /// Whether this node is leaving and has handed all its shards over. The caller must then submit
+  /// no further requests.
   bool is_closed() const { return closed_; }
   /// Whether leave() has got so far that ending now would lose no request and no entry.
   bool has_left() const;
@@ -91,7 +98,8 @@ class machine {
   std::optional<node_condition> report_condition() const;
   node_id owner_of(shard_id shard) const { return replicator_.owners()[shard]; }
   bool owns(shard_id shard) const { return owner_of(shard) == group_.self(); }
-  /// The time until which the shards that we own may be read without asking the state machine.
+  /// The time until which other threads may read our shards directly from the store, which is when
+  /// our lease ends.
   instant readable_until() const {
     return closed_ || group_.must_rejoin() ? instant{} : group_.lease_until();
   }
@@ -113,7 +121,7 @@ class machine {
   server server_{context_, group_, replicator_};
   router router_{context_, group_, replicator_, server_};
   gossip_view gossip_;
-  instant deadline_ = context_.now;
+  instant deadline_ = context_.now;  ///< When advance() must next be called.
   /// The last `view::branch` that we saw. It changes when a minority starts to serve on its own.
   std::uint64_t branch_ = 0;
   bool leaving_ = false;

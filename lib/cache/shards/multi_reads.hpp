@@ -14,6 +14,7 @@
 
 namespace lifering::cache_detail {
 
+/// Splits a read of many keys into one request for each owner, and collects the responses.
 class multi_reads {
  public:
   /// The ids of the requests that this class makes begin here.
@@ -31,16 +32,17 @@ class multi_reads {
   void on_response(response answer);
 
  private:
+  /// A read of many keys that has not ended yet.
   struct multi_read {
     read_list reads;
     instant deadline;
     std::vector<response> responses;
-    std::size_t unanswered;
+    std::size_t unanswered;  ///< How many of `reads` have no response yet.
   };
   /// The part of a multi_read that is sent to one owner in a single request.
   struct sub_request {
     call_id parent = 0;
-    std::size_t bytes = 0;  ///< The size of its keys and bodies.
+    std::size_t bytes = 0;  ///< The total size of this request's keys and request bodies.
     /// The indexes of this request's keys in `multi_read::reads`. The first is the request's main
     /// key, and the others are batched with it.
     std::vector<std::size_t> positions{};
@@ -51,6 +53,7 @@ class multi_reads {
   machine_context& context_;
   std::map<call_id, multi_read> multi_reads_;
   std::map<call_id, sub_request> sub_requests_;
+  /// The requests that take_requests() has not returned yet.
   std::vector<shard_request> requests_;
   call_id next_request_id_ = first_request_id;
 };

@@ -13,9 +13,9 @@ constexpr std::size_t copies_max = 32;
 /// A shard is copied in messages of about this size.
 constexpr std::size_t batch_bytes = 32 << 10;
 
-/// The unacknowledged bytes at which copying pauses. Requests, responses and assignments on the
-/// same connection wait until the receiver has stored all those bytes, so the window is small. It
-/// grows only where a distant or busy receiver would otherwise get less than 32 MB a second.
+/// How many bytes of a shard copy may be unacknowledged before copying pauses. The window is kept
+/// small, because requests on the same connection queue behind those bytes. It grows with the
+/// round-trip time, just enough to sustain 32 MB a second.
 std::size_t copy_window(duration round_trip) {
   constexpr std::int64_t bytes_per_microsecond = 32;
   const std::int64_t on_the_way = round_trip.count() * bytes_per_microsecond;
@@ -58,7 +58,7 @@ void replicator::install(const assignment& next) {
   state.receiving = state.paused = false;
   state.assignment_acks.clear();
   state.writes.clear();
-  if (next.owner() == group_.self()) active_.insert(id);
+  if (next.owner() == group_.self()) busy_shards_.insert(id);
 }
 
 void replicator::publish(const assignment& next) {
@@ -75,15 +75,15 @@ void replicator::publish(const assignment& next) {
   }
 }
 
-// Chooses the assignments to send along with our view. When all nodes agree on a view, they must
-// also agree on who succeeds a removed owner, so they need the same assignments. Normally the node
-// that makes an assignment, which is one of its replicas, sends it to all members before its next
-// report. So a report has to repeat an assignment in only three cases:
-//   - The route is new or relayed, and we may have made this or an earlier assignment of the shard.
-//   - The assignment names a removed replica, which may have made it and told only some nodes.
-//   - The assignment has replaced one of the second kind in this view. The successor may have
-//     learned of the replaced one from us after it had reported, and the successor's own assignment
-//     may still be on its way to the receiver.
+// Chooses the shard assignments to send along with our view. Nodes that agree on a view must also
+// have the same assignments, so that they choose the same successor for a removed owner. An
+// assignment's author sends it to all members itself, so we repeat only those that a peer may lack:
+//   - In every report, an assignment that lists a removed node. That node may be its author, and
+//     may have told only some members.
+//   - In every report of the current view, an assignment that has just replaced such a one. The
+//     author's own message may still be on its way to the peer.
+//   - Once on each new connection, the assignments of all shards that we have ever held, since we
+//     may be their author.
 reported_assignments replicator::to_report() const {
   reported_assignments reported;
   for (const assignment& each : assignments_) {
@@ -116,8 +116,9 @@ void replicator::on_update(const update& change) {
   if (change.refresh) return;
   context_.counters.entries_received += entries.size();
 
-  // The first backup answers reads for a silent owner, but must not show a write that other backups
-  // may lack. So it tracks those writes, like the dirty state of CRAQ (Terrace and Freedman 2009).
+  // If we are the first of several backups, remember which writes may not have reached the other
+  // backups yet. We answer reads while the owner is unresponsive, and must not show such a write,
+  // since a failure could still undo it. CRAQ (Terrace and Freedman 2009) does the same.
   const assignment& current = assignments_[change.shard];
   if (current.first_backup() != group_.self() || current.replicas.size() == 2) return;
   auto& writes = shards_[change.shard].writes;
@@ -148,7 +149,8 @@ void replicator::compute_targets() {
   const auto& members = group_.current().members;
   const bool ignores_weights = std::ranges::any_of(members, &node_record::leaving) &&
                                std::ranges::none_of(members, &node_record::weight);
-  // Of two nodes with one name, the newer counts.
+  // If two nodes have the same name, as after a restart, only the one that joined later goes on the
+  // ring.
   std::map<std::string_view, ring_node> by_name;
   for (const node_record* each : group_.current().oldest_first()) {
     const weight share =
@@ -170,9 +172,10 @@ void replicator::compute_targets() {
   }
 }
 
-// Once all members have confirmed the view, they have the same assignment for each shard whose
-// owner was removed, so they all choose the same successor. The successor's new assignment gets a
-// higher term than any that the removed owner can have used, so it overrides those.
+// Runs when all members have confirmed the view. They then have the same assignments, so for each
+// shard whose owner was removed they all choose the same successor: the first surviving replica.
+// The successor publishes an assignment with a term (version) above any that the removed owner can
+// have used.
 void replicator::on_settled() {
   awaits_settling_ = false;
   compute_targets();
@@ -185,15 +188,15 @@ void replicator::on_settled() {
       senders.insert(successor);
     }
     if (successor != group_.self()) continue;
-    active_.insert(id);
+    busy_shards_.insert(id);
     if (assignments_[id].owner() == successor) continue;
     if (alive.empty() && assignments_[id].term != 0) {
       context_.entries.clear(id);  // An incomplete copy may lack acknowledged writes.
       ++context_.counters.shards_lost;
     }
-    // We take the shard over as its only replica. The other backups may differ from us in writes
-    // that were never acknowledged, so they must drop their data and get a fresh copy. Reads wait
-    // until they have acknowledged the new assignment.
+    // Take the shard over as its only replica. The other backups may differ from us in writes that
+    // were never acknowledged, so they drop their data and later get a fresh copy. Reads of the
+    // shard wait until those backups have acknowledged the new assignment.
     const std::uint64_t term = std::uint64_t{group_.current().round} << 32;
     publish({id, std::max(term, assignments_[id].term + 1), {successor}});
     if (alive.size() > 1) shards_[id].writes.push_back({{}, shards_[id].assignment_acks});
@@ -207,8 +210,8 @@ void replicator::advance() {
   constexpr duration burst = 2 * tick;
   const duration elapsed = context_.now - std::exchange(refilled_at_, context_.now);
   copy_budget_ = std::min(copy_budget_ + earned(std::min(elapsed, burst)), earned(burst));
-  for (auto each = active_.begin(); each != active_.end();)
-    each = advance_shard(*each) ? std::next(each) : active_.erase(each);
+  for (auto each = busy_shards_.begin(); each != busy_shards_.end();)
+    each = advance_shard(*each) ? std::next(each) : busy_shards_.erase(each);
   if (replica_count_ > 1) refresh_backups();
 }
 
@@ -303,8 +306,9 @@ bool replicator::copy_to(shard_id id, node_id to) {
   return progress_of(pending_ack{to, copy->last_batch}) == progress::ready && copy->keys.empty();
 }
 
-// An entry is read only when it is sent, and later writes follow it on the same channel. So the
-// receiver ends up with the latest state, and deletions need no tombstones.
+// Sends the next few entries of a shard that is being copied. Each entry is read from the store
+// only now, and later writes and erasures follow on the same ordered channel, so the receiver ends
+// up with the latest state.
 void replicator::send_batch(shard_id id, shard_copy& copy) {
   update batch{id, assignments_[id].term};
   const std::string& bytes = batch.entries.bytes;
@@ -353,7 +357,7 @@ pending_acks replicator::replicate(const shard_request& executed) {
   }
   if (!acks.empty()) {
     state.writes.push_back({key, acks});
-    active_.insert(id);
+    busy_shards_.insert(id);
   }
   return acks;
 }
@@ -366,8 +370,9 @@ const pending_acks* replicator::unreplicated(shard_id id, std::string_view key) 
   return latest == writes.rend() ? nullptr : &latest->acks;
 }
 
-// A removed backup never acknowledges, but it may serve stale reads until its lease ends. So we
-// keep waiting as if for its ack until the view has settled, by which time that lease has ended.
+// If the peer has been removed, its ack will never come, but the peer may serve stale reads until
+// its lease ends. So its ack counts as received only once the view has settled, which implies that
+// this lease has ended.
 progress replicator::progress_of(const pending_ack& sent) {
   const channel* link = group_.channel_to(sent.peer);
   if (link != nullptr ? link->acknowledged(sent.sequence) : group_.settled()) {

@@ -28,20 +28,27 @@ using pending_acks = std::vector<pending_ack>;
 /// Whether an operation can proceed, must wait, or waits for a node that is unresponsive.
 enum class progress : std::uint8_t { ready, waiting, stalled };
 
+/// Keeps track of each shard's replicas, sends writes to the backups, and moves shards between
+/// nodes.
 class replicator {
  public:
   replicator(machine_context& context, cache_group& group);
 
-  /// Adopts an assignment from another node, if its term is newer than ours.
+  /// Adopts a shard's list of replicas from another node, if its term (version) is newer than ours.
   void adopt(const assignment& announced);
   void on_begin_copy(const begin_copy& begin);
   void on_update(const update& change);
-  /// Computes where the shards belong, and takes over those whose owner was removed.
+  /// Called when all members have confirmed the view. Computes on which nodes each shard belongs,
+  /// and takes over our share of the shards whose owner was removed.
   void on_settled();
+  /// Makes writes wait until all members have confirmed the current view.
   void pause_writes_until_settled() { awaits_settling_ = !group_.settled(); }
+  /// Continues the copies and handovers of our shards, and forgets the writes that all backups have
+  /// acknowledged.
   void advance();
 
-  /// Whether the owner can execute a write now.
+  /// Whether we, as the shard's owner, can execute a write now, must wait, or are held up by an
+  /// unresponsive replica.
   progress write_progress(shard_id id);
   /// Sends the result of an executed write to the shard's backups, and returns the acks to wait
   /// for.
@@ -54,8 +61,9 @@ class replicator {
   /// Whether all these acks have arrived, are still awaited, or are owed by an unresponsive node.
   progress progress_of(const pending_acks& acks);
 
-  /// Whether the shard has no owner, and will get none because all members have weight 0. Requests
-  /// then fail at once and use the loader. Without a loader they must wait, so the result is false.
+  /// Whether requests for the shard should fail at once, because it has no owner and all members
+  /// have weight 0. It is always false in a cache without a loader, where requests wait for an
+  /// owner.
   bool is_unplaced(shard_id id) const {
     return context_.source == entry_source::loader && group_.settled() &&
            shards_[id].targets.empty() && !group_.contains(owners_[id]);
@@ -67,7 +75,7 @@ class replicator {
   /// into the processor's cache.
   const node_list& owners() const { return owners_; }
   /// Whether a shard that we own is being moved, or has a write that some backup still lacks.
-  bool busy() const { return !active_.empty(); }
+  bool busy() const { return !busy_shards_.empty(); }
   /// Adds the numbers of owned, held and moving shards to `out`, and sets `balanced`.
   void add_to_stats(cache_node_stats& out) const;
   /// The sorted names of the nodes that hold up a change of the view, or a move to us or from us.
@@ -93,9 +101,11 @@ class replicator {
     bool receiving = false;
     /// The writes that may not have reached all backups yet.
     std::vector<pending_write> writes;
-    bool was_held = false;  ///< This node has been a replica at some time.
-    /// The round (version) of the view in which we last replaced an assignment that listed a
-    /// removed node. During that round, every report of our view includes the new assignment.
+    /// This node has been a replica of the shard at some time, so a peer that reconnects may have
+    /// missed an assignment that we made for it.
+    bool was_held = false;
+    /// The round (version) of the view in which the shard's assignment was last replaced because it
+    /// listed a removed node. While that round lasts, all our reports repeat the new assignment.
     std::optional<std::uint32_t> repaired_in;
 
     // Only the shard's owner uses the following fields.
@@ -116,13 +126,16 @@ class replicator {
   void commit_writes(shard_id id);
   /// Sends often-read entries to the backups again, so that the backups don't evict them.
   void refresh_backups();
+  /// Takes the next step in moving a shard that we own. Returns whether work is left for it.
   bool advance_shard(shard_id id);
   bool should_abandon(shard_id id, const shard_copy& copy) const;
   std::optional<node_list> next_replicas(shard_id id);
+  /// Sends more of the shard to a new replica. Returns true once all of it is acknowledged.
   bool copy_to(shard_id id, node_id to);
   void send_batch(shard_id id, shard_copy& copy);
   void end_copy(shard_id id);
   bool is_rate_limited() const { return context_.settings.move_bytes_per_second != 0; }
+  /// Whether `move_bytes_per_second` allows sending more of a shard now.
   bool rate_allows_copy() const { return !is_rate_limited() || copy_budget_ > 0; }
   /// The replicas that are still members of the view.
   node_list survivors(node_list replicas) const;
@@ -135,16 +148,18 @@ class replicator {
   cache_group& group_;
   hash_ring ring_;
   std::vector<assignment> assignments_;
-  node_list owners_;
+  node_list owners_;  ///< The owner of each shard.
   std::vector<shard_state> shards_;
   /// The shards that we own and that have a move or a write in progress.
-  std::set<shard_id> active_;
-  /// The greatest `replicas` of any member of the last settled view.
+  std::set<shard_id> busy_shards_;
+  /// How many replicas each shard should have: the greatest number that any member is configured
+  /// with.
   unsigned replica_count_ = 1;
   /// Writes are paused until all members have confirmed the current view.
   bool awaits_settling_ = false;
   std::size_t copy_count_ = 0;  ///< How many shards we are copying to other nodes at the moment.
-  /// The number of nodes that have shards to copy. They share the rate limit.
+  /// How many nodes of the group have shards to copy. Each gets an equal part of
+  /// `move_bytes_per_second`.
   std::int64_t sender_count_ = 1;
   /// A token bucket for `move_bytes_per_second`, in millionths of a byte. It may be overdrawn.
   std::int64_t copy_budget_ = 0;

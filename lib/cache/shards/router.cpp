@@ -55,8 +55,8 @@ void router::add(shard_request request) {
 }
 
 void router::start(call& next) {
-  // Let equal reads share one request. A cache with a loader skips this, because its
-  // `single_flight` has merged them already.
+  // Let concurrent reads with the same key and body share one request. A cache with a loader skips
+  // this, because it has already merged such reads in loading/single_flight.hpp.
   if (context_.source == entry_source::clients && next.request.kind == operation::read &&
       next.request.batched_reads.bytes.empty()) {
     call& leader = *leaders_.emplace(next.request.key, &next).first->second;
@@ -68,7 +68,9 @@ void router::start(call& next) {
   unsent_.push_back(next.request.id);
 }
 
-// A write reaches the first backup before any read shows it, so that backup can answer reads.
+// Returns the node to send the request to, or 0 if none is reachable. That is the shard's owner. If
+// the owner is unreachable, a read goes to the first backup, which has every write that a client
+// can have seen.
 node_id router::destination(const shard_request& request) const {
   const auto reachable = [&](node_id id) {
     const channel* link = group_.channel_to(id);
@@ -86,7 +88,7 @@ void router::dispatch(call& next) {
   if (const std::string_view reason = group_.bootstrap().incompatibility(); !reason.empty())
     return finish(next, {.result = outcome::unavailable, .body = std::string(reason)});
   const bool gives_up = to == 0 && !next.request.waits_for_deadline &&
-                        (group_.unresponsive(current.owner()) || group_.lease_is_overdue() ||
+                        (group_.unresponsive(current.owner()) || group_.poll_lease_timeout() ||
                          replicator_.is_unplaced(next.request.shard));
   if (next.hops == hops_max || context_.now >= next.deadline || gives_up) return give_up(next);
   if (to == 0 || group_.congested(to)) {
@@ -154,7 +156,7 @@ void router::check_call(call& pending) {
 }
 
 void router::give_up(call& pending) {
-  response answer{.result = outcome_if_dropped(pending)};
+  response answer{.result = withdraw_request(pending)};
   if (replicator_.is_unplaced(pending.request.shard))
     answer.body = "no member takes keys, since all are joining or drained";
   finish(pending, std::move(answer));
@@ -185,14 +187,14 @@ void router::finish(call& done, response answer) {
 
 void router::abort() {
   for (const auto& [id, each] : std::exchange(calls_, {}))
-    complete(each.request, {.result = outcome_if_dropped(each)});
+    complete(each.request, {.result = withdraw_request(each)});
   while (multi_reads_.has_requests()) {
     for (const shard_request& each : multi_reads_.take_requests())
       complete(each, {.result = outcome::unavailable});
   }
 }
 
-outcome router::outcome_if_dropped(const call& pending) const {
+outcome router::withdraw_request(const call& pending) const {
   const bool unexecuted = pending.sent_to == 0 || (pending.sent_to == group_.self() &&
                                                    server_.withdraw(pending.request.id));
   return unexecuted ? outcome::unavailable : outcome::unknown;

@@ -13,9 +13,11 @@
 
 namespace lifering::cache_detail {
 
+/// Sends this node's requests to the replicas of their shards, and handles retries and timeouts.
 class router {
  public:
-  /// The limit for how often a request is sent. If its shard has moved on each time, it fails.
+  /// A request is sent at most this many times, for example because its shard keeps moving. Then it
+  /// fails.
   static constexpr unsigned hops_max = 3;
 
   router(machine_context& context, cache_group& group, const replicator& shards, server& local)
@@ -24,16 +26,19 @@ class router {
   /// `request.id` must be unique and below 2^62, where the internal ids begin. The outcome goes to
   /// effects::complete().
   void submit(shard_request request);
-  /// Like submit(), for a request from another node's `forwarder`. The outcome goes to
-  /// effects::send_back().
+  /// Like submit(), for a request that a node which has left the group asks us to execute for it.
+  /// The outcome goes to effects::send_back().
   void submit_forwarded(node_id sender, shard_request request);
   void submit_many(call_id id, read_list reads) {
     multi_reads_.add(id, std::move(reads), replicator_.owners());
   }
   void on_response(node_id from, response answer);
+  /// Sends the requests that are waiting, and fails or resends those that have timed out or whose
+  /// receiver is lost.
   void advance();
   /// Fails every request. No input may follow.
   void abort();
+  /// Whether any request is in progress.
   bool busy() const { return !calls_.empty() || multi_reads_.has_requests(); }
 
   /// The keys that we changed on the losing side of a split brain. They must be erased in the
@@ -48,6 +53,7 @@ class router {
   struct call {
     shard_request request;
     instant deadline;
+    /// The node whose response we are waiting for, or 0 if the request is waiting to be sent.
     node_id sent_to = 0;
     unsigned hops = 0;  ///< How often the request has been sent.
 
@@ -66,18 +72,23 @@ class router {
   static constexpr std::size_t running_erasures_max = 256;
 
   void add(shard_request request);
+  /// Sends requests for the keys in `erasures_`, up to `running_erasures_max` at a time.
   void start_erasures();
+  /// Delivers the response to whoever submitted the request.
   void complete(const shard_request& request, response answer);
+  /// Queues the request for sending, or lets it share the response of an equal read.
   void start(call& next);
   node_id destination(const shard_request& request) const;
+  /// Sends the request to a replica of its shard. If none can take it, requeues or fails it.
   void dispatch(call& next);
   /// Fails or resends the request if it has timed out or its receiver is lost.
   void check_call(call& pending);
   void give_up(call& pending);
+  /// Ends the request, and the reads that share its response.
   void finish(call& done, response answer);
-  /// The outcome of a request that we give up: `unavailable` if it certainly was not executed, and
-  /// otherwise `unknown`. It also withdraws the request from our own server's queue.
-  outcome outcome_if_dropped(const call& pending) const;
+  /// Withdraws a request that we give up from our own server's queue, if it is there. Returns
+  /// `unavailable` if the request certainly was not executed, and otherwise `unknown`.
+  outcome withdraw_request(const call& pending) const;
 
   machine_context& context_;
   cache_group& group_;
@@ -87,8 +98,8 @@ class router {
   std::size_t bytes_ = 0;  ///< The total size of the requests in `calls_`.
   /// For each key, the read in progress whose request other reads of that key can share.
   std::unordered_map<std::string_view, call*, key_hash> leaders_;
-  std::vector<call_id> unsent_;
-  instant checked_at_{};  ///< When the requests were last checked for timeouts.
+  std::vector<call_id> unsent_;  ///< The requests that are waiting to be sent.
+  instant checked_at_{};         ///< When the requests were last checked for timeouts.
   multi_reads multi_reads_{context_};
   key_set erasures_;  ///< The keys that are still to be erased after a lost split brain.
   std::size_t running_erasures_ = 0;

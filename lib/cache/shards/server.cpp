@@ -10,15 +10,14 @@ namespace {
 /// Once this many bytes of one node's writes are on their way to the backups, that node's further
 /// writes wait. That leaves room in the channels to the backups for the writes of other nodes.
 constexpr std::size_t replication_window = channel::backlog_max / 4;
-/// The limit for the total size of the answers to the extra keys that are batched with one read. It
-/// keeps the whole response within the frame size limit, even if the main key has the largest
-/// value.
+/// A read request can carry reads of further keys. This limits the total size of their answers, so
+/// that the response fits into one frame even if the main key has the largest possible value.
 constexpr std::size_t batched_responses_size_max = 512 << 10;
 
 }  // namespace
 
 void server::on_request(node_id from, shard_request request) {
-  if (queue_.size() + pending_.size() >= context_.settings.requests_max ||
+  if (queue_.size() + held_responses_.size() >= context_.settings.requests_max ||
       queued_bytes_ > context_.request_bytes_max()) {
     return respond(from, {request.id, outcome::busy});
   }
@@ -39,7 +38,7 @@ bool server::withdraw(call_id id) {
 
 void server::advance() {
   unacked_bytes_.clear();
-  for (pending_response& each : std::exchange(pending_, {}))
+  for (pending_response& each : std::exchange(held_responses_, {}))
     respond_when_replicated(std::move(each));
   std::erase_if(queue_, [&](const queued_request& next) {
     if (iteration_is_full() || !serve(next)) return false;
@@ -51,30 +50,30 @@ void server::advance() {
 // Returns false if the request has to wait.
 bool server::serve(const queued_request& next) {
   const shard_request& request = next.request;
-  const auto refuse = [&](outcome reason) {
+  const auto deny = [&](outcome reason) {
     respond(next.from, {request.id, reason});
     return true;
   };
-  if (context_.now > next.deadline) return refuse(outcome::unavailable);
+  if (context_.now > next.deadline) return deny(outcome::unavailable);
 
   const assignment& current = replicator_.assignments()[request.shard];
-  if (current.term < request.term) return false;  // The assignment is on its way to us.
+  // The sender knows a newer assignment of the shard than we do, so wait until that reaches us.
+  if (current.term < request.term) return false;
   const bool reads = request.kind == operation::read;
   const bool owns = current.owner() == group_.self();
   if (!owns && !(reads && current.first_backup() == group_.self())) {
     group_.send(next.from, current);
-    return refuse(outcome::moved);
+    return deny(outcome::moved);
   }
   group_.need_lease();
   if (!group_.has_lease())
-    return !request.waits_for_deadline && group_.lease_is_overdue() && refuse(outcome::unavailable);
+    return !request.waits_for_deadline && group_.poll_lease_timeout() && deny(outcome::unavailable);
   if (!owns && replicator_.unreplicated(request.shard, request.key)) {
     group_.ping_if_quiet(current.owner());
-    return group_.unresponsive(current.owner()) && refuse(outcome::unavailable);
+    return group_.unresponsive(current.owner()) && deny(outcome::unavailable);
   }
   const progress state = reads ? progress::ready : replicator_.write_progress(request.shard);
-  if (state == progress::stalled && !request.waits_for_deadline)
-    return refuse(outcome::unavailable);
+  if (state == progress::stalled && !request.waits_for_deadline) return deny(outcome::unavailable);
   if (state != progress::ready || group_.congested(next.from)) return false;
   if (!reads && unacked_bytes_[next.from] >= replication_window) return false;
 
@@ -119,11 +118,11 @@ void server::respond_when_replicated(pending_response pending) {
     const bool gives_up =
         pending.waits_for_deadline ? context_.now > pending.deadline : state == progress::stalled;
     if (!gives_up) {
-      // Count the write against its sender's `replication_window`, unless it waits for an
-      // unresponsive backup. Such writes would fill the window and block the sender's writes to
-      // other shards.
+      // Count the write's bytes towards the limit for the node that sent it (`replication_window`).
+      // A write that waits for an unresponsive backup is not counted, since such writes would use
+      // up the limit and block that node's writes to healthy shards.
       if (state == progress::waiting) unacked_bytes_[pending.to] += pending.unacked_bytes;
-      return pending_.push_back(std::move(pending));
+      return held_responses_.push_back(std::move(pending));
     }
     pending.answer = {pending.answer.id, outcome::unknown};
   }

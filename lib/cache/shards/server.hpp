@@ -13,6 +13,7 @@
 
 namespace lifering::cache_detail {
 
+/// Executes the requests that reach this node, and answers them once their writes are replicated.
 class server {
  public:
   server(machine_context& context, cache_group& group, replicator& shards)
@@ -26,6 +27,8 @@ class server {
   /// Starts an iteration of the event loop, in which advance() may execute up to
   /// `executions_per_iteration` requests.
   void begin_iteration() { executed_count_ = 0; }
+  /// Executes the queued requests that can run now, and sends the responses whose writes have
+  /// reached all backups.
   void advance();
   /// Whether this iteration has executed its limit of requests, so that others may be waiting for
   /// the next one.
@@ -36,12 +39,14 @@ class server {
 
   /// The responses to this node's own requests since the last call.
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
+  /// The keys that were written here, which must be erased if our group loses a split brain.
   const change_log& changes() const { return changes_; }
-  bool busy() const { return !queue_.empty() || !pending_.empty(); }
+  bool busy() const { return !queue_.empty() || !held_responses_.empty(); }
 
  private:
-  /// The limit for the requests in one iteration of the event loop, so that pings are answered in
-  /// time. Even a small request can take as long as copying the largest entry.
+  /// At most this many requests are executed in one iteration of the event loop, so that pings are
+  /// answered in time. The limit counts requests, not bytes, since even a small request may copy a
+  /// large entry.
   static constexpr std::size_t executions_per_iteration = 256;
 
   struct queued_request {
@@ -60,6 +65,7 @@ class server {
     std::size_t unacked_bytes = 0;  ///< The bytes that this write has sent to the first backup.
   };
 
+  /// Executes or denies the request. Returns false if it has to stay in the queue.
   bool serve(const queued_request& next);
   entry_batch answer_batched_reads(const entry_batch& batched_reads);
   void respond_when_replicated(pending_response pending);
@@ -71,10 +77,11 @@ class server {
   replicator& replicator_;
   std::deque<queued_request> queue_;
   std::size_t queued_bytes_ = 0;
-  std::vector<pending_response> pending_;
+  /// The responses that wait for the backups to acknowledge a write.
+  std::vector<pending_response> held_responses_;
   /// For each requesting node, the bytes of its writes that the backups have not acknowledged.
   std::map<node_id, std::size_t> unacked_bytes_;
-  std::size_t executed_count_ = 0;
+  std::size_t executed_count_ = 0;  ///< The requests executed in this iteration of the event loop.
   std::vector<response> own_responses_;
   change_log changes_{context_.shard_count()};
 };

@@ -1,4 +1,5 @@
-// The two hash functions for keys: the ring's, which is fast and public, and a secret one.
+// The two hash functions for keys. The fast, public one chooses a key's shard. The slower, secret
+// one protects hash tables against keys that were crafted to collide.
 #pragma once
 
 #include <algorithm>

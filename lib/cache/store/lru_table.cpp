@@ -76,7 +76,8 @@ void lru_table::erase(item& erased) noexcept {
   while (*link != &erased)
     link = &(*link)->next_in_bucket;
   *link = erased.next_in_bucket;
-  if (--index.size == 0) index = {};  // A shard that has moved away keeps no buckets.
+  // Free the buckets of an empty shard, which has probably moved to another node.
+  if (--index.size == 0) index = {};
   by_use_.remove(erased);
   if (erased.expiry_position != no_position) by_expiry_.remove(erased);
   ::operator delete(&erased);

@@ -20,6 +20,7 @@
 
 namespace lifering::cache_detail {
 
+/// A hash table of entries that can also find the least recently used one and the next to expire.
 class lru_table {
  public:
   using time_point = base::time_point;
@@ -38,12 +39,12 @@ class lru_table {
     /// The item's index in the heap that is ordered by expiry, if it expires.
     std::uint32_t expiry_position = no_position;
     time_point expires = time_point::max();
-    // memory_store maintains the following fields; the table doesn't use them.
-    /// The store's write generation when the item was last sent to the backups. It tells when the
-    /// backups will soon evict the item; see count_written() in memory_store.cpp.
+    /// When the item was last sent to the backups, on a counter that advances as the store fills.
+    /// It tells when the backups will soon evict the item; see count_written() in memory_store.cpp.
     std::atomic<std::uint16_t> generation = 0;
     bool was_found = false;  ///< Whether memory_store::find() has ever returned this item.
-    /// The time of the last lock-free read in whole seconds, or 0 once the LRU heap reflects it.
+    /// The time, in whole seconds, at which the item was last read without the lock. Such a read
+    /// can't update the LRU order, so it leaves this note. It is 0 if the LRU order is up to date.
     std::atomic<std::uint32_t> read_in_second = 0;
 
     std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), key_size}; }
@@ -92,6 +93,7 @@ class lru_table {
 
     void add(item& added, time_point time);
     void remove(item& removed) noexcept;
+    /// Gives the item a new time, and moves it to its new place in the heap.
     void change(item& entry, time_point time) noexcept { sift(entry.*position_, {time, &entry}); }
     time_point time_of(const item& entry) const noexcept { return slots_[entry.*position_].time; }
     item* earliest() const noexcept { return slots_.empty() ? nullptr : slots_.front().entry; }

@@ -34,10 +34,11 @@ struct memory_store::table {
   static constexpr std::size_t overhead = 80;
   /// The size of the header that save() puts in front of the value.
   static constexpr std::size_t saved_header_size = 2 * sizeof(std::uint64_t);
-  /// The limit for the keys that are queued for keys_to_refresh().
+  /// The most keys that may wait to be sent to the backups again; see keys_to_refresh().
   static constexpr std::size_t refreshes_max = 16384;
-  /// Lock-free reads don't update the LRU order, so eviction skips an entry that turns out to have
-  /// been read that way. This limits how many entries one eviction skips, and so its duration.
+  /// Before the least recently used entry is evicted, it gets a second chance if it has been read
+  /// without the lock, since such reads don't update the LRU order. This limits how many entries
+  /// one eviction spares, so that it can't take long.
   static constexpr int second_chances_max = 1024;
 
   /// The key's item, or null. Drops the item if it has expired.
@@ -75,6 +76,7 @@ struct memory_store::table {
     return items.least_recently_used();
   }
 
+  /// Whether the item should be sent to the backups again, so that they don't evict it.
   bool needs_refresh(const item& stored) const {
     return has_backups && static_cast<std::uint16_t>(current_generation - stored.generation) >= 2;
   }
@@ -84,11 +86,9 @@ struct memory_store::table {
     return latest_use = std::max(now(), latest_use + clock::duration{1});
   }
 
-  /// Counts written bytes, to estimate when the backups will evict an item. A new *generation*
-  /// begins each time that an eighth of the memory limit has been written, and each item remembers
-  /// the generation in which it was last sent to the backups. They fill at about our rate, so two
-  /// generations later the item has gone up to a quarter of the way to its eviction there, and a
-  /// read sends it again.
+  /// Advances `current_generation` by one for each eighth of the memory limit that is written. This
+  /// estimates how close the backups, which fill as fast as we do, are to evicting an item. An item
+  /// that is read two or more generations after it was last sent to them is sent again.
   void count_written(std::size_t size) {
     const std::size_t generation_size = bytes_max / 8 + 1;
     written_in_generation += size;
@@ -104,8 +104,8 @@ struct memory_store::table {
     const std::size_t size = key.size() + value.size() + overhead;
     const bool fits = size <= bytes_max && value.size() <= saved_size_max - saved_header_size;
     if (fits) {
-      // If this write has just read the entry, that may have queued the key for resending to the
-      // backups. Cancel that, since the write goes to the backups anyway.
+      // A write often calls find() first, which may have queued this key for resending to the
+      // backups. Take the key off that queue, since the write itself goes to the backups.
       if (!refreshes.empty() && refreshes.back().second == key) refreshes.pop_back();
       // Insert before evicting, since `key` and `value` may point into the evicted entries.
       items.insert(shard, key, value, used, expires).generation = current_generation.load();
@@ -147,6 +147,7 @@ struct memory_store::table {
   std::atomic<std::uint16_t> current_generation = 0;
   /// Whether the group keeps backups. We learn that from the first call of keys_to_refresh().
   std::atomic<bool> has_backups = false;
+  /// The keys whose entries should be sent to the backups again.
   std::vector<std::pair<shard_id, std::string>> refreshes;
   std::atomic<std::size_t> entries = 0;
   std::atomic<std::size_t> bytes = 0;

@@ -22,12 +22,12 @@
 
 namespace lifering::cache_detail {
 
-/// How far clock_bound() may be ahead. The kernel's timer ticks at least every 10 ms, and this
-/// allows for one late tick.
+/// How far clock_bound() may be ahead of the true time. The kernel's timer ticks at least every 10
+/// ms, and this allows for one late tick.
 inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
-/// An upper bound of clock_now(), which is at most `clock_bound_excess` ahead of it. The bound
-/// fails only if the kernel's tick is more than 10 ms late. It costs a quarter as much as
-/// clock_now(), because each thread reads the precise clock only once in each tick.
+/// A cheap substitute for clock_now() that errs on the late side, by at most `clock_bound_excess`.
+/// It reads the precise clock only once in each tick of the kernel's timer, and so costs a quarter
+/// as much. It can be too early only if that tick is more than 10 ms late.
 instant clock_bound() noexcept;
 
 /// One value for each processor, each in a cache line of its own.
@@ -51,7 +51,7 @@ class per_processor {
 /// Lets threads read a shard's entries without the node's lock while nothing changes the shard.
 class read_gate {
  public:
-  /// 0 if the slot is free, and otherwise the reader's shard plus 1.
+  /// Where a reader announces which shard it is reading: the shard's number plus 1, or 0 if unused.
   using slot = std::atomic<shard_id>;
   struct slot_releaser {
     void operator()(slot* taken) const { taken->store(0, std::memory_order_release); }
@@ -60,6 +60,7 @@ class read_gate {
   using pass = std::unique_ptr<slot, slot_releaser>;
 
   explicit read_gate(std::size_t shards) : open_(shards) {}
+  /// Whether the shard is one of those that can be opened for lock-free reads.
   bool covers(shard_id shard) const { return shard < open_.size(); }
 
   // For readers, on any thread. These functions never wait.
@@ -69,8 +70,9 @@ class read_gate {
   pass enter(shard_id shard) {
     if (!open_[shard].load(std::memory_order_relaxed)) return nullptr;
     for (slot& each : slots_.local()) {
-      // A reader announces itself and then checks that the shard is open, while close() does the
-      // opposite. All four steps are sequentially consistent, so at least one side sees the other.
+      // A reader fills its slot and then checks that the shard is open. close() marks the shard as
+      // closed and then checks the slots. These accesses are sequentially consistent, so either the
+      // reader sees the closed shard, or close() sees the reader and waits.
       if (shard_id free_slot = 0; each.compare_exchange_strong(free_slot, shard + 1)) {
         pass taken(&each);
         if (!open_[shard]) taken.reset();

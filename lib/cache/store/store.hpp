@@ -1,5 +1,5 @@
-// The in-memory store of a cache node's entries, and the basic types of lib/cache. The embedded
-// cache and lifering-cache each derive a store from it.
+// The in-memory store of a cache node's entries, and the basic types of lib/cache. The cache that
+// applications embed and the lifering-cache server each derive their own store from it.
 #pragma once
 
 #include <chrono>
@@ -87,7 +87,8 @@ class memory_store {
     std::string_view value;             ///< Valid until the store is next changed.
     clock::time_point expires = never;  ///< When the entry expires.
     clock::time_point last_used{};      ///< When it was last put or found, before this call.
-    bool was_found = false;  ///< Whether find() had returned it since it was stored on this member.
+    /// Whether an earlier find() has returned the entry since it was stored on this member.
+    bool was_found = false;
   };
 
   /// How full the store is.

@@ -14,10 +14,12 @@
 namespace lifering::cache_detail {
 namespace {
 
+/// The most elements that a list in a received message may have.
 constexpr std::size_t list_size_max = 1 << 16;
 /// A received age of a group is kept below this, so that arithmetic with it can't overflow.
 constexpr std::uint64_t group_age_max = std::uint64_t{1} << 60;
-/// The bytes that the buffer reserves for the fields that follow a large value.
+/// When the output buffer grows for a large value, it reserves this many extra bytes for the
+/// message's remaining fields.
 constexpr std::size_t room_after_value = 1024;
 
 struct writer {
@@ -30,9 +32,9 @@ struct writer {
   }
   void put(std::string_view text) {
     put_varint(text.size());
-    // Reserve room for the fields after a large value too, or appending those few bytes would
-    // double the buffer. That would waste memory for good: once glibc has freed such a large block,
-    // each thread's malloc arena retains up to twice its size.
+    // For a large value, reserve room for the fields after it too. Otherwise appending those few
+    // bytes would double the buffer, and glibc's malloc tends to keep such large blocks after they
+    // are freed.
     if (text.size() > out.capacity()) out.reserve(out.size() + text.size() + room_after_value);
     out += text;
   }

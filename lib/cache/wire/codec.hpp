@@ -17,7 +17,7 @@ void encode(const message& outgoing, std::string& out);
 /// has a value out of range.
 std::optional<message> decode(std::string_view& bytes, const cache_node_options& settings);
 
-/// The first 8 bytes of BLAKE2b-128.
+/// Returns a 64-bit hash of the bytes: the first half of their BLAKE2b-128 digest.
 std::uint64_t digest_of(std::string_view bytes);
 /// The digest of the view's encoding, with the lowest bit set so that it is never 0. Nodes treat
 /// views with equal digests as equal.

@@ -20,7 +20,7 @@ constexpr std::size_t length_size = 8;  ///< The size of the length field in fro
 constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
 constexpr std::size_t handshake_frame_max = 512;
 /// A sender adds no further message to a frame that has reached this size.
-constexpr std::size_t frame_target = 64 << 10;
+constexpr std::size_t frame_target_size = 64 << 10;
 constexpr std::size_t frame_max = value_size_max + (1 << 20);
 
 }  // namespace
@@ -158,9 +158,10 @@ void framing::on_frame(std::span<char> frame, std::vector<message>& messages) {
   if (peer_ == 0) return on_hello(body);
   has_receipt_ = has_receipt_ || body.empty();
   for (const std::size_t size = body.size(); !body.empty();) {
-    // No message may begin after the first `frame_target` bytes of a frame. This check limits how
-    // many messages a hostile peer can pack into one frame.
-    const bool overlong = size - body.size() >= frame_target;
+    // An honest sender starts a new frame once the current one has `frame_target_size` bytes.
+    // Reject a message that begins later in its frame, so that a hostile peer can't make us decode
+    // a huge number of messages at once.
+    const bool overlong = size - body.size() >= frame_target_size;
     auto next = decode(body, identity_.settings);
     if (!next || overlong) return fail("it sent a malformed frame");
     messages.push_back(std::move(*next));
@@ -197,7 +198,7 @@ void framing::send_frame(std::string_view body) {
 void framing::send(const message& outgoing) {
   LIFERING_CHECK(peer_ != 0);
   encode(outgoing, next_frame_);
-  if (next_frame_.size() >= frame_target) output();
+  if (next_frame_.size() >= frame_target_size) output();
 }
 
 std::string& framing::output() {

@@ -43,7 +43,7 @@ std::uint64_t commitment_to(std::uint64_t secret);
 
 /// What this node presents in a handshake.
 struct credentials {
-  std::string cluster;
+  std::string cluster;  ///< The name of the cluster.
   cache_node_options settings;
   std::shared_ptr<const keyring> keys;  ///< The encryption keys, or null if the cluster has none.
   node_id id = 0;
@@ -58,8 +58,9 @@ class framing {
   ~framing();
 
   /// Decodes the complete frames at the front of `input` into `messages`, and returns how many
-  /// bytes it has used. Decryption overwrites those bytes. After the handshake it consumes nothing
-  /// until the peer is authenticated.
+  /// bytes it has used. Decryption overwrites those bytes. On a connection that the peer has
+  /// dialed, it stops after the handshake until the caller has verified the peer's id with
+  /// authenticate().
   std::size_t consume(std::span<char> input, std::vector<message>& messages);
   void send(const message& outgoing);
   /// Confirms that we have read the peer's messages, by sending an empty frame; see liveness.hpp.
@@ -77,19 +78,20 @@ class framing {
   node_id peer() const { return peer_; }
   /// The hash of the secret by which the peer proves its id. It is valid after the handshake.
   std::uint64_t commitment() const { return commitment_; }
-  /// Whether the peer's messages are read. A peer that we have dialed is authenticated by the
-  /// handshake alone.
+  /// Whether the peer's node id is verified, so that its messages may be read. If we have dialed
+  /// the peer, we trust the id in its handshake. If the peer has dialed us, authenticate() must
+  /// succeed.
   bool is_authenticated() const { return peer_ != 0 && (is_dialer_ || is_verified_); }
   /// Authenticates the peer if the hash of its secret equals `known`, the hash that a trusted
   /// source gives for its node id.
   void authenticate(std::uint64_t known) {
     is_verified_ = is_verified_ || (peer_ != 0 && known == commitment_);
   }
-  /// Whether the error is that the peer has another version or setting, and may belong to a running
-  /// cache group.
+  /// Whether the handshake failed because the peer has an incompatible version or `shard_bits`, and
+  /// the peer may belong to a running cache group. We must then not found a second group.
   bool met_incompatible_group() const { return met_incompatible_group_; }
-  /// Whether the peer's hello says that it belongs to a cache group. It is false if the peer's
-  /// version is incompatible, since no hello is read then.
+  /// Whether the peer said in the handshake that it belongs to a cache group. It is false if the
+  /// handshake ended earlier, because of an incompatible version.
   bool peer_has_group() const { return peer_has_group_; }
   /// The reason why the connection must be closed, or an empty string.
   const std::string& error() const { return error_; }
@@ -100,24 +102,29 @@ class framing {
   /// The encryption state of one direction of the connection.
   struct direction {
     std::array<std::uint8_t, 32> key{};
+    /// The number of frames so far, which serves as the nonce of the next one.
     std::uint64_t frames = 0;
     std::array<std::uint8_t, 12> next_nonce();
   };
 
   /// Records the error for which the connection must be closed.
   void fail(std::string reason) { error_ = std::move(reason); }
+  /// Sends the first frame of the handshake, with the protocol versions and a random nonce.
   void send_greeting();
   void on_greeting(std::string_view peer_greeting);
+  /// Sends the second frame of the handshake, with our node id and settings.
   void send_hello();
   void on_hello(std::string_view hello);
   void on_frame(std::span<char> frame, std::vector<message>& messages);
   void send_frame(std::string_view body);
+  /// The id of the encryption key for new connections, or an empty string if we don't encrypt.
   std::string primary_key_id() const;
   std::string service_name() const { return identity_.cluster + "/" + identity_.settings.name; }
 
   const credentials& identity_;
   const bool is_dialer_;
   std::string encryption_key_id_;
+  /// Our first handshake frame, which is kept because the encryption keys are derived from it.
   std::string greeting_;
   bool greeted_ = false;  ///< The peer's greeting, its first frame, has arrived.
   std::uint8_t peer_version_ = 0;
@@ -126,7 +133,7 @@ class framing {
   direction receiving_;
   node_id peer_ = 0;
   std::uint64_t commitment_ = 0;  ///< The hash of the peer's secret.
-  bool is_verified_ = false;
+  bool is_verified_ = false;      ///< authenticate() has confirmed the peer's node id.
   /// The peer has confirmed our messages since the last take_receipt().
   bool has_receipt_ = false;
   bool peer_has_group_ = false;

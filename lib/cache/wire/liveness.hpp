@@ -24,7 +24,8 @@ class liveness {
   /// are many connections: two for each pair of nodes.
   static constexpr duration idle_max = std::chrono::seconds{200};
 
-  /// A pong needs no receipt, because it is an answer itself.
+  /// Whether the receiver must confirm that it has read this message. It must for all but pongs,
+  /// which are answers themselves.
   static bool needs_receipt(const message& outgoing) {
     return !std::holds_alternative<pong>(outgoing.body);
   }
@@ -39,13 +40,13 @@ class liveness {
     answered_at_.reset();
   }
 
-  /// Whether a message has been without an answer for `limit`. Call it regularly, because the wait
-  /// is measured from the first call after the message was sent.
+  /// Whether a message has been without an answer for `limit`. It also starts the timers, which
+  /// on_sent() and on_answer() leave to it, so call it regularly.
   bool is_silent(instant now, duration limit) {
     if (!answered_at_) answered_at_ = now;
     if (awaits_answer_ && !awaited_since_) awaited_since_ = now;
-    // If our own thread is late, an answer may be waiting unread. So compare with the time of the
-    // previous call, after which the connection has been read again.
+    // Measure the wait only up to the previous call, since we have read from the connection after
+    // that. If our own thread was delayed, a later answer may have arrived and still be unread.
     const instant previous_check = std::exchange(checked_at_, now);
     return awaited_since_ && previous_check >= *awaited_since_ + limit;
   }

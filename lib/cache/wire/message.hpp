@@ -24,10 +24,11 @@ namespace lifering::cache_detail {
 /// random, never 0, and never reused.
 using node_id = std::uint64_t;
 using node_list = std::vector<node_id>;
+/// Identifies a request among those of one node, and matches the response to it.
 using call_id = std::uint64_t;
 /// A set of keys with their shards. An empty key stands for all keys of its shard.
 using key_set = std::set<std::pair<shard_id, std::string>>;
-/// Keys, each with its request for memory_store::read().
+/// Reads of several keys. Each pair is a key and the request bytes for memory_store::read().
 using read_list = std::vector<std::pair<std::string, std::string>>;
 
 /// Receives the store's response to a request, or an error.
@@ -36,7 +37,9 @@ using read_results = std::vector<result<std::string>>;
 /// Receives the results of many reads, in the order of the reads.
 using multi_reply = std::function<void(read_results)>;
 
+/// The most members that a cache group can have.
 inline constexpr std::size_t nodes_max = 1024;
+/// The most removed nodes that a node remembers.
 inline constexpr std::size_t tombstones_max = 1024;
 
 inline bool contains(const node_list& ids, node_id id) {
@@ -67,11 +70,11 @@ struct node_record {
   std::uint64_t version = 0;  ///< The node raises it with each change of this record.
   bool leaving = false;
   node_claims claims{};
-  /// Whether the node counts towards a majority. It does from the time when it first has a weight
-  /// above 0. Before that it holds no shard, so its failure must not cost the others their
-  /// majority.
+  /// Whether the node counts towards a majority. That begins when the node first has a weight above
+  /// 0. Before that it holds no shard, and its failure should not affect the others.
   bool votes = false;
-  /// The node's `cache_node_options::replicas`. The greatest value in the view applies.
+  /// How many copies of each shard this node is configured to want. The group uses the greatest
+  /// value of any member.
   std::uint8_t replicas = 1;
   std::uint16_t lease_ms = 0;  ///< The node's `cache_node_options::lease`.
   /// The hash of the secret by which the node proves its id; see framing.hpp.
@@ -80,9 +83,8 @@ struct node_record {
   /// seniority() returns. Fields that this version doesn't know are kept and passed on.
   std::string later_fields{};
 
-  /// Orders the nodes by when they joined the group, without a clock. The number is 0 for the nodes
-  /// that bootstrapped the group. Any other node's number is greater than those of all nodes that
-  /// it found there.
+  /// A sort key that orders the nodes by when they joined the group, the oldest first. Its number
+  /// is 0 for the group's founders. A later node takes the highest number in the group plus 1.
   std::pair<std::uint64_t, node_id> seniority() const {
     std::string_view bytes = later_fields;
     return {take_number(bytes), id};
@@ -100,11 +102,12 @@ struct node_record {
 struct view {
   /// Differs between groups that were bootstrapped separately. It is 0 before the bootstrap.
   std::uint64_t group_id = 0;
-  /// Raised when a minority starts to serve without the majority, which is called a *branch* of the
-  /// group. The upper 32 bits count the branches so far, and the lower ones distinguish minorities
-  /// that branch off at the same time.
+  /// Changes whenever a minority gives up on the unreachable majority and starts to serve on its
+  /// own. The upper 32 bits count how often that has happened. The lower bits come from a node id,
+  /// and tell apart two minorities that do so at the same time.
   std::uint64_t branch = 0;
-  std::uint32_t round = 0;  ///< A Lamport clock, which grows with every change of the view.
+  /// The version of the view. It grows with every change, as a Lamport clock does.
+  std::uint32_t round = 0;
   std::vector<node_record> members{};  ///< Sorted by id.
 
   /// The member with this id, or null.
@@ -155,7 +158,8 @@ struct tombstone {
   }
 };
 
-/// Names the replicas of a shard. Of two assignments, the one with the greater term is valid.
+/// Says which nodes hold a shard. Of two assignments for one shard, the one with the greater `term`
+/// (version) is valid.
 struct assignment {
   shard_id shard = 0;
   std::uint64_t term = 0;
@@ -167,6 +171,7 @@ struct assignment {
   static auto fields(auto& self) { return std::tie(self.shard, self.term, self.replicas); }
 };
 
+/// Whether the sender of a report holds a lease, which it needs in order to serve.
 enum class lease_state : std::uint8_t {
   lacking,
   held,
@@ -175,8 +180,8 @@ enum class lease_state : std::uint8_t {
   last = idle
 };
 
-/// A node's view, with the removed nodes and the assignments. It is sent first on each connection,
-/// and whenever the view changes.
+/// The message by which a node tells another its view of the group, the nodes that were removed,
+/// and who holds which shards. It is sent first on each connection, and whenever the view changes.
 struct report {
   view current{};
   std::vector<tombstone> tombstones{};
@@ -186,14 +191,14 @@ struct report {
   /// Asks the receiver to send its own report again, since the sender may have ignored earlier
   /// ones.
   bool wants_reply = false;
-  /// The sender has left out the shard assignments, because the receiver may not count it as a
-  /// member yet and would ignore them. Such a report doesn't count as a confirmation of the view.
+  /// The sender doesn't know yet whether the receiver counts it as a member, and so has left out
+  /// the shard assignments. Such a report doesn't count as a confirmation of the view.
   bool preliminary = false;
   /// The sender has no group, and wants to enter the receiver's.
   bool asks_admission = false;
-  /// The digest of the sender's whole view if the report is *partial*, and otherwise 0. A partial
-  /// report has only the members and tombstones that have changed since its receiver last reported
-  /// the same view as the sender had. It implies that the receiver is still in the sender's view.
+  /// 0 if the report has the sender's whole view. Otherwise the report is *partial*: it has only
+  /// what has changed since sender and receiver last agreed, and this is the hash of the whole
+  /// view. Partial reports are sent only to members of the sender's view.
   std::uint64_t digest = 0;
   /// How long ago the sender's group was bootstrapped. It is a duration, since the clocks of two
   /// hosts can't be compared. Partial reports omit it. encode() appends it after `fields`, where
@@ -201,10 +206,12 @@ struct report {
   duration group_age{};
 
   bool is_partial() const { return digest != 0; }
+  /// Whether the sender holds a lease.
   bool serving() const { return lease == lease_state::held; }
-  /// Whether the sender's view has the receiver as a member. A partial report implies that.
+  /// Whether the sender's view has the receiver as a member. A partial report, which omits the
+  /// unchanged members, is sent only to members.
   bool lists(node_id receiver) const { return is_partial() || current.find(receiver) != nullptr; }
-  /// Whether the report says that this node has been removed from the group.
+  /// Whether the report says that the node `id` has been removed from the group.
   bool removes(node_id id) const { return std::ranges::count(tombstones, id, &tombstone::id) != 0; }
   static auto fields(auto& self) {
     return std::tie(self.current, self.tombstones, self.assignments, self.lease, self.has_entries,
@@ -212,9 +219,11 @@ struct report {
   }
 };
 
+/// Tests whether a peer is alive, and asks for its vote for the sender's lease.
 struct ping {
   std::uint64_t sent_at = 0;
-  /// Asks the receiver to keep its own lease renewed, and to delegate it to the sender.
+  /// Asks the receiver, the group's oldest node, to share its lease with the sender, so that the
+  /// sender need not collect votes from all peers.
   bool wants_delegation = false;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.wants_delegation); }
 };
@@ -265,8 +274,8 @@ struct update {
   /// entry's key.
   bool clear = false;
   entry_batch entries{};
-  /// How many more of the shard's writes have now reached all backups. It is sent to the first
-  /// backup, which may show only such writes when it answers reads in place of the owner.
+  /// Tells the first backup that this many further writes to the shard have reached all backups.
+  /// When that backup answers reads in place of the owner, it may show only such writes.
   std::uint32_t committed = 0;
   /// The entries haven't changed. They are sent again so that the backup doesn't evict them.
   bool refresh = false;
@@ -282,8 +291,8 @@ enum class operation : std::uint8_t {
   /// Erases the request's key. If the key is empty, erases those keys of the shard that begin with
   /// the request's body.
   clear,
-  /// A write that stores a value which the loader has fetched. It changes no data at the source, so
-  /// unlike other writes its key need not be erased after a lost split brain.
+  /// A write that caches a value which the loader has fetched. Unlike other writes it doesn't mean
+  /// that the data has changed, so it is not recorded in the `change_log`.
   fill,
   last = fill
 };
@@ -305,6 +314,7 @@ struct shard_request {
   /// answer at once, which may be none; see multi_reads.hpp.
   entry_batch batched_reads{};
 
+  /// The most further keys that one read request may carry.
   static constexpr std::size_t batched_reads_max = 255;
 
   std::size_t size() const { return key.size() + body.size() + batched_reads.bytes.size(); }
@@ -340,8 +350,10 @@ struct response {
 };
 
 /// A message that a third node (the relay) passes on, because its sender has no connection to its
-/// receiver. With empty `bytes` it is the relay's own notice to node `to`: what that node has sent
-/// to node `from` may have been lost.
+/// receiver.
+///
+/// If `bytes` is empty, this is instead a notice from the relay to node `to`. It says that the
+/// relay has no connection to node `from`, so that messages for that node may have been lost.
 struct relayed {
   node_id from = 0;
   node_id to = 0;
@@ -374,13 +386,14 @@ class effects {
   /// Appends a message to our connection to that node. If the connection breaks, any suffix of its
   /// messages may be lost.
   virtual void send(node_id to, const message& outgoing) = 0;
+  /// Ends a machine::submit() with its outcome and the store's response.
   virtual void complete(call_id id, outcome result, std::string body) = 0;
   /// Ends a machine::submit_many(), with one response for each of its reads.
   virtual void complete_many(call_id id, std::vector<response> responses) = 0;
-  /// Answers a request that a `forwarder` has sent, on the connection that it came by.
+  /// Answers a request from a node that has left the group, on the connection that it came by.
   virtual void send_back(node_id, const response&) {}
-  /// Announces that the shard's assignment is about to change on this node, before this node tells
-  /// any other.
+  /// Called just before this node changes its record of who holds the shard, and before it tells
+  /// any other node. Lock-free reads of the shard must stop now.
   virtual void reassigned(shard_id) {}
 
  protected:
@@ -428,9 +441,10 @@ struct machine_context {
   std::size_t small_group_max = 5;
 
   shard_id shard_count() const { return shard_id{1} << settings.shard_bits; }
-  /// The limit for the total size of this node's unanswered requests. The same limit applies to the
-  /// requests that are queued here for execution. In the lifering-cache server it scales with
-  /// `memory`, because that program promises to use at most twice that setting.
+  /// The limit for the total size of the requests that this node has submitted and that are
+  /// unanswered. It separately limits the requests that are queued here for execution. Without a
+  /// loader it grows with `memory`, since the lifering-cache server promises to use at most twice
+  /// that.
   std::size_t request_bytes_max() const {
     if (source == entry_source::loader) return std::size_t{256} << 20;
     return std::max<std::size_t>(settings.memory, 64 << 20) / 4;
