@@ -23,13 +23,14 @@ request<result<leave_report>> leave_request(engine& impl, milliseconds timeout) 
   return make_request<leave_report>(impl, &engine::leave, clamp_timeout(timeout));
 }
 
-/// The request for cluster::wait_for_end(), which completes when the member has left or stopped.
+/// Prepares the operation behind cluster::wait_for_end(), which completes when the member has left
+/// or stopped.
 request<result<>> end_request(engine& impl) {
   return {impl, [&impl](const auto& done) { impl.await_end(done); }};
 }
 
 request<result<>> update_request(engine& impl, member_update change) {
-  if (!is_running(impl)) return ended_request(impl, {errc::stopped});
+  if (!check_running(impl)) return ended_request(impl, {errc::stopped});
   auto changed = swim::fields_of(*impl.state().self);
   throw_if(apply_update(impl.options(), change, changed));
   return make_request(impl, &engine::update, std::move(change));
@@ -68,8 +69,9 @@ cluster::cluster(lifering::options options, std::shared_ptr<cluster_detail::memb
     : engine_(engine::make(std::move(options), std::move(shared))) {}
 
 cluster::~cluster() {
-  // Makes later calls of begin_leave() do nothing, and waits for those that signal handlers on
-  // other threads are making now. Spinning is fine, because begin_leave() never blocks.
+  // `leave_callers_` counts the calls of begin_leave() that are in progress. Adding INT_MIN makes
+  // it negative, which tells later calls to do nothing. We then wait for the calls in progress to
+  // return. Spinning is fine, because begin_leave() never blocks.
   leave_callers_ += INT_MIN;
   while (leave_callers_ != INT_MIN && !engine_->is_forked_child())
     std::this_thread::yield();

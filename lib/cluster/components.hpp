@@ -33,13 +33,14 @@ class components {
   bool report(const part& component, std::optional<component_report> report);
   std::map<std::string, component_report> reports() const;
 
-  /// Fills in the fields that depend on the components' reports.
+  /// Records in `inputs` which components can't serve requests, and whether any holds a lease.
   void add_reports_to(readiness_inputs& inputs) const;
 
   /// Calls `function` for each attached component. detach() waits for such a call.
   void for_each(const std::function<void(part&)>& function) const;
 
-  // The waits for a hand-over. Only the protocol's thread may use these functions.
+  // The following functions wait until the components have handed their data over to other members.
+  // Only the protocol's thread may use them.
 
   /// Calls `then` from the first advance() in which all components have handed their data over.
   /// `then` receives `result`, with the error timed_out if the deadline has passed first.
@@ -49,6 +50,7 @@ class components {
   /// Ends the waits of await_hand_over() that are fulfilled or have timed out. `is_done` says
   /// whether a component with this report has nothing left to hand over.
   void advance(const std::function<bool(const component_report&)>& is_done, base::time_point now);
+  /// The earliest deadline of the pending calls of await_hand_over(), or `never`.
   base::time_point next_deadline() const noexcept;
 
  private:
@@ -67,8 +69,9 @@ class components {
   };
 
   mutable base::mutex mutex_;
+  /// Notified when for_each() returns from calling a component, which detach() waits for.
   mutable std::condition_variable call_ended_;
-  /// The mutex guards the entries too. `attached` is null once the component is being detached.
+  /// The attached components. The mutex guards both this vector and the fields of its entries.
   std::vector<std::shared_ptr<entry>> entries_ LIFERING_GUARDED_BY(mutex_);
   std::vector<wait> waits_;
 };

@@ -53,6 +53,7 @@ struct member_threads {
 
   const bool is_shared;  ///< Several members use these threads; see shared_threads.
   loop_thread protocol;
+  /// Runs the application's listeners.
   loop_thread events;
 };
 
@@ -92,18 +93,19 @@ class engine : public std::enable_shared_from_this<engine> {
   const base::logger& log() const noexcept { return log_; }
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept { return callbacks_; }
 
-  /// Implements cluster::start(). `towards` is empty, or a seed's IP address. The member then
-  /// advertises the local address of the route to that seed.
+  /// Implements cluster::start(). If `towards` is not empty, it is a seed's IP address, and the
+  /// member advertises the address of the local interface through which it reaches that seed.
   void start(cluster& owner, std::string_view towards);
   void stop();
 
   /// Stops the engine for the cluster's destructor. No listener is called afterwards.
   void shut_down();
 
-  bool is_forked_child() const noexcept { return process_.is_forked_child(); }
+  bool is_forked_child() const noexcept { return fork_detector_.is_forked_child(); }
 
   /// Asks the protocol's thread to begin a leave. Async-signal-safe. Does nothing in a forked
-  /// child, which shares the trigger's eventfd and would otherwise make its parent leave.
+  /// child: the request goes through an eventfd that the child shares with its parent, so the
+  /// parent would leave.
   void begin_leave(std::chrono::milliseconds timeout) noexcept {
     if (!is_forked_child()) leave_trigger_.request_leave(timeout);
   }
@@ -137,6 +139,7 @@ class engine : public std::enable_shared_from_this<engine> {
     /// the matching ring has been built.
     present_members::list members;
     endpoint local_address;
+    /// The largest payloads, in bytes, of a datagram to one member, a broadcast and a query.
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
     std::size_t query_payload_max = 0;
@@ -147,12 +150,14 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Collects the current values of all counters and gauges, for the metrics.
   measurements measure() const;
 
-  // Functions for tasks on the strand. Those that take an id finish the operation with that id.
+  // The following functions must be called on the protocol's strand. Where there is an `id`, it
+  // identifies the pending operation (see begin()) that receives the function's result.
 
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
   void serve_when_joined(swim::command_id id);
   void leave(swim::command_id id, base::duration timeout);
-  /// Waits until all peers have confirmed our rings or our own record, as `wanted` says.
+  /// Waits until all peers have confirmed that they have the same rings as we do, or that they know
+  /// this member's latest change. `wanted` selects which of the two.
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
   /// Declares that the failed member `name` won't return.
   void forget(swim::command_id id, const std::string& name);
@@ -162,13 +167,16 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Passes a command to the protocol, without waiting for its result.
   void forward_command(swim::any_input command) { driver_->command(std::move(command)); }
 
-  /// This member's record in the protocol, which may be newer than the one in state().
+  /// The description of this member (address, phase, weight and so on) that the protocol now
+  /// gossips. It may be newer than the copy in state().
   const swim::record& gossiped_record() const { return *driver_->protocol().self(); }
 
-  /// Changes this member's record, unless the result would exceed a limit.
+  /// Changes this member's weight, metadata or service addresses. Fails if the data that the member
+  /// gossips about itself would exceed a size limit.
   void update(swim::command_id id, const member_update& change);
-  /// Changes this member's claims, unless the result would exceed a limit. Calls `done` when its
-  /// rings show the change, or with the error.
+  /// Changes which keys and ring segments are explicitly assigned to this member (its claims).
+  /// Calls `done` once our own rings show the change, or with an error if a limit would be
+  /// exceeded.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
   void report_health(bool good) { role_.report_health(good, steady_now()); }
 
@@ -195,22 +203,28 @@ class engine : public std::enable_shared_from_this<engine> {
   void start_protocol();
   /// Gives the protocol the checksum of the published rings, which it sends to the peers.
   void announce_rings(const ring_table& ring, std::uint64_t services_digest);
-  /// Records that start() has ended, and wakes the threads that wait for that in order to stop.
+  /// Records that start() is returning, and wakes any thread that is waiting for that in
+  /// stop_and_wait().
   void end_start();
+  /// Begins to stop the engine, and returns without waiting. close() completes the stop.
   void begin_stop();
   void stop_and_wait();
+  /// The last step of a stop: cancels the timers and the pending operations, and sends the
+  /// end_event.
   void close();
   /// Sends the end_event, which says that the member has left or stopped, to the application.
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
   void run_task(const task& work);
+  /// Sets the timer to run `work` on the strand at `when`.
   void schedule(net::io::timer& timer, base::time_point when, task work);
 
-  // Commands.
+  // Carrying out operations, mostly by sending commands to the protocol.
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
   void run_command(Command command, continuation then);
   /// Runs `work` once all changes so far are visible in ring() and members().
   void post_when_published(task work);
+  /// Begins to join `options::seeds`, without a caller that waits for the result.
   void join_in_background();
   /// After a join, completes the calls of serve_when_joined(). The member begins to serve, or
   /// leaves if the seeds have refused it.
@@ -219,6 +233,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void finish_serving_calls(const outcome& result);
   /// Begins a leave if begin_leave() has requested one, and waits for the next such request.
   void watch_leave_trigger();
+  /// Tells the peers that this member has left. `hand_over` is the result of handing over its data.
   void announce_leave(outcome hand_over);
   /// Reports the end of a leave, from the results of handing over the data and of telling the
   /// peers.
@@ -226,7 +241,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Tells the protocol to gossip this phase and weight.
   void gossip_role(role value);
 
-  // The protocol's effects.
+  // Handlers for the protocol's notifications (effects), such as a member's change or a query.
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
   void on_query(const swim::query_received& query);
@@ -234,7 +249,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void tick();
   void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
 
-  // After each task, commit() calls the functions below it to publish what the task has changed.
+  // Runs after every task, and publishes what the task has changed, using the functions below.
   void commit();
   /// Adds an event to `batch_` if this member's connectivity has changed.
   void collect_connectivity();
@@ -244,24 +259,30 @@ class engine : public std::enable_shared_from_this<engine> {
   void submit_batch();
   /// Completes the calls of await_members() whose condition holds or whose deadline has passed.
   void check_member_waits();
+  /// Sends a readiness_event to the application if this member's readiness has changed.
   void report_readiness();
+  /// Sets a timer, so that commit() runs again when the earliest pending deadline is reached.
   void wake_at_next_deadline();
 
   /// Tells whether we are running in a child that was forked after this object was created.
-  const base::fork_detector process_;
+  const base::fork_detector fork_detector_;
   const lifering::options options_;
 
-  /// Declared first, because the threads outlive everything that refers to their executors.
+  /// Declared before the fields that use these threads' executors, so that it is destroyed after
+  /// them.
   std::shared_ptr<member_threads> threads_;
 
-  /// Created before the threads start, because its constructor registers the process for
-  /// membarrier(2). That system call is quick only while the process has one thread.
+  /// The publisher is created before our threads start. Its lock-free rings need the process to be
+  /// registered for membarrier(2), and that registration is quick only in a single-threaded
+  /// process.
   const std::shared_ptr<cluster_detail::publisher> publisher_;
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
+  /// The thread that runs the completion callbacks of asynchronous calls.
   std::shared_ptr<base::callback_thread> callbacks_;
   std::atomic<std::uint64_t> next_id_{1};
   log_queue log_queue_;
   cluster_detail::components components_;
+  /// Copies of the protocol's state that any thread may read.
   observations observed_{options_};
   leave_trigger leave_trigger_;
 
@@ -273,10 +294,11 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
   /// The result for wait_for_end(). Set once the member has left or stopped.
   std::optional<result<>> end_outcome_ LIFERING_GUARDED_BY(mutex_);
+  /// The pending calls of wait_for_end().
   std::map<swim::command_id, std::shared_ptr<async_detail::completion<result<>>>> end_waits_
       LIFERING_GUARDED_BY(mutex_);
-  /// Only the strand writes this field, and holds the mutex to do so. The strand may therefore read
-  /// it without the mutex.
+  /// The copy of the protocol's state that state() returns. Only the strand writes it, under the
+  /// mutex, so code on the strand may read it without the mutex.
   published_state state_;
 
   // start() sets up the following fields. Afterwards only the strand uses them.
@@ -285,8 +307,8 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<net::driver> driver_;
   struct timers {
     explicit timers(const net::driver::strand& strand) : tick(strand), ring(strand), wake(strand) {}
-    /// `tick` calls tick(), `ring` publishes delayed ring changes, and `wake` serves all other
-    /// deadlines.
+    /// `tick` fires once a second for periodic work. `ring` fires when delayed ring changes are to
+    /// be published. `wake` fires at the earliest of all other deadlines.
     net::io::timer tick, ring, wake;
     /// The time for which the timer `wake` is set.
     base::time_point wake_due = base::never;
@@ -299,6 +321,7 @@ class engine : public std::enable_shared_from_this<engine> {
   present_members members_;
   /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
+  /// The completion handlers of the operations that are in progress, such as join() or leave().
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   /// The function to call for each pending command of the protocol, when that command ends.
   std::map<swim::command_id, continuation> continuations_;
@@ -312,15 +335,18 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Decides this member's phase and weight. A change is passed to the protocol only after the ring
   /// with that change has been published.
   own_role role_{options_};
-  /// The id of the join of `options::seeds` that no caller waits for. That join may have ended.
+  /// The id of the join that join_in_background() has begun, kept so that a call of join() can
+  /// cancel it. It stays set after that join has ended.
   std::optional<swim::command_id> background_join_;
   int joins_under_way_ = 0;
   /// The outcome of the latest join that has ended.
   std::optional<outcome> last_join_;
   /// The calls of serve_when_joined() that are waiting for a join to end.
   std::vector<swim::command_id> serving_calls_;
-  /// The outcome of the refused join that made serve_when_joined() begin a leave.
+  /// Set if the seeds have refused our join and we are leaving for that reason. The end_event then
+  /// reports this error.
   std::optional<outcome> refusal_;
+  /// The state of a leave that has begun.
   struct leave_progress {
     std::vector<swim::command_id> calls;      ///< The calls of leave() that wait for the result.
     base::time_point deadline = base::never;  ///< The earliest deadline of these calls.
@@ -333,8 +359,9 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Whether another process has taken this member's name, so that this member must stop.
   bool superseded_ = false;
   /// True while gossip_role() is updating our record, to suppress a duplicate `updated` event.
-  bool announcing_role_ = false;
-  /// The connectivity that was last put into a batch, to detect changes.
+  bool gossiping_role_ = false;
+  /// The connectivity (alone, joined, isolated or refused) in our latest connectivity_event. A new
+  /// event is sent only when the value differs from this one.
   lifering::connectivity collected_connectivity_ = connectivity::alone;
   std::optional<readiness> reported_readiness_;
 };

@@ -11,7 +11,8 @@ using cluster_detail::engine;
 
 namespace {
 
-/// Appends a gauge for each of the member's pins and claims, and one if it is dedicated.
+/// Appends a gauge for each key that is pinned to the member, and for each ring segment that the
+/// balancer has assigned to it. A further gauge says if the member takes no other keys.
 void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
   for (const auto& [ring_name, claims] : subject.claims) {
     const std::string& ring = ring_name;  // Clang 14 can't capture a structured binding.
@@ -30,7 +31,8 @@ void add_claim_metrics(const member& subject, std::vector<metric>& metrics) {
   }
 }
 
-/// Edits this member's claims on a ring, and waits until its own rings show the change.
+/// Changes which keys and segments of a ring are explicitly assigned to this member (its claims),
+/// and waits until this member's own rings show the change.
 result<> change_own_claims(engine& impl, std::string_view ring,
                            std::function<void(ring_claims&)> edit) {
   const cluster_detail::claim_change change{std::string(ring), std::move(edit)};

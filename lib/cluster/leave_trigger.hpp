@@ -19,13 +19,13 @@ class leave_trigger {
  public:
   /// Requests a leave with this timeout. Async-signal-safe.
   void request_leave(std::chrono::milliseconds timeout) noexcept {
-    const int interrupted_errno = errno;
+    const int saved_errno = errno;
     const auto wanted = static_cast<int>(std::clamp<std::int64_t>(timeout.count(), 1, INT_MAX));
     for (int old = timeout_ms_; wanted < old && !timeout_ms_.compare_exchange_weak(old, wanted);) {
     }
     const std::uint64_t one = 1;
     [[maybe_unused]] const auto written = ::write(event_.get(), &one, sizeof one);
-    errno = interrupted_errno;
+    errno = saved_errno;
   }
 
   /// The shortest timeout so far, if request_leave() has been called since the last take().

@@ -43,7 +43,7 @@ struct log_queue::state : std::enable_shared_from_this<state> {
   std::size_t bytes LIFERING_GUARDED_BY(mutex) = 0;
   std::uint64_t dropped_and_reported LIFERING_GUARDED_BY(mutex) = 0;
   std::optional<std::chrono::steady_clock::time_point> call_began
-      LIFERING_GUARDED_BY(mutex);  ///< Set while the sink runs.
+      LIFERING_GUARDED_BY(mutex);  ///< When the running call of the sink began, if any.
   bool has_thread LIFERING_GUARDED_BY(mutex) = false;
   bool closed LIFERING_GUARDED_BY(mutex) = false;
 };

@@ -8,7 +8,7 @@ namespace cluster_detail {
 namespace {
 
 /// Sends a datagram to one member or, without `to`, a broadcast. Does not wait.
-result<> send_detached(engine& impl, std::optional<std::string_view> to, std::string payload) {
+result<> send_unreliably(engine& impl, std::optional<std::string_view> to, std::string payload) {
   if (auto check = check_peer(impl, to); check.error) return std::move(check).as<void>();
   const auto state = impl.state();
   const auto size_max = to ? state.direct_payload_max : state.broadcast_payload_max;
@@ -19,7 +19,8 @@ result<> send_detached(engine& impl, std::optional<std::string_view> to, std::st
   return {};
 }
 
-/// The request for messenger::send_reliably().
+/// Checks the arguments of messenger::send_reliably(), and prepares the operation that sends the
+/// message.
 request<result<>> reliable_request(engine& impl, std::string_view to, std::string payload) {
   throw_if(check_size(errc::message_too_large, "message", payload.size(), swim::user_payload_max));
   if (auto check = check_peer(impl, to); check.error) return ended_request(impl, std::move(check));
@@ -29,7 +30,7 @@ request<result<>> reliable_request(engine& impl, std::string_view to, std::strin
 }  // namespace
 
 request<result<query_result>> query_request(engine& impl, question asked, milliseconds timeout) {
-  if (is_running(impl)) {
+  if (check_running(impl)) {
     const std::size_t size = asked.topic.size() + asked.payload.size();
     throw_if(check_size(errc::message_too_large, "question", size, impl.state().query_payload_max));
   }
@@ -57,11 +58,11 @@ listener messenger::on_query(std::string topic,
 }
 
 result<> messenger::send(std::string_view to, std::string payload) const {
-  return cluster_detail::send_detached(engine::of(*cluster_), to, std::move(payload));
+  return cluster_detail::send_unreliably(engine::of(*cluster_), to, std::move(payload));
 }
 
 result<> messenger::broadcast(std::string payload) const {
-  return cluster_detail::send_detached(engine::of(*cluster_), std::nullopt, std::move(payload));
+  return cluster_detail::send_unreliably(engine::of(*cluster_), std::nullopt, std::move(payload));
 }
 
 result<> messenger::send_reliably(std::string_view to, std::string payload) const {

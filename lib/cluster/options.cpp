@@ -47,8 +47,8 @@ std::string port_range_hint(std::string_view address) {
   return is_number && !base::parse_number(digits, port) ? ", whose port is above 65535" : "";
 }
 
-/// Where a port may follow, an IPv6 address must be in brackets. Somebody who writes ::1:7000 means
-/// port 7000 of ::1, but that text is itself a valid address.
+/// Whether `text` is an IPv6 address without brackets. We reject those, because they are ambiguous:
+/// ::1:7000 is probably meant as port 7000 of ::1, but it parses as an address without a port.
 bool is_unbracketed_v6(std::string_view text, const endpoint& parsed) {
   return !parsed.is_v4() && !text.starts_with('[');
 }
@@ -162,10 +162,12 @@ options options::wan() {
 options options::local() {
   options result;
   result.protocol.probe_interval = 200ms;
-  // A round trip on loopback is far shorter, but on a busy machine a process waits for a core.
+  // This is far longer than a round trip on loopback, because on a busy machine the probed process
+  // may first have to wait for a processor.
   result.protocol.probe_timeout = 80ms;
-  // A process may wait most of a second for a core, so a suspicion lasts at least that long. A
-  // crashed process is detected sooner, because its port refuses packets.
+  // On a busy machine, a healthy process may get no processor for most of a second. These values
+  // make peers wait that long before they declare it failed. A crashed process is still detected
+  // sooner, because its closed port rejects packets.
   result.protocol.suspicion_multiplier = 5;
   result.protocol.tolerated_outage = 1s;
   result.protocol.gossip_interval = 50ms;
@@ -200,7 +202,8 @@ std::optional<problem> options::validate() const {
   check.range("health.bad_for", health.bad_for, 0ms, 24h);
   check.range("health.good_for", health.good_for, 0ms, 24h);
   check_bearer_tokens(*this, check);
-  // The last check builds a record, which is possible only if the texts are within their limits.
+  // Return any problem found so far. The remaining check encodes this member's name, metadata and
+  // addresses as they are gossiped, which works only if each is within its length limit.
   if (auto found = check.result()) return found;
   return cluster_detail::check_record(*this, cluster_detail::initial_record(*this),
                                       errc::invalid_option);

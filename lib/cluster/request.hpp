@@ -66,19 +66,20 @@ inline milliseconds clamp_timeout(milliseconds timeout, milliseconds min = milli
   return std::clamp<milliseconds>(timeout, min, std::chrono::hours(24 * 365));
 }
 
-/// Returns true if the engine is running, and false if it has stopped. Before start() it throws,
-/// because that is always the caller's mistake, whereas a stop can be caused by a peer.
-inline bool is_running(const engine& impl) {
+/// Throws if start() has not been called, which is a mistake of the caller. Otherwise returns
+/// whether the engine is still running. A stopped engine is no reason to throw, because a member
+/// can stop through no fault of the caller.
+inline bool check_running(const engine& impl) {
   const auto error = impl.not_running_error();
   if (error == errc::not_started) result<>{error}.or_throw();
   return !error;
 }
 
-/// The request for an operation that begins on the protocol's thread with a call of `step(engine,
-/// id, arguments...)`. `step` may be a member function of the engine.
+/// Prepares an operation without beginning it. Once begun, it calls `step(engine, id,
+/// arguments...)` on the protocol's thread. `step` may be a member function of the engine.
 template <class Value = void>
 request<result<Value>> make_request(engine& impl, auto step, auto... arguments) {
-  is_running(impl);
+  check_running(impl);
   engine::first_step bound = [step, ... values = std::move(arguments)](
                                  engine& e, swim::command_id id) mutable {
     std::invoke(step, e, id, std::move(values)...);
@@ -93,8 +94,9 @@ inline request<result<>> ended_request(const engine& impl, outcome ended) {
   return {impl, [ended = std::move(ended).as<void>()](const auto& done) { done->complete(ended); }};
 }
 
-/// Makes a request that waits until all peers have confirmed our rings (for cluster::agreed()) or
-/// our own record (for extension::confirmed()), as `wanted` says.
+/// Prepares an operation that waits for a confirmation from all peers. `wanted` selects what they
+/// confirm: that they have the same rings as we do (for cluster::agreed()), or that they know this
+/// member's latest change (for extension::confirmed()).
 inline auto agreed_request(engine& impl, milliseconds timeout,
                            swim::confirmation wanted = swim::confirmation::same_rings) {
   return make_request<member_names>(impl, &engine::agree, clamp_timeout(timeout), wanted);
@@ -106,7 +108,7 @@ request<result<query_result>> query_request(engine& impl, question asked, millis
 
 /// Checks that this member is running, and that `peer`, if given, is another present member.
 inline outcome check_peer(const engine& impl, std::optional<std::string_view> peer) {
-  if (!is_running(impl)) return {errc::stopped};
+  if (!check_running(impl)) return {errc::stopped};
   const auto state = impl.state();
   if (state.self->state == member_state::left) return {errc::stopped, "this member has left"};
   if (!peer || (*peer != impl.options().name && find_member(*state.members, *peer))) return {};

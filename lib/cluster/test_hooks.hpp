@@ -15,7 +15,7 @@ class LIFERING_API shared_threads {
  public:
   shared_threads();
 
-  /// Destroy the member before this object.
+  /// Creates a member that runs on the shared threads. Destroy it before this object.
   std::unique_ptr<cluster> make_member(options config) const;
 
  private:

@@ -19,8 +19,9 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
   alive.from.name = config.name;
   swim::packet leave = alive;
   alive.updates.emplace_back().subject = swim::make_record(record);
-  // A leave is a ping to a peer, whose name may be the longest possible, with an update about
-  // ourselves. That is larger than a request for an indirect probe, or a suspicion of that peer.
+  // The other candidate for the largest datagram announces that we leave. It is a ping that holds
+  // the receiver's name, for which we assume the greatest length, and our own `left` update. Other
+  // messages with a peer's name, such as a request for an indirect probe, are smaller.
   const std::string longest(swim::name_max, ' ');
   leave.body = swim::ping{0, longest, ~std::uint64_t{0}};
   swim::update& left = leave.updates.emplace_back();
@@ -38,8 +39,8 @@ std::optional<problem> check_own_claims(const options& config, const swim::recor
   for (const auto& [ring, claims] : record.claims) {
     auto found =
         check_size(errc::invalid_claim, "name of the ring", ring.size(), swim::service_max);
-    // The number of segments of a service ring depends on its members, so we check against the most
-    // that a ring can have, which is 2^22.
+    // Check the claimed segments against the size of the ring. The size of a service's ring isn't
+    // known here, so we assume the largest possible one, with 2^22 segments.
     const auto placement = ring.empty() ? config.placement : placement_options::slots(22);
     if (!found)
       found = ring_detail::check_claims(placement, {.name = config.name, .claims = claims});

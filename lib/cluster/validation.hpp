@@ -15,7 +15,8 @@ namespace lifering::cluster_detail {
 /// The version of this build, such as "0.1.0".
 std::string library_version();
 
-/// This member's first record, as the options describe it.
+/// The data that this member gossips about itself at its start (its record), taken from the
+/// options.
 swim::record_fields initial_record(const options& config);
 
 /// Checks the metadata and service addresses of our record against their limits, and that the
@@ -27,7 +28,8 @@ std::optional<problem> check_record(const options& config, const swim::record_fi
 std::optional<problem> apply_update(const options& config, const member_update& change,
                                     swim::record_fields& record);
 
-/// Applies a change of the claims to `record`, and checks the result.
+/// Changes the keys and segments that `record` claims, and checks that the result is within the
+/// limits.
 std::optional<problem> apply_claim_change(const options& config, const claim_change& change,
                                           swim::record_fields& record);
 

@@ -17,7 +17,8 @@ response post_drain_or_ready(context& shared, const request& asked) {
   if (!monitor(local).running()) throw std::system_error(errc::stopped);
   phase == member_phase::draining ? local.drain() : local.serve();
   const auto confirmed = wait ? extension(local).confirmed(timeout) : result<member_names>{};
-  // After a timeout, the value names the members that have not confirmed the change.
+  // A timeout isn't thrown. Its result lists the members that have not confirmed the change, and we
+  // report those below.
   const auto lagging = confirmed.error == errc::timed_out ? confirmed.value : confirmed.or_throw();
   json answer{{"name", local.name()}, {"phase", to_string(local.self().phase)}};
   if (wait) answer["lagging"] = lagging;
@@ -45,8 +46,9 @@ response post_leave(context& shared, const request& asked) {
   accept_only(asked, {"timeout_ms"});
   const auto left = shared.cluster.leave(
       asked.query.contains("timeout_ms") ? timeout_parameter(asked) : default_leave_timeout);
-  // If no peer acknowledged in time, the member has left all the same. That is reported as a
-  // success, since repeating the request would change nothing.
+  // Fail only if the member has not left, or has lost data while leaving. Other errors, such as
+  // missing acknowledgments from peers, are ignored: the member has left all the same, and
+  // repeating the request would change nothing.
   if (shared.cluster.self().state != member_state::left || left.error == errc::keys_lost)
     left.or_throw();
   return reply({{"name", shared.cluster.name()},

@@ -39,8 +39,8 @@ constexpr misconfiguration misconfigurations[] = {
      "check the address, and which program has the port"},
 };
 
-/// The finding that `target` is kept out of the cluster by the wrong setting that `code` stands
-/// for.
+/// Makes the finding for a process that can't join because of a wrong setting. `code` says which
+/// setting, and `target` is the process's name and address.
 finding misconfigured(std::error_code code, const std::string& target, const std::string& detail) {
   const auto remark = detail.empty() ? "" : " (" + base::in_one_line(detail) + ')';
   for (const auto& each : misconfigurations)
@@ -144,16 +144,15 @@ std::string blocked_directions(const process_evidence& evidence, protocol_field 
   const bool is_udp = protocol == &reachability::udp;
   const bool outward = is_udp ? !inspected.udp_arrived : !reachability_of(inspected).tcp;
   bool inward = evidence.target_to_us && !(*evidence.target_to_us.*protocol);
-  // If our datagrams do not arrive there, our replies do not either, so the process would report a
-  // failure even if its own datagrams reach us. The inward direction can therefore be judged only
-  // when the outward one works.
+  // For UDP, we can judge the direction from the target to us only if the direction from us to the
+  // target works. The target tests its path by waiting for our reply, so it reports a failure
+  // whenever our datagrams are blocked, even if its own get through.
   if (is_udp) inward = !outward && (inward || inspected.udp);
   if (outward && inward) return "in both directions between here and " + target;
   if (outward) return "from here to " + target;
   if (inward) return "from " + target + " to here";
-  // We have asked some peers to try both the target and us. If a single peer fails to reach the
-  // target, and cannot reach us either, the fault is on that peer's host, so the target isn't
-  // blamed.
+  // Finally, report the peers that can't reach the target. The exception is a single such peer that
+  // can't reach us either: the fault is then on that peer's host, and not on the target's.
   auto peers = names_without_answer(evidence.peers_to_target, protocol);
   if (peers.size() == 1 && peers == names_without_answer(evidence.peers_to_us, protocol))
     peers.clear();

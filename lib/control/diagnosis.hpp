@@ -35,12 +35,13 @@ using reachability_by_member = std::map<std::string, reachability>;
 /// Which of UDP and TCP got an answer when we inspected an address.
 reachability reachability_of(const inspection& inspected);
 
-/// What we have found out about one process, the target. We also ask other members, the "checking
-/// peers", to try the same network paths. That tells a fault of our host from a fault of the
-/// target's host.
+/// What we have found out about the process that is being diagnosed, the target. It includes
+/// network tests that we have asked other members to make, which tell a fault of our host from a
+/// fault of the target's host.
 struct process_evidence {
   member self{};
-  /// Whether we have peers, which proves that our own settings are right.
+  /// Whether this member has joined other members. If so, its settings match the cluster's, and a
+  /// mismatch is the target's fault.
   bool is_joined = false;
 
   endpoint address{};
@@ -48,8 +49,8 @@ struct process_evidence {
   std::optional<member> listed_member{};
   /// The result of asking over UDP and TCP which process listens at `address`.
   inspection inspected{};
-  /// The present member that has the name with which the target answered. It may be the target
-  /// itself, or another process with the same name.
+  /// The entry of our member list whose name is the one that the target has reported. It may be the
+  /// target itself, or another process that uses the same name.
   std::optional<member> member_with_name{};
   /// Whether the target also answers at the address that it advertises to its peers.
   bool answers_as_advertised = true;
@@ -62,27 +63,28 @@ struct process_evidence {
   /// Whether we answer each of the peers that we asked to test their network path to us.
   reachability_by_member peers_to_us{};
   std::size_t other_failures = 0;  ///< How many other members have failed.
-  /// For how much longer flap damping keeps the target out of the ring, if it does.
+  /// If the target is kept out of the ring for failing repeatedly (flap damping), for how much
+  /// longer.
   std::optional<std::chrono::milliseconds> flap_damping_left{};
-  /// The health of the whole cluster. Filled in only if `member_with_name` is set.
+  /// The health of the whole cluster. Filled in only if the target's name is in our member list.
   verdict health{};
 
-  /// `inspected.udp` and `inspected.tcp` are error codes, so an empty one means that the target has
-  /// answered.
+  /// Whether the target has answered over UDP or TCP. The two fields are error codes, so an empty
+  /// one means success.
   bool has_answered() const { return !inspected.udp || !inspected.tcp; }
   /// Whether the target has neither answered nor accepted a TCP connection.
   bool is_silent() const { return !has_answered() && !inspected.tcp_connected; }
 };
 
-/// Returns all faults that the evidence shows, followed by those faults of the cluster's verdict
-/// that name the target. Returns none if the target is a healthy member.
+/// Returns the target's faults: first those in its settings, network paths and membership, and then
+/// those that the cluster's health check has found. Returns none for a healthy member.
 std::vector<finding> diagnose(const process_evidence& evidence);
 
 /// Explains why the member `reporter` rejected a packet or a join, `age` ago.
 finding diagnose(const rejection& rejected, const std::string& reporter, std::chrono::seconds age);
 
-/// The finding for a member without faults. `ring` is the default ring, on which the member's share
-/// is looked up.
+/// The finding for a member without faults. If the member owns no keys on `ring`, the text explains
+/// why.
 finding healthy_finding(const process_evidence& evidence, const ring_table& ring);
 
 /// The finding for a name that no member knows.

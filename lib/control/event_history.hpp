@@ -55,8 +55,8 @@ class event_history {
  private:
   struct member_record {
     std::optional<time_point> changed_at;  ///< The time of the last change of state or restart.
-    /// A hash of each changeable field, to find out which fields the next `updated` event has
-    /// changed.
+    /// A hash of each field of the member, such as its phase and weight. Comparing them with the
+    /// next `updated` event shows which fields have changed.
     std::vector<std::size_t> field_hashes;
   };
 

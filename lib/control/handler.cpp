@@ -43,8 +43,8 @@ constexpr route routes[] = {
     {"POST", "/pin", post_pin},
     {"POST", "/unpin", post_unpin},
     {"POST", "/dedicate", post_dedicate},
-    {"POST", "/balancer/pause", post_balancer_order},
-    {"POST", "/balancer/resume", post_balancer_order},
+    {"POST", "/balancer/pause", post_balancer_command},
+    {"POST", "/balancer/resume", post_balancer_command},
 };
 // clang-format on
 
@@ -107,7 +107,8 @@ handler::~handler() {
     base::leak_on_purpose(std::move(context_));
     return;
   }
-  // Callbacks that are still running may make new requests. Those are refused from now on.
+  // Refuse new requests from now on, since a completion callback that is still running could make
+  // one during this destructor.
   context_->is_closing = true;
   std::call_once(context_->workers_started, [] {});
   if (context_->workers) context_->workers->finish(0, std::chrono::years{10});

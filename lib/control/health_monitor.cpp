@@ -16,8 +16,8 @@ health_monitor::survey_result health_monitor::survey_now(scope coverage, const s
   const auto results = std::make_shared<survey>(take_survey(
       cluster_, sample, coverage == scope::all ? survey_depth::full : survey_depth::routine));
   verdict health = judge(cluster_, *results, results->members);
-  // Blocked paths are looked for only if there is no other fault. Most other faults make paths fail
-  // too, and trying a failing path takes seconds.
+  // Search for network paths that a firewall blocks only if there is no other fault. The search
+  // takes seconds for each failing path, and most other faults make paths fail too.
   if (health.faults.empty()) {
     std::vector<blocked_path> suspects;
     if (suspect_path) suspects.push_back(*suspect_path);
@@ -55,8 +55,8 @@ void health_monitor::refresh(scope coverage) noexcept {
   try {
     survey_now(coverage);
   } catch (const std::exception&) {
-    // This member has stopped or left, which the verdict reports anyway, or it has too many queries
-    // running. The previous survey stays in use.
+    // The survey has failed, so the previous one stays in use. Either this member has too many
+    // queries running, or it has stopped or left, which judge() reports even without a survey.
   }
   const std::size_t count = coverage == scope::all ? cluster_.members().size() : sample_size;
   const auto interval =

@@ -42,14 +42,15 @@ class health_monitor {
   survey_result survey_now(scope coverage, const std::string& suspect = {},
                            std::optional<blocked_path> suspect_path = {});
 
-  /// Returns the verdict on the latest survey. Begins a new survey in the background if the last
-  /// one of that scope ended at least a second ago; in a large cluster the interval is longer. If a
-  /// survey is running, waits until it has ended or has run for `wait_max`.
+  /// Returns the cluster's health, judged from the members' latest answers (the survey). If those
+  /// are more than a second old, or longer in a large cluster, asks the members again in the
+  /// background. While that is under way, waits until it has ended or has run for `wait_max`.
   verdict latest_verdict(scope coverage, std::chrono::milliseconds wait_max);
 
  private:
   using clock = std::chrono::steady_clock;
 
+  /// Chooses which members to ask when not all are asked. The member `suspect` is always included.
   member_names choose_sample(const survey& previous, const std::string& suspect);
   std::optional<blocked_path> find_blocked_path(const survey& results, const member_names& sample,
                                                 std::vector<blocked_path> suspects);
@@ -63,6 +64,7 @@ class health_monitor {
       std::make_shared<survey>();
   /// Samples go through the members in round-robin order. The next one starts after this name.
   std::string last_sampled_name_ LIFERING_GUARDED_BY(mutex_);
+  /// When the survey that is running in the background began. Empty if none is running.
   std::optional<clock::time_point> refreshing_since_ LIFERING_GUARDED_BY(mutex_);
   /// The earliest time for the next background survey of each scope.
   std::map<scope, clock::time_point> next_survey_at_ LIFERING_GUARDED_BY(mutex_);

@@ -34,7 +34,7 @@
 namespace lifering::control {
 namespace {
 
-std::string id_of(std::string_view key) {
+std::string key_id_of(std::string_view key) {
   keyring scratch;
   scratch.add(key);
   return scratch.ids().front();
@@ -72,7 +72,7 @@ std::pair<std::string, std::string> make_new_key(const keyring& keys) {
   randombytes_buf(wrapped.data(), nonce_size);
   crypto_secretbox_easy(&wrapped[nonce_size], key.bytes(), key_text_size, wrapped.data(),
                         wrapping_key(keys, old_id).bytes.data());
-  return {id_of(key.view()), old_id + ' ' + std::string(wrapped.begin(), wrapped.end())};
+  return {key_id_of(key.view()), old_id + ' ' + std::string(wrapped.begin(), wrapped.end())};
 }
 
 /// Decrypts the new key in the argument of the step `install`, adds it to the keyring, and returns
@@ -89,7 +89,7 @@ std::string install(keyring& keys, std::string_view argument) {
                                  wrapping_key(keys, argument.substr(0, space)).bytes.data()) != 0)
     throw std::runtime_error("can't decrypt the new key");
   keys.add(key.view());
-  return id_of(key.view());
+  return key_id_of(key.view());
 }
 
 /// Carries out one step of a rotation on this member. `argument` is the new key for `install`, and
@@ -142,7 +142,7 @@ struct key_report {
 };
 using key_reports = std::map<std::string, key_report>;
 
-key_report read_report(const std::string& answer) try {
+key_report parse_key_report(const std::string& answer) try {
   const auto fields = parse_answer(answer);
   return {fields.at("ids").get<std::vector<std::string>>(), fields.at("mode").get<std::string>(),
           base::in_one_line(fields.at("problem").get<std::string>())};
@@ -157,7 +157,7 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
   const auto replies = messenger(local).query({topic::keys, std::move(step)}, timeout).or_throw();
   key_reports reports;
   for (const auto& [name, answer] : replies.answers)
-    reports[name] = read_report(answer);
+    reports[name] = parse_key_report(answer);
   for (const auto& name : replies.declined)
     reports[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
@@ -191,16 +191,16 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
-/// Throws unless the cluster is healthy and complete. A member that misses a rotation is locked out
-/// permanently. So every failed member that has not been replaced prevents a rotation, since it may
-/// still be running on the other side of a partition.
+/// Throws unless the cluster is healthy and no member is absent, because a member that misses a key
+/// rotation is locked out permanently. A failed member counts as absent until a new one replaces
+/// it, since it may still be running on the other side of a network partition.
 void require_whole_cluster(cluster& local, bool without_left) {
   const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
   verdict health = judge(local, responses, responses.members, absence_rule::not_replaced);
-  // Two faults don't prevent a key rotation: that all members are drained ("no_owners"), and that
-  // data is moving between members ("unsettled"), which a balancer may cause at any time. A
-  // degraded component does prevent it, because the component may know of a member that gossip
-  // doesn't reach.
+  // Ignore the faults that are harmless for a key rotation: no member owns keys ("no_owners"), or
+  // data is moving between members ("unsettled"). With `without_left`, also ignore that the cluster
+  // has fewer members than expected ("bootstrap"). All other faults prevent the rotation, since
+  // they may hide a member that would miss the new key.
   std::erase_if(health.faults, [without_left](const fault& each) {
     return each.cause == "no_owners" || each.cause == "unsettled" ||
            (each.cause == "bootstrap" && without_left);
@@ -218,8 +218,8 @@ void require_whole_cluster(cluster& local, bool without_left) {
     }
     throw http_error(503, explanation);
   }
-  // A member that has left may come back, for example after a reboot, and would have only the old
-  // key.
+  // Refuse the rotation if members have left recently, unless the operator has allowed that. Such a
+  // member may come back, for example after a reboot, and couldn't rejoin with the old key.
   if (!health.left.empty() && !without_left)
     throw http_error(503, base::name_list(health.left) +
                               ": left, and could not return with the old key; nothing was changed; "

@@ -25,10 +25,10 @@ peer_service::~peer_service() {
   extension(cluster_).detach(*this);
 }
 
-// Datagrams can be forged, so without encryption the queries for which this returns true are
-// accepted only over TCP. topic::confirmed is among them although it changes nothing, because it
-// makes us ping all peers. topic::keys is not, because its changes are always refused without
-// encryption.
+// Without encryption, queries for which this returns true are accepted only over TCP, because the
+// sender of a datagram can be forged. Two topics need an explanation:
+// - topic::confirmed changes nothing, but is included because it makes us ping all peers.
+// - topic::keys is left out, because without encryption all changes of keys are refused anyway.
 bool peer_service::changes_member(std::string_view query_topic, std::string_view payload) const {
   return query_topic == topic::phase || query_topic == topic::confirmed ||
          (query_topic == topic::balancer && payload != "status");
@@ -41,7 +41,7 @@ void peer_service::log_change(const incoming_query& query, const std::string& de
 }
 
 std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t members) {
-  // The rate at which swim::querier sends queries.
+  // swim::querier sends a query to at most this many members within one probe timeout.
   constexpr int members_per_probe_timeout = 512;
   return monitor(local).settings().protocol.probe_timeout * static_cast<int>(members) /
          members_per_probe_timeout;

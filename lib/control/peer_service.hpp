@@ -17,6 +17,7 @@ namespace lifering::control {
 
 /// The topics of the queries between members.
 namespace topic {
+/// Each topic is handled by the peer_service function `answer_` plus its name, which documents it.
 inline constexpr char view[] = "lifering.view";
 inline constexpr char confirmed[] = "lifering.confirmed";
 inline constexpr char phase[] = "lifering.phase";
@@ -27,8 +28,8 @@ inline constexpr char rejections[] = "lifering.rejections";
 inline constexpr char balancer[] = "lifering.balancer.operator";
 }  // namespace topic
 
-/// A member's answer when it is asked whether it reaches another (topic::reach), and both UDP and
-/// TCP work. In other answers, a dash replaces each protocol that fails.
+/// The answer to a query with topic::reach if the tested member is reachable over both UDP and TCP.
+/// In the other answers, a dash replaces each protocol that fails, as in "udp -".
 inline constexpr char udp_and_tcp_work[] = "udp tcp";
 
 /// Answers the queries of other members for as long as it exists, on the thread that runs the
@@ -63,15 +64,16 @@ class peer_service : part {
   /// each protocol that failed. Never calls `done` if that member is unknown or can't be tested
   /// now.
   void try_to_reach(const std::string& name, std::function<void(std::string)> done);
+  /// Logs which member has asked us to make the change that `description` names.
   void log_change(const incoming_query& query, const std::string& description) const;
 
   cluster& cluster_;
   /// The id of the encryption key that the most recent rotation has installed on this member.
   std::string new_key_id_;
-  /// Health surveys make us test UDP and TCP to the next member in the order of names. After a
-  /// successful test, routine surveys skip it until this time. The value is in a shared_ptr because
-  /// the callback that sets it may outlive this object.
-  const std::shared_ptr<atomic_time> path_open_until_ = std::make_shared<atomic_time>();
+  /// Until this time, routine health checks skip the test of UDP and TCP to our successor in the
+  /// sorted member list, because that test has succeeded recently. The value is in a shared_ptr
+  /// because the callback that sets it may outlive this object.
+  const std::shared_ptr<atomic_time> skip_path_test_until_ = std::make_shared<atomic_time>();
   std::vector<lifering::listener> listeners_;
 };
 
@@ -84,8 +86,8 @@ std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t me
 std::chrono::milliseconds query_timeout(const cluster& local, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& local);
 
-/// Asks over UDP and TCP which process listens at that address. A blocked callback of the
-/// application delays the result, so wait for it with a timeout.
+/// Asks over UDP and TCP which process listens at that address. Wait for the future with a timeout:
+/// it is set on the thread that also runs the application's callbacks, and those may block.
 std::future<result<inspection>> begin_inspection(const cluster& local, const endpoint& address);
 
 /// The member whose name comes next after `name`, wrapping around to the first member. The list

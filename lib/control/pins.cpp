@@ -140,7 +140,7 @@ response post_dedicate(context& shared, const request& asked) {
 /// POST /balancer/pause and /balancer/resume: passes the command on to the balancers of all
 /// members. Each balancer answers by itself, so this also works for members without a control
 /// address.
-response post_balancer_order(context& shared, const request& asked) {
+response post_balancer_command(context& shared, const request& asked) {
   const std::string command = asked.path.substr(asked.path.rfind('/') + 1);
   accept_only(asked, {});
   const question query{topic::balancer, command};

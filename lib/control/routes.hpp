@@ -89,9 +89,9 @@ std::string default_ring_of(const cluster& member);
 /// member offers the service that the parameter names.
 std::string ring_parameter(const context& shared, const request& asked);
 
-/// The address to which clients send their requests for the keys that `server` owns on `ring`. That
-/// is normally the address that `server` advertises for the service of that name. The cache
-/// advertises a port there that is only for other members, so its clients get `member::service`.
+/// The address to which clients send their requests for the keys that `server` owns on `ring`.
+/// Normally that is the address of the service that the ring is named after. Components such as the
+/// cache use that address only between members, so for their rings `member::service` is returned.
 std::string address_for_clients(const member& server, const std::string& ring);
 
 /// Waits until all members have applied the named member's latest change to their rings. Returns an
@@ -99,14 +99,14 @@ std::string address_for_clients(const member& server, const std::string& ring);
 std::string await_confirmation(cluster& local, const std::string& name,
                                std::chrono::milliseconds timeout);
 
-/// The fields that /status and /overview share: `well`, `headline`, `summary`, `problems` and
-/// `suspect`.
+/// The JSON fields that describe the cluster's health in the responses to /status and /overview.
 json verdict_fields(const verdict& found);
 
 // table_feed.cpp: GET /ring/table, from which clients download the owner of every segment.
 response get_table(context& shared, const request& asked);
 
 // views.cpp
+/// GET /: the HTML status page.
 response get_page(context& shared, const request& asked);
 response get_members(context& shared, const request& asked);
 response get_ring(context& shared, const request& asked);
@@ -138,7 +138,8 @@ response post_pin(context& shared, const request& asked);
 response post_unpin(context& shared, const request& asked);
 /// POST /dedicate: lets a member take only the keys that are pinned to it.
 response post_dedicate(context& shared, const request& asked);
-response post_balancer_order(context& shared, const request& asked);
+/// POST /balancer/pause and /balancer/resume: pauses or resumes load balancing on all members.
+response post_balancer_command(context& shared, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
 response get_status(context& shared, const request& asked);

@@ -22,8 +22,9 @@ constexpr std::string survey_answer::*answer_lines[] = {
     &survey_answer::view_checksum, &survey_answer::flags, &survey_answer::absent_ids,
     &survey_answer::next_member_reach, &survey_answer::balancer_status};
 
-/// A process without free descriptors still gossips, but accepts no connection. Its peers can't
-/// tell that from a firewall, so it reports the condition itself.
+/// Tests whether this process has run out of file descriptors. Such a process still gossips, but
+/// accepts no TCP connection. To its peers that looks like a firewall, so it must report the cause
+/// itself.
 bool is_out_of_descriptors() {
   const int opened = ::eventfd(0, EFD_CLOEXEC);
   if (opened < 0) return errno == EMFILE || errno == ENFILE;
@@ -31,9 +32,9 @@ bool is_out_of_descriptors() {
   return false;
 }
 
-/// A checksum of the names and epochs of all members; an epoch changes with each restart. Comparing
-/// ring checksums is not enough, since they change neither when a member restarts nor when a member
-/// without keys joins.
+/// A checksum of the member list, to find out whether two members have the same list. It covers
+/// each member's name and epoch, a number that changes with each restart. The ring's checksum can't
+/// be used for this, because it ignores restarts and members that own no keys.
 std::string view_checksum(const member_list& members) {
   std::string text;
   for (const auto& each : members)
@@ -99,9 +100,9 @@ class surveyor {
   }
 
   void compare_views() {
-    // Every packet carries the checksum of its sender's ring, so the replies have just refreshed
-    // what we know of the peers' rings. That includes members that decline the query because they
-    // do not link lifering::control.
+    // Get the checksums of the peers' rings. They are up to date, because every packet carries its
+    // sender's checksum, and the peers have just replied. That holds even for peers that declined
+    // the query because they were built without lifering::control.
     const auto rings = monitor(local_).agreement();
     results.members = local_.members();
     const auto our_view = view_checksum(results.members);
@@ -195,8 +196,9 @@ std::vector<member> absent_members(const cluster& local, absence_rule counted) {
 }
 
 void peer_service::answer_view(const incoming_query& query) {
-  // The balancer's status and the result of trying the next member arrive asynchronously. Their
-  // callbacks share the answer, whose deleter sends it when the last callback has finished.
+  // Two parts of the answer arrive asynchronously: the load balancer's status, and the result of a
+  // network test. Their callbacks share the answer through a shared_ptr, whose deleter sends the
+  // answer when the last callback has finished.
   const auto send = [query](survey_answer* finished) {
     const std::unique_ptr<survey_answer> owned(finished);
     std::string text;
@@ -222,12 +224,12 @@ void peer_service::answer_view(const incoming_query& query) {
                             });
   const auto now = std::chrono::steady_clock::now();
   if (members.size() < 2 ||
-      (query.payload == survey_depth::routine && now < path_open_until_->load())) {
+      (query.payload == survey_depth::routine && now < skip_path_test_until_->load())) {
     answer->next_member_reach = udp_and_tcp_work;
     return;
   }
   try_to_reach(member_after(members, cluster_.name()).name,
-               [answer, now, open_until = path_open_until_](const std::string& reach) {
+               [answer, now, open_until = skip_path_test_until_](const std::string& reach) {
                  answer->next_member_reach = reach;
                  *open_until = now + std::chrono::seconds(reach == udp_and_tcp_work ? 10 : 0);
                });

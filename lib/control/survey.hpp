@@ -63,25 +63,27 @@ struct survey {
 
 /// How much a survey asks of each member. The value is the payload of the query.
 namespace survey_depth {
-/// Each member reports its health, a checksum of its member list, and all failed members for which
-/// no new member has joined, however long ago they failed. It tests no network path.
+/// Each member reports its health, a checksum of its member list, and every failed member that no
+/// new member has replaced, however old the failure. No network path is tested.
 inline constexpr char with_all_absent[] = "any";
-/// Each member also reports the status of its load balancer, and tests UDP and TCP to the member
-/// that follows it in the order of names. Only recent failures are reported.
+/// Each member reports its health, a checksum of its member list, recent failures, and the status
+/// of its load balancer. It also tests UDP and TCP to its successor in the sorted member list.
 inline constexpr char full[] = "full";
 /// Like `full`, but a path that has worked within the last ten seconds is not tried again.
 inline constexpr char routine[] = "routine";
 }  // namespace survey_depth
 
-/// Surveys the named members, or all members if `names` is empty. Views differ for a moment after
-/// every change, so members whose view differs are asked again until a change has had enough time
-/// to spread.
+/// Asks the named members, or all if `names` is empty, about their health. Rings and member lists
+/// differ briefly after every change. So a member that disagrees with us is asked again, until it
+/// agrees or a change would have had time to spread.
 survey take_survey(cluster& local, const member_names& names, const std::string& depth);
 
-/// Tries a path once more. If it is blocked, returns the path with the failing protocol filled in.
+/// Asks the member `path.from` to test UDP and TCP to `path.to` once more. If that fails, returns
+/// the path with the failing protocol filled in.
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path);
 
-/// This member's answer to a survey, with only `flags` and `component_reports` filled in.
+/// Describes this member's own health, in the form of an answer to a health query. Only `flags` and
+/// `component_reports` are filled in.
 survey_answer own_condition(const cluster& member);
 
 /// Whether every component of this member can serve requests, and has finished moving its data

@@ -18,7 +18,7 @@ namespace {
 /// A bit in the table's header: we may be on the smaller side of a network partition.
 constexpr unsigned flag_minority = 1;
 /// A bit in the table's header: the body is a delta from the client's table, not a whole table.
-constexpr unsigned flag_changes = 2;
+constexpr unsigned flag_delta = 2;
 constexpr std::size_t table_members_max = 0xffff;
 
 /// The tables of at most this many service rings are cached at once. Each takes 1.3 MB with the
@@ -42,7 +42,7 @@ void append_text(std::string& to, const std::string& text) {
 using node_numbers = std::unordered_map<const ring_node*, std::uint16_t>;
 
 /// Encodes the fields that a whole table and a delta have in common: the number of segments, the
-/// members, and the segments that several members claim at once.
+/// members, and the segments whose keys the load balancer has split among several members.
 std::string encode_common_fields(const ring_table& ring, const node_numbers& numbers,
                                  const member_list& members) {
   std::string bytes;
@@ -142,8 +142,8 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
   if (const auto reason = extension(cluster_).reason_to_distrust_ring(); !reason.empty())
     return error_table(503, "this member is " + reason + "; ask another one");
   const base::unique_lock lock(mutex_);
-  // All services that nobody offers share one empty table, so that requests for wrong names don't
-  // fill the cache.
+  // If no member offers the named service, we serve one shared empty table. Otherwise requests with
+  // made-up names could fill the cache.
   const auto offers = [&name](const member& each) { return each.services.contains(name); };
   const bool exists =
       name.empty() || cache_.contains(name) || std::ranges::any_of(cluster_.members(), offers);
@@ -176,13 +176,14 @@ std::shared_ptr<const encoded_table> table_feed::current(const std::string& name
       std::to_address(latest.members.begin()) == std::to_address(members.begin());
   if (is_unchanged && latest.requested_at < latest.checked_at + minority_check_interval)
     return latest.encoded;
-  // The minority flag warns clients that other members may know better. It is also set for an empty
-  // ring, which new members have if they can't reach the running ones that still serve.
+  // The minority flag warns clients that we may be cut off from most of the cluster, so that
+  // another member may have a better table. An empty ring sets the flag too, because that is what a
+  // new member has if it can't reach the serving members.
   const bool minority = alone || ring.empty() || is_in_minority(cluster_, members, name);
   latest.checked_at = latest.requested_at;
   if (is_unchanged && latest.minority == minority) return latest.encoded;
-  // A ring is published a moment before its member list, so the list may still lack some of the
-  // ring's nodes.
+  // The table needs each ring node's address from the member list. That list is published a moment
+  // after the ring, so it may still lack a node. In that case we serve the previous table.
   const auto is_in_member_list = [&](const ring_node* node) {
     const member* found = members.find(node->name);
     return found != nullptr && (name.empty() || found->services.contains(name));
@@ -258,13 +259,14 @@ void cached_table::encode(const cached_table& previous, std::string_view cluster
     base::append_big_endian(delta_header, table.previous_tag, 8);
     base::append_big_endian(delta_header, moves.size() / 6, 4);
     if (moves.size() < all_owners.size())
-      table.delta = make_response(flag_changes, delta_header + moves);
+      table.delta = make_response(flag_delta, delta_header + moves);
   }
   encoded = std::make_shared<encoded_table>(std::move(table));
 }
 
-/// Used only when the application serves our routes from its own HTTP server, where a request may
-/// block its thread. The built-in server waits for a new table without a thread.
+/// GET /ring/table, blocking its thread until there is a new table. This is used only when the
+/// application serves our routes from its own HTTP server. The built-in server suspends the
+/// connection instead.
 response get_table(context& shared, const request& asked) {
   constexpr std::chrono::milliseconds poll_interval{100};
   const auto wanted = shared.tables.parse_request(asked);

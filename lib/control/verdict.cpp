@@ -86,7 +86,7 @@ void add_members_fault(verdict& health, const char* cause, const member_names& m
 
 /// Adds the faults that members report about themselves. This member's own condition is read now,
 /// and not taken from the survey.
-void add_conditions(verdict& health, const cluster& local, const survey& responses) {
+void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
   const survey_answer own_answer = own_condition(local);
   const auto add = [&](char flag, const char* cause, const char* singular, const char* plural) {
     constexpr std::size_t reports_max = 3;
@@ -99,8 +99,8 @@ void add_conditions(verdict& health, const cluster& local, const survey& respons
       const survey_answer& answer = each.name == local.name() ? own_answer : surveyed->second;
       if (answer.flags.find(flag) == std::string::npos) continue;
       names.push_back(each.name);
-      // To keep the message short, we skip a status text that it already quotes, and the text of a
-      // member that an earlier fault has named.
+      // Quote the member's status text in the fault's description. To keep that short, we quote at
+      // most `reports_max` texts, none twice, and none of a member that already has another fault.
       if (quoted.size() == reports_max || answer.component_reports.empty() ||
           health.unhealthy.contains(each.name) || !quoted.insert(answer.component_reports).second)
         continue;
@@ -189,11 +189,12 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   for (const std::string& name : responses.silent)
     if (members.find(name) && !health.unhealthy.contains(name)) silent.push_back(name);
   add_members_fault(health, "silent", silent, " does not answer", " do not answer");
-  add_conditions(health, local, responses);
+  add_self_reported_faults(health, local, responses);
   add_disagreements(health, responses);
 
-  // Members are counted here instead of testing for connectivity::alone. A seed reports `alone`
-  // until its first probe is answered, although others have already joined it.
+  // Report this member as alone if its member list has no other member. connectivity::alone would
+  // be the wrong test: a seed that others have just joined keeps that state until a peer answers
+  // its first probe.
   if (!is_out_of_touch && members.size() < 2)
     add_fault(health, "alone", {local.name()}, "this member is alone", join_problem);
   std::size_t non_observers = 0;

@@ -246,8 +246,9 @@ response get_events(context& shared, const request& asked) {
 }
 
 response get_metrics(context& shared, const request& asked) {
-  // Asking the members about their health takes more than 250 ms only if a member or a network path
-  // is down. The scrape of the metrics must not be delayed then, so it uses the previous answers.
+  // Wait at most 250 ms for fresh answers from the members about their health. They take longer
+  // only if a member or a network path is down, and then we use the previous answers instead of
+  // delaying the scrape.
   const std::chrono::milliseconds wait_max(bool_parameter(asked, "wait") ? 250 : 0);
   const verdict health = shared.health.latest_verdict(health_monitor::scope::sample, wait_max);
   std::vector<metric> all = monitor(shared.cluster).stats();
@@ -259,8 +260,8 @@ response get_metrics(context& shared, const request& asked) {
   add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
             !health.unhealthy.contains(shared.cluster.name()));
   add_gauge("ring_info", "The ring checksum, as logs and JSON write it.", true);
-  // The gauge lifering_ring_fingerprint is a number, which is rounded to 53 bits. This label has
-  // the exact value, in the form that the log and the JSON use.
+  // Put the exact ring checksum into a label. The gauge lifering_ring_fingerprint has it too, but
+  // Prometheus stores values as doubles, which round it to 53 bits.
   all.back().labels = {{"fingerprint", fingerprint_text(shared.cluster.ring().fingerprint())}};
   return {.content_type = "text/plain; version=0.0.4; charset=utf-8", .body = to_prometheus(all)};
 }

@@ -66,7 +66,7 @@ std::optional<member> find_known(const cluster& local, Value member::*field, con
     if (each.*field == value) return each;
   for (const auto& each : monitor(local).tombstones())
     if (each.*field == value) return each;
-  // While our peers refuse to admit us, we are listed neither as present nor as failed or left.
+  // Check this member itself too, since it is in neither list while its peers refuse to admit it.
   if (auto self = local.self(); self.*field == value) return self;
   return std::nullopt;
 }
@@ -103,9 +103,9 @@ bool is_inspectable(const endpoint& address) {
   return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }
 
-/// The network path to or from the examined process on which UDP or TCP has failed. The caller
-/// hands it to the health monitor, which otherwise tests only the path from each member to the next
-/// in the order of names, and so would miss it.
+/// Returns the network path to or from the examined process on which UDP or TCP has failed. The
+/// caller asks the health monitor to test this path, because the monitor's routine tests cover only
+/// a few paths and would probably miss it.
 std::optional<blocked_path> path_that_failed(const process_evidence& evidence) {
   if (diagnose(evidence).empty()) return std::nullopt;
   reachability_by_member paths = evidence.peers_to_target;
@@ -183,8 +183,9 @@ class investigation {
     }
     const auto& inspected = evidence.inspected = await_inspection(std::move(pending));
     if (!evidence.has_answered()) return evidence;
-    // Flap damping keeps only the process that failed out of the ring. A restarted member has a new
-    // epoch, and is not affected.
+    // Find out whether the process is kept out of the ring for failing repeatedly (flap damping).
+    // That penalty ends with a restart, so we also compare the epoch, which changes with each
+    // restart.
     const auto hold_downs = extension(cluster_).hold_downs();
     const auto known = find_known(cluster_, &member::name, inspected.name);
     if (hold_downs.contains(inspected.name) && known && known->epoch == inspected.epoch)
@@ -220,7 +221,8 @@ class investigation {
     findings_.insert(is_confirmed ? findings_.begin() + next_index_++ : findings_.end(), result);
   }
 
-  /// Adds a finding for the first relevant rejection. Returns whether there was one.
+  /// Finds the first report of a refused packet or join for which `is_relevant` is true, and adds a
+  /// finding for it. Returns whether there was such a report.
   bool add_first_rejection(const auto& is_relevant) {
     const auto report = std::ranges::find_if(rejections_, is_relevant);
     if (report != rejections_.end()) add_rejection(*report, "");
@@ -253,20 +255,21 @@ class investigation {
     const bool is_displaced = evidence.has_answered() && evidence.inspected.name != known.name;
     findings_ = is_displaced ? std::vector{address_taken_finding(known, evidence.inspected.name)}
                              : diagnose(evidence);
-    // The member may have been restarted on another host, and be rejected there.
+    // The member is no longer at its old address. It may have been restarted on another host and be
+    // unable to rejoin, so we look for its name among the processes that members have refused.
     if (is_displaced || evidence.is_silent()) {
       add_first_rejection([&](const auto& each) {
         return each.rejected.name == known.name && each.rejected.reason != errc::name_in_use &&
                !each.is_at(known.address);
       });
-      // Refused senders whose name we couldn't read are listed last, since they may have nothing to
-      // do with the member in question.
+      // Also list the refused processes whose names we couldn't read. They come last, since they
+      // may have nothing to do with this member.
       next_index_ = std::ssize(findings_);
       add_unknown_senders();
     } else if (findings_.empty()) {
       add_first_rejection([&](const auto& each) {
-        // The member is healthy, but a second process may have tried to use its name. That is not
-        // reported if the second process has since joined under another name.
+        // The member is healthy, but we still report a second process that was refused for using
+        // the same name. We skip that process if it has since joined under another name.
         const auto is_same_process = [&each](const member& present) {
           return each.is_at(present.address) &&
                  (each.rejected.address.port != 0 || !present.address.is_loopback());
@@ -285,8 +288,9 @@ class investigation {
     const auto report =
         std::ranges::find_if(rejections_, [&](const auto& each) { return each.is_at(address); });
     if (!evidence.is_silent() || report == rejections_.end()) return;
-    // A process exits when it is refused because its name is in use. So if its port is now closed,
-    // that refusal explains why, and is listed first.
+    // The process doesn't answer, but a member has refused it earlier, so we report that too. If it
+    // was refused for a duplicate name and its port is now closed, the refusal is listed first: a
+    // process exits after such a refusal, so that is the cause.
     const bool is_cause =
         report->rejected.reason == errc::name_in_use && evidence.inspected.udp == errc::unreachable;
     findings_.insert(is_cause ? findings_.begin() : findings_.end(),
@@ -300,16 +304,16 @@ class investigation {
   /// The addresses that need no further finding, because they are a member's or have one already.
   std::vector<endpoint> explained_;
   std::vector<finding> findings_;
-  /// `findings_` begins with the faults that we have confirmed by contacting the process, and ends
-  /// with unconfirmed ones. add_rejection() inserts the next confirmed one at this index.
+  /// The index in `findings_` at which add_rejection() inserts the next fault that it has confirmed
+  /// by contacting the process. Unconfirmed faults go to the end of the list.
   std::ptrdiff_t next_index_ = 0;
 };
 
 }  // namespace
 
-/// Inspects the member that the query names, and answers whether UDP and TCP reach it. If the query
-/// names this member, inspects the sender of the query instead. The query carries a name and not an
-/// address, because a forged query could otherwise make us send packets to any host.
+/// Tests whether we reach the member that the query names over UDP and TCP, and answers with the
+/// result. If the query names this member, tests the path to the query's sender instead. The query
+/// carries a name and not an address, so that a forged query can't make us contact arbitrary hosts.
 void peer_service::answer_reach(const incoming_query& query) {
   try_to_reach(query.payload == cluster_.name() ? query.from : query.payload, query.respond);
 }
@@ -336,8 +340,9 @@ void peer_service::answer_rejections(const incoming_query& query) {
   for (const auto& each : all) {
     const auto age =
         std::chrono::floor<std::chrono::seconds>(std::chrono::steady_clock::now() - each.time);
-    // A refused process keeps trying, so an old rejection means that the problem is over. The
-    // exception is a process whose name was in use, which stops after one attempt.
+    // Report only refusals of the last 30 s. A refused process keeps retrying, so an older refusal
+    // means that the problem is over. A process with a duplicate name exits after one attempt, so
+    // its refusal is reported for 300 s.
     if (age.count() <= (each.reason == errc::name_in_use ? 300 : 30))
       rows.push_back({each.reason.value(), each.address.to_string(), each.name, age.count()});
   }

@@ -74,7 +74,7 @@ void dispatcher::push(incoming_query query) {
   });
 }
 
-bool dispatcher::has_room(std::size_t payload) {
+bool dispatcher::admit_message(std::size_t payload) {
   const base::unique_lock lock(mutex_);
   const bool room = fits(payload);
   if (!room) ++counts_.messages_refused;
@@ -104,14 +104,15 @@ void dispatcher::schedule() {
 }
 
 void dispatcher::deliver_some() {
-  // After this many deliveries the function posts itself again, so that waiting queries can run.
+  // After this many deliveries the function yields the strand and posts itself again. Queries from
+  // peers are delivered on the same strand, and would otherwise starve.
   constexpr int deliveries_max = 64;
   base::unique_lock lock(mutex_);
   for (int i = 0; i < deliveries_max && !closed_; ++i) {
     const bool prefers_message = std::exchange(message_is_next_, !message_is_next_);
     if (is_end_event_undelivered()) {
       const listener_id after =
-          std::exchange(last_listener_given_end_, listener_id{last_listener_});
+          std::exchange(last_listener_given_end_, listener_id{last_listener_id_});
       deliver(lock, *delivered_end_, after);
     } else if (!messages_.empty() && (prefers_message || events_.size() == 0)) {
       const message first = std::move(messages_.front());
@@ -123,7 +124,7 @@ void dispatcher::deliver_some() {
       ++counts_.delivered;
       if (std::holds_alternative<end_event>(*first)) {
         delivered_end_ = first;
-        last_listener_given_end_ = listener_id{last_listener_};
+        last_listener_given_end_ = listener_id{last_listener_id_};
       }
       const auto* ring = std::get_if<ring_event>(&*first);
       if (ring == nullptr || ring->service.empty()) deliver(lock, *first);
@@ -145,7 +146,7 @@ void dispatcher::deliver(unique_lock& lock, const Value& value, listener_id afte
   // A listener may add or remove listeners, which invalidates iterators. So the next listener is
   // looked up by its id after each call. Listeners that are added meanwhile are not called.
   const listeners<Value>& all = listeners_for<Value>();
-  const listener_id last{last_listener_};
+  const listener_id last{last_listener_id_};
   for (auto next = all.upper_bound(after); !closed_ && next != all.end() && next->first <= last;) {
     LIFERING_CHECK(calling_thread_ == std::thread::id());
     calling_thread_ = std::this_thread::get_id();
@@ -153,8 +154,9 @@ void dispatcher::deliver(unique_lock& lock, const Value& value, listener_id afte
     auto listener = next->second;
     lock.unlock();
     try {
-      // The listener may have been removed meanwhile. The exchange drops our reference before we
-      // lock again, so that its destructor never runs under the lock.
+      // If the listener is unregistered during the call, ours is the last reference to it. The
+      // exchange drops that reference here, so that the application's destructor doesn't run under
+      // the lock.
       (*std::exchange(listener, nullptr))(value);
     } catch (...) {
       report_exception(std::current_exception());

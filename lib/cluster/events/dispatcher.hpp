@@ -46,7 +46,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   template <class Value>
   listener_id add_listener(std::function<void(const Value&)> listener) {
     const base::unique_lock lock(mutex_);
-    const listener_id id{++last_listener_};
+    const listener_id id{++last_listener_id_};
     if (listener)
       listeners_for<Value>()[id] = std::make_shared<decltype(listener)>(std::move(listener));
     schedule();
@@ -75,9 +75,9 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// many may be unanswered.
   void push(incoming_query query);
 
-  /// Whether push() would accept a message with a payload of that size. If not, this also
-  /// increments `messages_refused`, since the caller then refuses the message.
-  bool has_room(std::size_t payload);
+  /// Decides whether to accept a reliable message with a payload of that size. Returns false, and
+  /// counts the message in `messages_refused`, if the queue is full or there is no listener.
+  bool admit_message(std::size_t payload);
 
   /// After this returns, no listener is called any more. If one is running on another thread, waits
   /// for it to return.
@@ -102,9 +102,11 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
     std::size_t message_bytes = 0;  ///< The size of the messages that are in the queue.
     std::uint64_t messages_delivered = 0;
     std::uint64_t messages_dropped = 0;
-    /// Reliable messages that were refused, so that their sender knows.
+    /// Reliable messages that were refused, because the queue was full or there was no listener.
+    /// Unlike with dropped messages, the sender is told.
     std::uint64_t messages_refused = 0;
   };
+  /// Returns the current values of the counters, for the metrics.
   counts count() const;
 
  private:
@@ -123,6 +125,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// remain.
   void deliver_some();
   template <class Value>
+  /// Calls the listeners for this type of value, skipping those with ids up to `after`.
   void deliver(unique_lock& lock, const Value& value, listener_id after = {})
       LIFERING_REQUIRES(mutex_);
   /// Posts deliver_some() if there is something to deliver and it isn't posted yet.
@@ -141,11 +144,12 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   std::tuple<listeners<event>, listeners<ring_event>, listeners<message>, listeners<incoming_query>>
       listeners_ LIFERING_GUARDED_BY(mutex_);
   /// The id of the listener that was added last.
-  std::uint64_t last_listener_ LIFERING_GUARDED_BY(mutex_) = 0;
+  std::uint64_t last_listener_id_ LIFERING_GUARDED_BY(mutex_) = 0;
   event_queue events_ LIFERING_GUARDED_BY(mutex_);
   /// The end_event once it has been delivered, kept for listeners that are added later.
   std::optional<event> delivered_end_ LIFERING_GUARDED_BY(mutex_);
-  /// The last listener that has received the end_event. Those with greater ids have not.
+  /// The id of the newest listener that has received the end_event, which says that the member has
+  /// left or stopped. Listeners with greater ids were added later, and have yet to receive it.
   listener_id last_listener_given_end_ LIFERING_GUARDED_BY(mutex_){};
   std::list<message> messages_ LIFERING_GUARDED_BY(mutex_);
   /// Alternates, so that events and messages take turns when both are waiting.

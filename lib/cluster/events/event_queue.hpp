@@ -23,7 +23,8 @@ struct member_change {
   std::uint32_t merged = 0;  ///< How many earlier changes were merged into this one.
 };
 
-/// Whether the event is a notice, which is about this member and doesn't change the member list.
+/// Whether the event only informs this member about itself, and leaves the member list unchanged.
+/// Such an event is called a notice.
 constexpr bool is_notice(event_kind kind) noexcept {
   return kind == event_kind::superseded || kind == event_kind::isolated ||
          kind == event_kind::declared_failed;
@@ -48,14 +49,16 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 class event_queue {
  public:
   static constexpr std::size_t default_events_max = 4096;
-  /// The memory for the rings in queued events: about 120 rings of the default placement.
+  /// Each ring event holds a whole ring. Once the queued ones take this much memory, new ring
+  /// events are merged with them. It is enough for about 120 rings of the default size.
   static constexpr std::size_t ring_bytes_max = std::size_t{64} << 20;
 
   event_queue(std::size_t events_max, std::size_t ring_bytes)
       : events_max_(events_max), ring_bytes_max_(ring_bytes) {}
 
-  /// Events are queued at the back. Only `declared_failed` goes to the front, because the
-  /// application must learn at once that others have taken over its keys.
+  /// Queues an event at the back. The exception is `declared_failed` (the peers have declared this
+  /// member failed), which goes to the front, because the application must learn at once that the
+  /// peers have taken over its keys.
   void push(member_change change);
   void push(ring_event change);
   void push(own_event change);
@@ -73,8 +76,9 @@ class event_queue {
   using entry = std::variant<member_change, ring_event, own_event>;
   using position = std::list<entry>::iterator;
 
-  /// Events with equal keys can be merged. A key consists of the event's type, its kind if
-  /// is_notice() is true of that, and the name of the member or ring that the event is about.
+  /// Two events can be merged if these three values are equal: the index of the event's type in
+  /// `entry`, the event's kind (only if is_notice() is true, else a default value), and the name of
+  /// the member or ring that the event is about.
   using merge_key = std::tuple<std::size_t, event_kind, std::string_view>;
   static merge_key key_of(const entry& value);
 
@@ -86,7 +90,8 @@ class event_queue {
   std::size_t events_max_;
   const std::size_t ring_bytes_max_;
   std::list<entry> entries_;
-  /// The last queued entry for each key. The name in a key is a view into that entry.
+  /// For each merge_key, the newest queued event with that key. The key's string_view points into
+  /// that event.
   std::map<merge_key, position> last_entry_by_key_;
   /// The memory that the rings in the queued ring events take.
   std::size_t ring_bytes_ = 0;

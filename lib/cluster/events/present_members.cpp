@@ -20,7 +20,8 @@ member services_and_claims(const swim::record& record) {
   return result;
 }
 
-/// The amount that this member adds to present_members::services_digest().
+/// A hash of the services that this member offers, and of its claims on their rings.
+/// present_members::services_digest() is the sum of these hashes over all members.
 std::uint64_t digest_of_services(const swim::record* subject) {
   if (!in_ring(subject) || subject->text(swim::text_field::services).empty()) return 0;
   const member decoded = services_and_claims(*subject);
@@ -100,8 +101,9 @@ std::vector<ring_node> ring_nodes(const record_list& members, std::string_view s
                      each->epoch, std::move(claims)});
   }
   if (!service.empty() && fewest_bits != 0) placement = placement_options::slots(fewest_bits);
-  // A peer's claims may be invalid for this placement. We then drop its claimed segments, and if
-  // the rest is still invalid, its pins and all other claims too.
+  // A member's claims are the segments and keys that are explicitly assigned to it. If they are
+  // invalid for this ring, we first ignore the claimed segments. If check_claims() still finds a
+  // problem, we ignore all claims of that member.
   for (ring_node& node : nodes) {
     if (ring_detail::check_claims(placement, node)) node.claims.segments.clear();
     if (ring_detail::check_claims(placement, node)) node.claims = {};

@@ -29,14 +29,15 @@ class present_members {
   /// unless apply() was called since.
   list publish();
 
-  /// Returns how many changes since the last call affect the ring, and resets that count. A change
-  /// affects the ring if it adds or removes a serving member, or changes its weight, zone, epoch
-  /// or claims on the cluster ring.
+  /// Returns how many changes since the last call require a rebuild of the ring, and resets that
+  /// count. That is so when a serving member appears, disappears or restarts, or when its weight,
+  /// its zone or the keys and segments that are explicitly assigned to it change.
   std::size_t take_ring_changes() noexcept { return std::exchange(ring_changes_, 0); }
 
-  /// A hash of the inputs that only the service rings depend on: which serving members offer which
-  /// services, and their claims on those rings. It is 0 if there are no services. If two members
-  /// have equal cluster rings and equal digests, their service rings are equal too.
+  /// Each named service has a ring of the members that offer it. This is a hash of what those rings
+  /// depend on beyond the cluster ring: who offers which service, and the keys and segments that
+  /// are explicitly assigned on them. It is 0 if there are no services. Two members with equal
+  /// cluster rings and equal hashes have equal service rings.
   std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
@@ -49,10 +50,10 @@ class present_members {
 /// The member of that name, or null.
 swim::record_ptr find_member(const record_list& members, std::string_view name);
 
-/// The ring nodes for a service's ring, or for the cluster ring if `service` is empty. Pass the
-/// cluster's placement in `placement`; it is replaced if the service asks for its own number of
-/// segments. Claims that are invalid for the placement are left out, because a peer's record can't
-/// be rejected here.
+/// Returns the nodes from which the ring of `service` is built, or the cluster ring if `service` is
+/// empty. The caller passes the cluster's settings in `placement`, and they are overwritten if the
+/// service's members ask for another number of segments. If a member claims keys or segments that
+/// are invalid on this ring, those claims are ignored.
 std::vector<ring_node> ring_nodes(const record_list& members, std::string_view service,
                                   placement_options& placement);
 

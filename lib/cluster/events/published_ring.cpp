@@ -10,8 +10,9 @@ namespace {
 
 /// Keeps the state of a destroyed ring alive while a view still refers to it. Each call frees the
 /// earlier states that no view refers to any more.
-void keep_while_viewed(std::shared_ptr<const void> state) {
-  // These are never destroyed, since a cluster object may be destroyed after all static objects.
+void keep_alive_for_views(std::shared_ptr<const void> state) {
+  // The mutex and the list are leaked on purpose, since a cluster object may be destroyed during or
+  // after the destruction of static objects, and still needs them then.
   static auto& mutex = *new base::mutex;
   static auto& states = *new std::vector<std::shared_ptr<const void>>;
   const base::unique_lock lock(mutex);
@@ -40,7 +41,8 @@ const member* published_ring::state::member_of(const ring_node& node) const {
   const swim::record_ptr record = find_member(*members, node.name);
   if (!record) return nullptr;
   auto created = std::make_unique<const member>(swim::to_member(*record));
-  // The release pairs with the acquire above. If another reader was faster, we use its copy.
+  // Store the decoded member, with release order so that other readers see it fully constructed. If
+  // another thread has stored its own copy first, we use that one and discard ours.
   const bool is_first =
       slot.compare_exchange_strong(known, created.get(), std::memory_order_acq_rel);
   return is_first ? created.release() : known;
@@ -53,7 +55,7 @@ published_ring::published_ring(std::string_view service, const placement_options
                                                std::make_shared<const record_list>())) {}
 
 published_ring::~published_ring() {
-  published_.for_each_pinned([](const auto& pinned) { keep_while_viewed(pinned); });
+  published_.for_each_pinned([](const auto& pinned) { keep_alive_for_views(pinned); });
 }
 
 member_view published_ring::owner(std::string_view key) const {

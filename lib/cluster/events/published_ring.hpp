@@ -20,12 +20,13 @@ namespace lifering::cluster_detail {
 /// Any thread may read. Only one thread at a time may call rebuild() or set_members().
 class published_ring {
  public:
-  /// An empty ring of that service, or the cluster ring if `service` is empty. `placement` applies
-  /// unless the members of a service ring ask for a number of segments.
+  /// Creates the ring of `service`, or the cluster ring if `service` is empty, as yet without
+  /// members. `placement` says how keys are mapped to members. The members of a service can
+  /// override it by asking for a number of segments.
   published_ring(std::string_view service, const placement_options& placement);
 
-  /// Views may outlive this object. The state that they refer to is then freed later, by the
-  /// destructor of another published_ring.
+  /// A ring_view may outlive this object. The ring data that it refers to is then moved to a global
+  /// list, from which the destructor of another published_ring frees it once the view is gone.
   ~published_ring();
 
   const std::string& service() const noexcept { return service_; }
@@ -54,9 +55,9 @@ class published_ring {
 
     const std::shared_ptr<const ring_detail::snapshot> ring;
     const present_members::list members;
-    /// Each ring node's record, decoded as a lifering::member, by the node's number. The first
-    /// reader that needs an entry creates it, because a decoded member is several times larger than
-    /// its record, and most are never needed.
+    /// A cache of the lifering::member for each ring node, indexed by the node's number. An entry
+    /// is null until a reader needs it, because a lifering::member is several times larger than the
+    /// compact record from which it is decoded, and most are never needed.
     mutable std::vector<std::atomic<const member*>> decoded;
   };
 

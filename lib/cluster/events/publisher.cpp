@@ -60,7 +60,7 @@ member_list publisher::members() const {
 std::shared_ptr<const published_ring> publisher::ring_of(std::string_view service) const {
   const published_ring* const kept = service.empty() ? &ring_ : service_rings_.find(service);
   if (kept == nullptr) return service_rings_.build(service, records());
-  // This pointer owns nothing. It needn't, because this ring lives as long as the publisher.
+  // Return a non-owning shared_ptr. That is safe, because this ring lives as long as the publisher.
   return {std::shared_ptr<void>(), kept};
 }
 
@@ -77,16 +77,17 @@ void publisher::bind(environment dependencies) {
 }
 
 void publisher::expect_join() {
-  // Delay the next publication, unless changes are waiting already: they must not be delayed
-  // further.
+  // Start to collect changes, so that the members that the join finds need only one ring build. If
+  // a build is running or changes are already waiting, do nothing, so as not to delay them further.
   if (!is_build_posted_ && !pending_) start_gathering({});
 }
 
-/// Starts a period in which changes are collected instead of published. It lasts at least
-/// `ring_gather`. If changes keep coming, the period lasts ten times as long as the last build
-/// took, so that building uses about a tenth of the time, but never longer than ten times
-/// `ring_gather`. Without this, hundreds of members that start on one machine would use all its
-/// processors for building rings.
+/// Starts a period in which changes are collected instead of published. Without it, hundreds of
+/// members that start on one machine would use all its processors for building rings.
+///
+/// The period lasts at least `gather_`. While changes keep coming, it is extended to ten times the
+/// duration of the last build, so that building takes about a tenth of the time. It never exceeds
+/// ten times `gather_`.
 void publisher::start_gathering(base::duration last_build) {
   const auto now = environment_->now();
   earliest_due_ = now + gather_;
@@ -131,7 +132,8 @@ void publisher::advance() {
     const ring_detail::placement_rule& rule = ring_detail::rule_of(current.placement());
     const std::chrono::nanoseconds estimate(rule.build_nanoseconds(
         current.placement(), current.points(), pending_->members->size(), pending_->ring_changes));
-    // The estimate covers only the cluster ring, so any build with service rings counts as long.
+    // A long build goes to the builder's thread, so that it doesn't block the protocol. We have no
+    // estimate for the rings of named services, so we assume a long build whenever one is in use.
     const bool is_long = estimate > inline_build_max || service_rings_.in_use();
     if (is_long && hand_to_builder()) return;
   }
@@ -164,9 +166,10 @@ bool publisher::hand_to_builder() try {
   return false;
 }
 
-/// Runs on the builder's thread. `self` is moved into the handler that is posted to the strand. If
-/// the last reference were dropped on this thread, the publisher could be destroyed after the
-/// execution context that its executors refer to.
+/// Builds the rings for the pending changes and publishes them. Runs on the builder's thread.
+///
+/// At the end, `self` is moved to the strand, so that the publisher is never destroyed on this
+/// thread. That could happen too late, after the strand's execution context is gone.
 void publisher::build_pending(std::shared_ptr<publisher> self) {
   auto& me = *self;
   base::unique_lock lock(me.mutex_);
@@ -220,12 +223,14 @@ std::vector<ring_event> publisher::publish_rings(batch& next) {
     if (auto changed = ring_.rebuild(next.members)) events.push_back(std::move(*changed));
   });
   attempt([&] {
-    // Only the strand may read `published_services_digest_`. That holds here, because it is read
-    // only if there are no ring changes, and such a batch is always published on the strand.
+    // `published_services_digest_` may be read only on the strand, although this function can also
+    // run on the builder's thread. That thread gets only batches with `ring_changes > 0`, for which
+    // the condition short-circuits before the read.
     if (next.ring_changes > 0 || next.services_digest != published_services_digest_)
       service_rings_.rebuild(next.members, events);
   });
-  // The rings that were not rebuilt, or could not be, get the new addresses and states too.
+  // Give every ring the new member list, even if it was not rebuilt or its rebuild has failed, so
+  // that lookups return the members' current addresses and states.
   attempt([&] {
     ring_.set_members(next.members);
     service_rings_.set_members(next.members);

@@ -24,14 +24,15 @@
 
 namespace lifering::cluster_detail {
 
-/// The changes of one protocol step, or of several steps that are published together.
+/// A set of changes to the member list that become visible to the application together. It comes
+/// from one step of the protocol, or is merged from several.
 struct batch {
   present_members::list members;  ///< The present members after the changes.
   std::vector<member_change> changes;
   std::vector<connectivity_event> connectivity_events;
   /// How many changes affect the ring. If none does, no ring is built.
   std::size_t ring_changes = 0;
-  std::uint64_t services_digest = 0;  ///< present_members::services_digest() after the changes.
+  std::uint64_t services_digest = 0;  ///< A hash of which members offer which services.
   /// Functions to call on the strand once these changes are published. They must not call submit().
   std::vector<std::function<void()>> when_published;
   /// Set if a change is about this member itself. It is then published without waiting for more.
@@ -62,6 +63,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   }
   ring_snapshot snapshot(std::string_view service) const { return ring_of(service)->view().keep(); }
   lifering::connectivity connectivity() const noexcept { return connectivity_; }
+  /// The published member list in the protocol's compact form, which is cheaper than members().
   present_members::list records() const;
   member_list members() const;
   const published_ring& cluster_ring() const noexcept { return ring_; }
@@ -72,9 +74,10 @@ class publisher : public std::enable_shared_from_this<publisher> {
   struct counts {
     std::uint64_t publications = 0;
     std::uint64_t long_builds = 0;  ///< Builds on the ring builder's thread.
-    /// Sets of changes whose publication was delayed, to be merged with later ones.
+    /// How many sets of changes were not published at once, but held back to share a ring build.
     std::uint64_t gathered = 0;
   };
+  /// Returns the current values of the counters, for the metrics.
   counts count() const;
 
   // Functions for the writer, which runs on the protocol's strand.
@@ -89,7 +92,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
     base::logger log;
     std::function<base::time_point()> now;          ///< Called from any thread.
     std::function<void(base::time_point)> wake_at;  ///< Asks for a call of advance() at that time.
-    /// Called on the strand when the cluster ring or the digest of the services has changed.
+    /// Called on the strand when the cluster ring has changed, or the hash of which members offer
+    /// which services (`services_digest`).
     std::function<void(const ring_table&, std::uint64_t services_digest)> on_ring;
     /// Called on the strand after the thread of ring_builder has published changes, so that the
     /// engine notices. All other publications happen synchronously, within a call from the engine.
@@ -105,8 +109,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Publishes the batch on this thread, however long the build takes.
   void publish_now(batch next);
 
-  /// The member's record in the published rings, or null; see swim::config::record_in_rings. For a
-  /// member that is not in them yet, returns its record from the changes that await publication.
+  /// Returns the record (name, weight, phase and so on) that the published rings have for this
+  /// member. If the member is too new for them, looks in the changes that are not yet published.
+  /// Returns null for an unknown member. Implements swim::config::record_in_rings.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
   /// Publishes the pending batch if its time has come.
@@ -127,9 +132,12 @@ class publisher : public std::enable_shared_from_this<publisher> {
   base::time_point due() const;
   /// Asks the thread of ring_builder to publish the pending changes. False if it can't be started.
   bool hand_to_builder();
+  /// Publishes the pending changes. Runs on the thread of ring_builder.
   static void build_pending(std::shared_ptr<publisher> self);
   void publish(batch& next);
+  /// Rebuilds and publishes the rings that `next` affects. Returns an event for each changed ring.
   std::vector<ring_event> publish_rings(batch& next);
+  /// Notifies the engine of the published changes, and calls their `when_published` functions.
   void finish_publication(const batch& done);
 
   /// For how long after a ring build further changes are collected for the next one.
@@ -145,8 +153,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
       std::make_shared<const record_list>();
   /// `records_` decoded as a member_list. It is created by the first call of members().
   mutable std::optional<member_list> members_ LIFERING_GUARDED_BY(mutex_);
-  /// The merged batches that wait for publication. The mutex guards this field only while
-  /// `is_build_posted_` is set, since the builder's thread doesn't read it at other times.
+  /// The changes that are waiting to be published. The builder's thread takes them while
+  /// `is_build_posted_` is set, so the mutex is needed then. At other times only the strand uses
+  /// them.
   std::optional<batch> pending_;
   /// The member list for which the thread of ring_builder is now building rings, or null.
   present_members::list building_ LIFERING_GUARDED_BY(mutex_);
@@ -156,9 +165,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   // Used on the strand only.
   /// True from hand_to_builder() until finish_publication() is called for that build.
   bool is_build_posted_ = false;
-  /// The hash of the members' services (see present_members) in the last call of submit().
+  /// The hash of which members offer which services, as of the last call of submit().
   std::uint64_t submitted_services_digest_ = 0;
-  /// The same hash as it was last published. A difference means that service rings must be rebuilt.
+  /// That hash as of the last publication. When it changes, the services' rings must be rebuilt.
   std::uint64_t published_services_digest_ = 0;
   base::time_point build_began_{};
   base::time_point last_ring_change_{};

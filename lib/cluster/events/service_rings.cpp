@@ -39,8 +39,9 @@ const published_ring* service_rings::find(std::string_view service) const noexce
 const published_ring& service_rings::add(std::string_view service) {
   base::unique_lock lock(mutex_);
   auto ring = std::make_unique<published_ring>(service, placement_);
-  // The first build is slow, so it runs without the lock, which publications need. If the members
-  // keep changing meanwhile, only the last, incremental rebuild runs under the lock.
+  // Build the ring without the lock, because a first build is slow and would block the publisher.
+  // If the member list changes meanwhile, catch up, in at most three attempts. Any change that
+  // remains is applied below under the lock, which is quick because rebuilds are incremental.
   present_members::list members;
   for (int tries = 0; tries < 3 && members != members_; ++tries) {
     members = members_;

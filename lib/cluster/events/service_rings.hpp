@@ -1,4 +1,5 @@
-// The service rings of one member; see cluster::ring(service).
+// The rings of named services. Each contains only the members that offer that service; see
+// cluster::ring(service).
 #pragma once
 
 #include <array>
@@ -43,7 +44,8 @@ class service_rings {
   /// Whether view() has been called for any service, so that its ring must be updated. Thread-safe.
   bool in_use() const noexcept { return count_.load(std::memory_order_acquire) > 0; }
 
-  /// Publishes the rings of these members, and appends an event for each ring that has changed.
+  /// Rebuilds each maintained ring for the new member list, and appends an event to `events` for
+  /// each ring that has changed.
   void rebuild(const present_members::list& members, std::vector<ring_event>& events);
 
   /// Replaces the member list of each ring without a rebuild, for changes that move no key.
@@ -55,11 +57,13 @@ class service_rings {
     present_members::list members{};
   };
 
+  /// Builds the service's ring, and adds it to the rings that are kept up to date.
   const published_ring& add(std::string_view service);
 
   const placement_options placement_;
 
-  /// Readers use the first `count_` rings without the mutex. Those entries never change again.
+  /// How many entries of `rings_` are filled. Those never change again, so they may be read without
+  /// the mutex.
   std::atomic<std::size_t> count_{0};
   std::array<std::unique_ptr<published_ring>, rings_max> rings_;
 

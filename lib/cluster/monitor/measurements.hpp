@@ -27,7 +27,7 @@ struct measurements {
   /// Failed members that owned keys, and that no new member has replaced.
   std::uint64_t unreplaced = 0;
   std::uint64_t left = 0;
-  /// A hash of the present members. Members that have the same view have equal digests.
+  /// A hash of our member list. Members with equal lists have equal hashes.
   std::uint64_t view_digest = 0;
   /// Our local health score in the SWIM protocol: 0 is healthy, and higher is worse.
   std::uint64_t local_health = 0;

@@ -103,8 +103,9 @@ void add_protocol_gauges(const swim::gauges& now, metric_table& out) {
 
 /// Adds the counters of the network layer and of the protocol.
 void add_counters(const measurements& now, metric_table& out) {
-  // Both layers have counters named `dropped`, with different `reason` labels. Prometheus needs
-  // those to be adjacent, so a second pass adds all counters that have a reason.
+  // The first pass adds the counters without a `reason` label, and the second those with one. This
+  // keeps the two layers' counters named `dropped` next to each other, as Prometheus requires of
+  // metrics with the same name.
   for (const bool with_reason : {false, true}) {
     const auto add = [&](const base::counter& each) {
       if ((*each.reason != '\0') == with_reason)
@@ -155,7 +156,8 @@ std::vector<metric> to_metrics(const measurements& from, const ring_table& ring,
 
 namespace {
 
-/// Escapes a label value (`in_quotes`) or a help text, in which quotes stay as they are.
+/// Escapes backslashes and line feeds for Prometheus. Double quotes are escaped only if `in_quotes`
+/// is set, which is right for a label's value but not for a help text.
 std::string escaped(std::string_view text, bool in_quotes) {
   std::string result;
   for (const char c : text) {
@@ -165,9 +167,9 @@ std::string escaped(std::string_view text, bool in_quotes) {
   return result;
 }
 
-/// Prometheus refuses a whole page for one label that is not UTF-8. A label may be a client's key,
-/// so all bytes that are not ASCII are written as %XX, and so are control characters other than
-/// the line feed, for which the format has an escape.
+/// Percent-encodes (%XX) all bytes but printable ASCII and the line feed, which the caller escapes.
+/// A label may contain a client's key with arbitrary bytes, and Prometheus refuses the whole
+/// response if one label is not valid UTF-8.
 std::string ascii_only(std::string_view text) {
   return base::percent_encoded(
       text, [](char c) { return c == '\n' || (c >= ' ' && c <= '~' && c != '%'); });

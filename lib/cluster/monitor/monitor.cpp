@@ -7,7 +7,7 @@ namespace lifering {
 namespace cluster_detail {
 
 static request<bool> wait_for_size_request(engine& impl, std::size_t n, milliseconds timeout) {
-  is_running(impl);
+  check_running(impl);
   const auto has_enough = [n](const record_list& members) { return members.size() >= n; };
   return {impl, [=, &impl](const auto& done) {
             impl.await_members(has_enough, steady_now() + clamp_timeout(timeout, {}), done);
@@ -53,7 +53,7 @@ std::vector<metric> monitor::stats() const {
 
 void monitor::set_health(bool good) const {
   auto& impl = engine::of(*cluster_);
-  if (is_running(impl)) impl.post([good](engine& e) { e.report_health(good); });
+  if (check_running(impl)) impl.post([good](engine& e) { e.report_health(good); });
 }
 
 void monitor::set_log_level(log_level level) const noexcept {

@@ -14,8 +14,9 @@ std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
   return result;
 }
 
-/// Whether a failed or left member used to own keys. The last phase of a member that has left is
-/// ignored, because every member drains just before it leaves.
+/// Whether a member that has failed or left used to own keys. A failed member did if it had a
+/// weight and was serving. For a member that has left, only the weight counts, because every member
+/// stops serving just before it leaves.
 bool had_keys(const swim::view_row& gone) {
   return !gone.subject->weight.owns_nothing() &&
          (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
@@ -151,9 +152,9 @@ ring_agreement observations::agreement(const ring_table& ring, const record_list
     if (peer == result.peers.end() || peer->name != name) continue;
     if (report.heard) peer->heard_ago = duration_cast<milliseconds>(now - *report.heard);
     if (report.round_trip) peer->round_trip = duration_cast<microseconds>(*report.round_trip);
-    // A peer sends one number: its cluster ring's checksum plus a hash of all members' services.
-    // Subtracting our own such hash gives the checksum, provided that the peer knows the same
-    // services.
+    // Recover the checksum of the peer's cluster ring. The peer sends the sum of that checksum and
+    // a hash of which members offer which services, so we subtract our own hash of the services.
+    // The result is right only if the peer knows of the same services as we do.
     if (report.heard) peer->fingerprint = report.fingerprint - peers_compared_with_.services_digest;
     if (report.agreement == swim::peer_agreement::unknown ||
         peers_compared_with_.version != ring.version())

@@ -34,13 +34,16 @@ class observations {
   void stop() { due_ = base::never; }
 
   void refresh_measurements(net::driver& driver, bool is_unhealthy);
+  /// Copies the list of the members that have failed or left.
   void refresh_tombstones(const swim::protocol& protocol);
+  /// Copies what is known about each peer: its ring checksum, round-trip time and last contact.
   void refresh_peers(const swim::protocol& protocol, base::time_point now);
+  /// Call this when we learn that the peers have declared this member failed.
   void count_declared_failed() { ++times_declared_failed_; }
 
-  /// Records which rings the protocol now advertises to peers, so that their replies can be
-  /// interpreted. The advertised value is the cluster ring's checksum plus `services_digest`, so
-  /// that cluster::agreed() covers the service rings too.
+  /// Records the state of our rings whose checksum the protocol now sends to peers, so that we know
+  /// what the peers' checksums were compared with. `version` is that of the cluster ring, and
+  /// `services_digest` is the hash of which members offer which services.
   void set_announced_rings(std::uint64_t version, std::uint64_t services_digest) {
     announced_rings_ = {version, services_digest};
   }
@@ -56,13 +59,15 @@ class observations {
   std::vector<member> tombstones() const;
   /// The members that have failed or left, and that no new member has replaced.
   std::vector<member> unreplaced() const;
-  /// Those of unreplaced() that owned keys, and have been gone for less than `missing_time`.
+  /// The members that have failed or left within the last `missing_time`, used to own keys, and
+  /// have not been replaced by a new member.
   std::vector<member> missing() const;
   bool has_recently_failed_peers() const;
   /// The members that are kept out of the ring for failing repeatedly, and for how much longer.
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
+  /// Reports which of `members` have the same ring as `ring`, which differ, and which are unknown.
   ring_agreement agreement(const ring_table& ring, const record_list& members,
                            base::time_point now) const;
 
@@ -71,6 +76,7 @@ class observations {
   measurements measure(const record_list& members) const;
 
  private:
+  /// Identifies one state of this member's rings.
   struct ring_state {
     std::uint64_t version = 0;  ///< The version of the cluster ring.
     std::uint64_t services_digest = 0;
@@ -96,10 +102,11 @@ class observations {
   std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);
   /// For each member that is kept out of the ring for failing repeatedly, when that ends.
   std::map<std::string, base::time_point> flap_damping_ends_ LIFERING_GUARDED_BY(mutex_);
+  /// Each peer's ring checksum, round-trip time and last contact.
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
-  /// The value of `announced_rings_` when `peers_` was copied. Their agreement refers to these
-  /// rings.
+  /// The state of our own rings at the time when `peers_` was copied. Where `peers_` says that a
+  /// peer has the same rings as we do, it means this state, which may since have changed.
   ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);
   /// Since when all peers have had the same rings as we do, or `never` if they don't.
   base::time_point agreed_since_ LIFERING_GUARDED_BY(mutex_) = base::never;

@@ -48,8 +48,9 @@ void status_log::join_ended(const outcome& result, bool has_seeds, bool serves_a
   if (std::exchange(has_logged_join_, has_joined) && has_joined) return;
   if (has_joined) return log_(log_level::info, "Joined.");
   if (!result.error) {
-    // This is either the first member of a cluster, or a member that advertises the address of a
-    // seed by mistake. The line gives the reason, so that the operator can tell.
+    // The join has succeeded without contacting anybody. That is right for the first member of a
+    // cluster, but it also happens if this member advertises a seed's address by mistake. We log
+    // why nobody was contacted, so that the operator can tell the two cases apart.
     const std::string why = has_seeds ? "Every seed is ourselves" : "No seed was given";
     return log_(log_level::info,
                 why + (serves_alone ? ". Serving alone." : ". Waiting for the expected members."));
@@ -78,15 +79,15 @@ void status_log::left(const outcome& result) const {
 }
 
 void status_log::join_refused(const swim::join_refused& refusal, base::time_point now) {
-  limited_(limited_line::join_refused, log_level::warning, now, [&] {
+  limited_log_(limited_line::join_refused, log_level::warning, now, [&] {
     return "Refused to admit " + name_and_address(refusal.name, refusal.address) + ": " +
            refusal.why + '.';
   });
 }
 
 void status_log::callback_threw(const std::string& what, base::time_point now) {
-  limited_(limited_line::callback_threw, log_level::error, now,
-           [&] { return "A callback of the application threw: " + what; });
+  limited_log_(limited_line::callback_threw, log_level::error, now,
+               [&] { return "A callback of the application threw: " + what; });
 }
 
 void status_log::connectivity(lifering::connectivity current, const endpoint& self,
@@ -94,9 +95,9 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
   // Every member is alone when it starts, so being alone is logged only after it has lasted for a
   // minute.
   if (std::exchange(connectivity_, current) != current)
-    connectivity_due_ = current == connectivity::alone ? now + repeat_interval : now;
-  if (current == connectivity::joined || now < connectivity_due_) return;
-  connectivity_due_ = now + repeat_interval;
+    next_fault_log_at_ = current == connectivity::alone ? now + repeat_interval : now;
+  if (current == connectivity::joined || now < next_fault_log_at_) return;
+  next_fault_log_at_ = now + repeat_interval;
   std::string line = "This member is still alone";
   if (current == connectivity::isolated) line = "This member is isolated: no peer answers";
   if (current == connectivity::refused) {
@@ -113,8 +114,8 @@ void status_log::connectivity(lifering::connectivity current, const endpoint& se
 
 void status_log::blocked_paths(std::span<const swim::blocked_path> paths, const endpoint& self,
                                base::time_point now) {
-  // The most lines in a minute. Without a limit, a firewall on our own host would cause a line for
-  // every peer.
+  // At most this many blocked peers are logged per minute. Without a limit, a firewall on our own
+  // host would cause a line for every peer.
   constexpr std::size_t lines_max = 8;
   constexpr std::chrono::seconds recent{5};
   std::erase_if(paths_logged_,

@@ -21,7 +21,7 @@ class status_log {
   /// How often a lasting fault is logged again.
   static constexpr base::duration repeat_interval = std::chrono::minutes(1);
 
-  explicit status_log(const base::logger& log) : log_(log), limited_(log) {}
+  explicit status_log(const base::logger& log) : log_(log), limited_log_(log) {}
 
   void member_changed(event_kind kind, const swim::record& subject) const;
 
@@ -48,11 +48,12 @@ class status_log {
 
   const base::logger log_;
   /// Writes the rate-limited lines.
-  base::limited_log<limited_line> limited_;
+  base::limited_log<limited_line> limited_log_;
   /// The argument of the previous call of connectivity().
   lifering::connectivity connectivity_ = connectivity::joined;
-  /// When a lack of connectivity may next be logged.
-  base::time_point connectivity_due_{};
+  /// The earliest time for the next log line that says that this member is alone, isolated or
+  /// refused.
+  base::time_point next_fault_log_at_{};
   /// Prevents a second "Joined." when the application calls join() after start() has joined.
   bool has_logged_join_ = false;
   /// When we logged that UDP or TCP to a peer is blocked, by peer name and protocol. An entry

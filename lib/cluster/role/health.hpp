@@ -20,7 +20,8 @@ class health_rule {
     if (std::exchange(reported_good_, good) != good) reported_since_ = now;
   }
 
-  /// Returns whether unhealthy() has changed.
+  /// Updates unhealthy() if the reports have been good or bad for long enough. Returns whether it
+  /// has changed.
   bool advance(base::time_point now) {
     if (now < next_deadline()) return false;
     unhealthy_ = !reported_good_;
@@ -41,6 +42,7 @@ class health_rule {
   /// For how long the reports must be good before the member is healthy again.
   base::duration good_for_;
   bool reported_good_ = true;
+  /// When the reports last switched between good and bad.
   base::time_point reported_since_{};
   bool unhealthy_ = false;
 };

@@ -15,7 +15,7 @@ own_role::own_role(const options& config)
 void own_role::start(bool has_seeds, base::time_point now) {
   seed_wait_end_ = now + seed_wait_max;
   awaits_seeds_ = has_seeds;
-  advance(now);  // With a slow start, even the first record must have the reduced weight.
+  advance(now);  // Applies the warm-up, so that even the first gossiped weight is reduced.
 }
 
 void own_role::end_join() {
@@ -43,8 +43,8 @@ role own_role::wanted() const {
     result.weight = warm_up_.scaled(result.weight);
     if (is_leaving_ || health_.unhealthy()) result.phase = member_phase::draining;
   }
-  // The member must stay `joining`, because peers take any other phase, even `draining`, as proof
-  // that the cluster has been bootstrapped.
+  // Until the member may own keys, it announces `joining`, whatever was requested. Its peers would
+  // take any other phase, even `draining`, as proof that the cluster has already been founded.
   if (!may_own_keys()) result.phase = member_phase::joining;
   return result;
 }

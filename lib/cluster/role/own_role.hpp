@@ -13,7 +13,8 @@
 
 namespace lifering::cluster_detail {
 
-/// A member's phase and weight, which together decide how many keys it owns.
+/// A member's phase (joining, serving or draining) and weight, which together decide how many keys
+/// it owns.
 struct role {
   member_phase phase;
   lifering::weight weight;
@@ -49,9 +50,9 @@ class own_role {
   void begin_join() { awaits_seeds_ = seed_wait_end_.has_value(); }
   /// Call this when a join has ended and the members that it has found are published.
   void end_join();
-  /// Records the error with which a seed has recently refused this member, or clears it. The error
-  /// makes the member unready. It is recorded only during the first join, or if one is recorded
-  /// already, so that a refused later join can't make a serving member unready.
+  /// Records the error with which a seed has recently refused this member, which makes the member
+  /// unready. An empty error clears it. Refusals of later joins than the first are normally
+  /// ignored, so that they can't make a serving member unready.
   void note_refusal(std::error_code error) {
     if (awaits_seeds_ || refusal_ != 0) refusal_ = error.value();
   }
@@ -64,25 +65,31 @@ class own_role {
     bool role = false;    ///< current() has changed.
     bool health = false;  ///< is_unhealthy() has changed.
   };
+  /// Recomputes current() and is_unhealthy() from the latest inputs and the time.
   changes advance(base::time_point now);
 
-  /// When advance() will change something without another input.
+  /// When advance() must be called next because a timer expires: that of the health reports, of the
+  /// warm-up, or of the wait for seeds.
   base::time_point next_deadline() const noexcept;
 
   role current() const noexcept { return current_; }
   bool is_unhealthy() const noexcept { return health_.unhealthy(); }
   bool may_own_keys() const noexcept { return has_joined_ || may_serve_alone_; }
 
-  /// Returns this member's record with the role of current(), which the protocol may not have yet.
-  /// Returns any other member's record unchanged.
+  /// If `record` describes this member, returns a copy with the phase and weight of current(),
+  /// which can be newer than what the protocol gossips. Returns any other member's record
+  /// unchanged.
   swim::record_ptr applied_to(swim::record_ptr record) const;
 
-  /// Re-evaluates may_bootstrap(), which tells components whether they may set up a new cluster's
-  /// state. A change to false applies at once. A change to true must wait until the members that
-  /// the seeds have named are published, so that a component sees them first. This function then
-  /// returns true, and the caller must call confirm_bootstrap() after the publication.
+  /// Recomputes may_bootstrap(), which tells components whether they may create the state of a new
+  /// cluster. A change to false takes effect at once.
+  ///
+  /// A change to true is deferred, and this function returns true. The caller must then publish the
+  /// members that the join has found, and call confirm_bootstrap(). Otherwise a component could see
+  /// an empty member list and found a second cluster.
   bool evaluate_bootstrap(bool protocol_awaits_seed);
-  /// Applies the result of evaluate_bootstrap(), now that the members are published.
+  /// Lets may_bootstrap() become true, if evaluate_bootstrap() has deferred that. Call it once the
+  /// members that the join has found are visible to the components.
   void confirm_bootstrap() { may_bootstrap_ = may_bootstrap_once_published_; }
   /// Call this when the member stops. may_bootstrap() is false from then on.
   void stop() { may_bootstrap_ = may_bootstrap_once_published_ = false; }
@@ -108,12 +115,14 @@ class own_role {
   role requested_;
   bool has_joined_ = false;
   bool has_asked_seeds_ = false;
-  /// The value that `may_bootstrap_` gets at the next confirm_bootstrap().
+  /// The new value for `may_bootstrap_`. confirm_bootstrap() applies it once the members that the
+  /// join has found are visible to the components.
   bool may_bootstrap_once_published_ = false;
   /// The time until which the first join may delay readiness. Empty once that wait is over.
   std::optional<base::time_point> seed_wait_end_;
 
   std::atomic<bool> is_leaving_{false};
+  /// Whether a component that sees no peers may create the state of a new cluster.
   std::atomic<bool> may_bootstrap_{false};
   std::atomic<bool> is_warming_up_{false};
   std::atomic<bool> awaits_seeds_{false};

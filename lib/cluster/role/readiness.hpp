@@ -32,9 +32,9 @@ struct readiness_inputs {
   bool holds_lease = false;
 };
 
-/// Returns why this member's ring can't be trusted, as words that follow "this member is ...", or
-/// an empty string. Isolation is such a reason if the member must not serve alone, or if
-/// `distrusts_isolation` is set.
+/// Returns why this member's ring may be out of date, as words that follow "this member is ...", or
+/// an empty string if the ring can be trusted. A member that no peer answers (isolated) still
+/// trusts its ring if it is allowed to serve alone, unless `distrusts_isolation` is set.
 inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const options& config,
                                            bool distrusts_isolation) {
   const bool may_serve_alone = config.serve_alone || inputs.holds_lease;
@@ -46,8 +46,9 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
     return "isolated";
   if (inputs.connectivity != connectivity::alone) return {};
   if (inputs.refusal) return "turned away by its seeds: " + inputs.refusal.message();
-  // A member whose peers have all failed may be the one that is cut off, while the others go on
-  // serving its keys. So it stays unready until `protocol.missing_time` has passed.
+  // If all peers seem to have failed, it may really be this member that is cut off, while the peers
+  // have taken over its keys. So unless it is allowed to serve alone, it distrusts its ring until
+  // the failures are older than `protocol.missing_time`.
   return !may_serve_alone && inputs.has_recently_failed_peers ? "alone" : "";
 }
 

@@ -9,14 +9,14 @@
 
 namespace lifering::cluster_detail {
 
-/// Raises a weight in equal steps. It begins at a tenth when the member begins to serve, and is
-/// complete `length` later.
+/// Raises a member's weight in equal steps. The weight starts at a tenth when the member begins to
+/// serve, and reaches its full value after the time `length`.
 class warm_up_rule {
  public:
   explicit warm_up_rule(base::duration length) noexcept : step_time_(length / (steps - 1)) {}
 
-  /// Tells the rule whether the member is serving at this time. A member that stops serving begins
-  /// at the first step again.
+  /// Computes the step that the warm-up has reached at `now`. If the member stops serving, its
+  /// warm-up starts over when it serves again.
   void advance(bool is_serving, base::time_point now) noexcept {
     began_ = is_serving ? std::min(began_, now) : base::never;
     step_ = steps;
@@ -40,6 +40,7 @@ class warm_up_rule {
   static constexpr std::int64_t steps = 10;
 
   const base::duration step_time_;
+  /// When the member began to serve, or `never` while it isn't serving.
   base::time_point began_ = base::never;
   std::int64_t step_ = steps;
 };

@@ -85,9 +85,10 @@ swim::record_ptr own_pins::restore(swim::record_ptr first) {
   return file_->restore(std::move(first));
 }
 
-/// The answer is sent only after our rings have changed, so that it carries their new checksum, and
-/// a call of agreed() on the requesting member doesn't compare an outdated one. The answer also
-/// waits until the pins file is written, so that no crash undoes a change that we have confirmed.
+/// Changes our pins as the query asks. The answer is delayed until two things have happened:
+/// - Our rings show the change. The answer then carries their new checksum, which the requesting
+///   member needs if it calls agreed() next.
+/// - The pins file is written, so that a crash can't undo a change that we have confirmed.
 void own_pins::on_request(const incoming_query& query) {
   const auto change = read_pin_request(query.payload);
   if (!change) return;

@@ -1,5 +1,6 @@
-// The rules for pins: which of two pins of a key wins, how one member asks another for a change,
-// and how a member keeps its own pins. ring/claims.hpp applies the pins to a ring.
+// A pin assigns one key to a member by hand. This file decides which of two pins of a key wins, how
+// one member asks another to change its pins, and how a member stores its own. ring/claims.hpp
+// applies the pins to a ring.
 #pragma once
 
 #include <cstdint>
@@ -19,14 +20,16 @@ namespace lifering::cluster_detail {
 
 class engine;
 
-/// Edits the claims that this member has on one ring.
+/// An edit of this member's claims on one ring: the keys and segments that are explicitly assigned
+/// to it.
 struct claim_change {
   std::string ring;
   std::function<void(ring_claims&)> edit;
 };
 
-/// The topic of the query with which one member asks another to change its pins. The answer is
-/// the member's incarnation after the change, in decimal digits, or else the error message.
+/// The topic of the query with which one member asks another to change its pins. On success the
+/// answer is the member's new incarnation number (the version of its gossiped data) in decimal
+/// digits. On failure it is the error message.
 inline constexpr std::string_view pin_topic = "lifering.pin";
 
 /// The first byte of a `pin_topic` query. The length of the ring's name follows in one byte, then
@@ -40,14 +43,15 @@ std::string pin_request(pin_action action, std::string_view ring, std::string_vi
 /// Returns nothing if the request is malformed.
 std::optional<claim_change> read_pin_request(std::string_view request);
 
-/// The generation of that member's pin of the key, if it has one. The greater generation wins.
+/// If the key is pinned to that member, returns the pin's generation. That is a version number:
+/// when several members have a pin of one key, the greatest generation wins.
 std::optional<std::uint64_t> generation_of_pin(const member& subject, std::string_view ring,
                                                std::string_view key);
 
-/// The generation for a new pin of the key. It exceeds that of every pin that the present and the
-/// `gone` members have. It is also at least the wall-clock time in milliseconds, so that it exceeds
-/// unknown pins too, such as one in the file of a member that is down. A wrong clock affects only
-/// the order against such unknown pins.
+/// Returns the generation (version number) for a new pin, chosen so that it wins over all earlier
+/// pins of the key. It is greater than that of any pin of `members` or `gone`. It is also at least
+/// the wall-clock time in milliseconds, so that it wins over pins that we can't see, such as one
+/// saved by a member that is down.
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
                               std::string_view ring, std::string_view key);
 
@@ -63,9 +67,9 @@ struct member_pin {
 std::vector<member_pin> pins_of(const record_list& members, std::string_view ring,
                                 std::string_view key);
 
-/// The members that have to drop their pin of this key, because a later pin of it is in effect. A
-/// pin from the options (generation 0) makes nobody drop theirs, because the member that has it may
-/// be about to leave.
+/// Returns the members that must drop their pin of this key, because the key has since been pinned
+/// to another serving member. A pin from a member's options (generation 0) never replaces other
+/// pins, because that member may be about to leave.
 std::vector<std::string> members_with_replaced_pin(const record_list& members,
                                                    std::string_view ring, std::string_view key);
 
@@ -75,7 +79,8 @@ class own_pins {
  public:
   explicit own_pins(engine& owner) noexcept : engine_(owner) {}
 
-  /// Returns our first record, with the pins of `options::pins_file` added.
+  /// Adds the pins that an earlier run saved in `options::pins_file` to this member's initial
+  /// record, and returns the result.
   swim::record_ptr restore(swim::record_ptr first);
 
   /// Carries out a query with the topic `pin_topic`, and answers it.
@@ -86,6 +91,7 @@ class own_pins {
   void drop_replaced();
 
  private:
+  /// Writes our pins to the pins file, if there is one, and then calls `done`.
   void save(std::function<void()> done);
 
   engine& engine_;

@@ -12,21 +12,21 @@
 
 namespace lifering::cluster_detail {
 
-/// The file of `options::pins_file`. Its first line names the member and has a checksum of the
-/// rest, which is the claims as wire/record.proto describes them. It is replaced atomically on a
-/// thread of its own; the destructor waits for that thread. Not thread-safe.
+/// The file of `options::pins_file`. Its first line has the member's name and a checksum of the
+/// rest. The rest is the pins, encoded as in wire/record.proto. The file is replaced atomically on
+/// a thread of its own; the destructor waits for that thread. Not thread-safe.
 class pins_file {
  public:
   /// The options must outlive this object.
   pins_file(const options& config, base::logger log) : options_(config), log_(std::move(log)) {}
 
-  /// Returns our record with what an earlier run has saved. If the file can't be used, or can't be
-  /// written, one warning says so.
+  /// Adds the pins that an earlier run has saved to this member's record `self`, and returns the
+  /// result. Logs a warning if the file is unusable or can't be written.
   swim::record_ptr restore(swim::record_ptr self);
 
-  /// Writes the file, and then calls `done` on the writing thread, also after a failure. Pins and a
-  /// dedication that come from the options are not saved, so that they end when they are removed
-  /// from the options.
+  /// Writes the file, and then calls `done` on the writing thread, even after a failure. Settings
+  /// that come from `options::pins` or `options::dedicated` are not saved, so that removing them
+  /// from the options removes them at the next start.
   void save(const swim::record& self, std::function<void()> done);
 
  private:

@@ -1,5 +1,6 @@
-// The functions of lifering::routing. Only a member itself writes its record, so the functions for
-// pins send a query to that member, whose own_pins answers it. pins.hpp has the rules.
+// The functions of lifering::routing. A pin, which assigns a key to a member, is stored in the data
+// that this member gossips about itself, and no other member can change that data. So to pin or
+// unpin a key, we send a query to the member in question. pins.hpp has the rules.
 #include <algorithm>
 #include <lifering/cluster/routing.hpp>
 
@@ -72,9 +73,10 @@ class pin_change {
   }
 
  private:
-  /// The request for a change that begins with `first_step`, unless the engine has stopped.
+  /// Prepares an operation that runs `first_step` when it is begun. If the engine has stopped, the
+  /// operation fails with errc::stopped instead.
   request<result<>> beginning_with(std::function<void(step_handler)> first_step) const {
-    if (!is_running(engine_)) return ended_request(engine_, {errc::stopped});
+    if (!check_running(engine_)) return ended_request(engine_, {errc::stopped});
     return {engine_, [first_step = std::move(first_step)](const auto& done) {
               first_step([done](result<> ended) { done->complete(std::move(ended)); });
             }};
@@ -107,7 +109,8 @@ class pin_change {
     return {};
   }
 
-  /// Asks a member to change its claims, and calls `then` when our own ring shows the change.
+  /// Sends the encoded `change` of pins to the member `name`, and calls `then` when our own ring
+  /// shows that change.
   void ask_member(const std::string& name, const std::string& change,
                   const step_handler& then) const {
     const auto asked = find_member(*engine_.publisher().records(), name);
@@ -130,14 +133,18 @@ class pin_change {
   void await_change(const swim::record_ptr& asked, const std::string& answer,
                     const step_handler& then) const {
     const std::string name = base::quoted(asked->name());
-    // The answer is the member's new incarnation number, or else an error message. The error can
-    // only be that the member's record is full, since check_pin() has ruled out all others.
+    // On success the answer is the member's new incarnation number, the version of its gossiped
+    // data. Any other text is an error message. We report it as too_many_claims, because
+    // check_pin() has ruled out all errors except that the member has no room for another pin.
     std::uint64_t incarnation = 0;
     if (!base::parse_number(answer, incarnation))
       return then({errc::too_many_claims, name + " refuses: " + answer});
-    // We wait until we have the member's record with that incarnation number. Waiting for the pin
-    // itself could fail, since it may have been undone already. The member must also be alive,
-    // because gossip about a suspicion can carry the new number without the new record.
+    // Wait until gossip has brought us the version of the member's record that contains the change,
+    // or a later one. We compare versions (incarnation numbers) instead of looking for the pin,
+    // because somebody may already have removed the pin again.
+    //
+    // The state must also be `alive`. For a suspected member, we may have learned the new number
+    // from the suspicion, which doesn't include the pins.
     const auto shows_change = [asked, incarnation](const record_list& members) {
       const auto found = find_member(members, asked->name());
       if (!found || found->epoch != asked->epoch) return true;  // It has gone or restarted.
@@ -150,10 +157,10 @@ class pin_change {
     engine_.await_members(shows_change, deadline_, base::continue_with<bool>(on_wait_ended));
   }
 
-  /// Waits until the members with earlier pins of the key have dropped them, so that the ring
-  /// doesn't change again during a following agreed(). Then calls `then`, with an error unless the
-  /// latest pin is that of `name`. A timeout is no error, because the key has moved even if an
-  /// earlier pin remains.
+  /// The last step of pinning a key to `name`. Waits until all other members have dropped their
+  /// older pins of the key, so that the ring is stable afterwards. Then calls `then`, with an error
+  /// if somebody has changed the pin meanwhile. A timeout is not an error, because the newest pin
+  /// wins even while older ones remain.
   void await_only_pin(const std::string& name, const step_handler& then) const {
     const auto is_stable = [*this](const record_list& present) {
       return members_with_replaced_pin(present, ring_, key_).empty();

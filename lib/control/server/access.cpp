@@ -14,10 +14,11 @@
 namespace lifering::control {
 namespace {
 
-/// Whether a page of another web site made the browser send this request (cross-site request
-/// forgery). Any page can make a browser connect to loopback, and the browser adds a password that
-/// it remembers. Browsers send Origin with every POST, and our own page never posts, so a POST with
-/// Origin comes from another site. A link from another site to our page is allowed.
+/// Whether a page of another web site has made a browser send this request (cross-site request
+/// forgery). Such a request is dangerous, because it can come from loopback and carry a remembered
+/// password. There are two signs:
+/// - A POST has the header Origin. Browsers always add that, and our own page never posts.
+/// - Sec-Fetch-Site names another site. This is allowed for "/", so that links to our page work.
 bool is_cross_site(const request& asked, const caller& client) {
   if (!is_read(asked) && !client.origin.empty()) return true;
   return asked.path != "/" &&
@@ -29,8 +30,8 @@ bool is_cross_site(const request& asked, const caller& client) {
 /// only "localhost" and IP addresses are safe.
 bool is_safe_from_rebinding(const caller& client) {
   const auto host = client.host;
-  // Clients of a Unix socket put an arbitrary word or the path of the socket into Host. Neither can
-  // be the domain name of a web site.
+  // On a Unix socket, clients such as curl put an arbitrary word or the socket's path into Host. We
+  // accept both, because an attacker's domain name would contain a dot and no slash.
   if (!client.address && (host.find('.') == host.npos || host.find_first_of("/%") != host.npos))
     return true;
   return host.empty() || host.substr(0, host.find(':')) == "localhost" || host == "[::1]" ||

@@ -31,7 +31,8 @@ struct caller {
 /// Whether the method is GET or HEAD.
 bool is_read(const request& asked);
 
-/// Whether the request is GET /ready or GET /metrics, which need no bearer token.
+/// Whether the request is a readiness probe (GET /ready) or a scrape (GET /metrics). Those need no
+/// bearer token.
 bool is_probe(const request& asked);
 
 /// Decides which requests are allowed, and slows down the guessing of bearer tokens.
@@ -76,6 +77,7 @@ class access_control {
   const base::allow_list allowed_;
   base::limited_log<log_line_kind> log_;
   std::uint64_t wrong_bearer_tokens_ = 0;
+  /// When the latest response to a wrong bearer token is to be sent. This may be in the future.
   base::time_point last_refusal_at_{};
 
   /// Until when requests from an address are delayed. Indexed by a hash of the IP address, so that

@@ -47,8 +47,8 @@ void bind_unix(int socket, const std::string& path) {
   if (const auto slash = path.rfind('/'); slash != path.npos)
     ::mkdir(path.substr(0, slash).c_str(), 0755);
   remove_if_stale(path);
-  // Linux creates the socket file with the mode of the socket. Setting the mode before bind() means
-  // that the file is never open to other users, as it would be until a later chmod().
+  // Restrict the permissions before bind(), which on Linux creates the socket's file with them. A
+  // chmod() after bind() would leave the file open to other users for a moment.
   checked(::fchmod(socket, 0660));
   const base::socket_address address(path);
   checked(::bind(socket, address.get(), address.size()));

@@ -31,11 +31,11 @@ namespace lifering::control {
 namespace {
 
 /// The limit of open connections is this number plus the connections that are reserved for clients
-/// of /ring/table (see followers_allowed()). At the limit, each new connection closes the one that
-/// has been idle for longest.
+/// of /ring/table (see table_clients_allowed()). At the limit, each new connection closes the one
+/// that has been idle for longest.
 constexpr std::size_t ordinary_connections_max = 384;
-/// Extra room for connections that we have closed, which libmicrohttpd releases only in the next
-/// iteration of the event loop.
+/// By this many, the number of connections may exceed its limit. A connection that we have closed
+/// still counts until libmicrohttpd releases it, in the next iteration of the event loop.
 constexpr std::size_t closing_max = 64;
 /// The most requests that run on worker threads, and the most open streams of /events. Requests
 /// beyond these limits get status 503.
@@ -44,10 +44,10 @@ constexpr std::size_t streams_max = 128;
 static_assert(workers_max + streams_max + closing_max < ordinary_connections_max,
               "a readiness probe must always find a connection that can be closed");
 
-/// Returns the limit of followers. A follower is a request for /ring/table that waits for a table
-/// or is being sent one. Each holds a descriptor, and the server leaves half of the process's
-/// descriptors to the application.
-std::size_t followers_allowed() {
+/// Returns how many clients may wait for or download /ring/table at the same time. Each needs a
+/// file descriptor, so the limit is chosen to leave half of the process's descriptors to the
+/// application.
+std::size_t table_clients_allowed() {
   constexpr rlim_t lower_limit = 32;
   constexpr rlim_t upper_limit = 2048;
   rlimit files{};
@@ -128,7 +128,7 @@ struct connection {
   bool suspended = false;
   std::chrono::steady_clock::time_point last_active = std::chrono::steady_clock::now();
   request asked;
-  /// The stage `delayed` lasts until `access.not_before`.
+  /// Whether the request is allowed, and until when its response must be delayed.
   access_control::decision access;
   response answer;
   table_request table_query;
@@ -146,43 +146,44 @@ class server {
 
   MHD_Daemon* start_daemon();
   void run();
-  bool accept_waiting();
+  bool accept_connections();
   void wait_for_work(bool accepting, std::chrono::milliseconds sleep_max);
   void resume_ready_connections();
-  std::chrono::milliseconds resume_followers();
+  std::chrono::milliseconds resume_long_polls();
   void finish_requests();
   void wake() const { ::eventfd_write(wakeup_.get(), 1); }
 
   void close_longest_idle();
   MHD_Result on_headers(connection& client, const char* method, const char* path);
-  MHD_Result apply_decision(connection& client);
+  MHD_Result apply_access_decision(connection& client);
   MHD_Result on_request(connection& client);
   std::shared_ptr<job> start_job(std::function<response()> make_answer);
   MHD_Result await_metrics(connection& client);
   MHD_Result send_metrics(connection& client);
-  MHD_Result on_answer(connection& client);
-  MHD_Result follow(connection& client);
-  void release_departed_followers();
+  MHD_Result send_worker_answer(connection& client);
+  MHD_Result begin_long_poll(connection& client);
+  void expire_abandoned_long_polls();
   MHD_Result send_table(connection& client);
-  MHD_Result advance(connection& client, std::string_view body);
+  MHD_Result continue_request(connection& client, std::string_view body);
   std::size_t count_in(stage counted) const {
     return static_cast<std::size_t>(std::ranges::count(connections_, counted, &connection::state));
   }
 
-  const std::size_t followers_max_ = followers_allowed();
-  const std::size_t connections_max_ = ordinary_connections_max + followers_max_;
+  const std::size_t table_clients_max_ = table_clients_allowed();
+  const std::size_t connections_max_ = ordinary_connections_max + table_clients_max_;
   access_control access_;
   const listening_socket socket_;
   const base::descriptor wakeup_{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
   const handler handler_;
   table_feed tables_;
-  /// Wakes the event loop on each event of the cluster. It is declared after `handler_`, whose
-  /// listener therefore runs first and has stored the event by the time the loop looks for it.
+  /// Wakes the event loop on each event of the cluster, so that it can send the event to clients of
+  /// /events. It must be declared after `handler_`: listeners run in the order of their
+  /// registration, and the handler's listener has to store the event first.
   const subscription wake_on_event_;
   std::atomic<bool> stopping_ = false;
   std::list<connection> connections_;
   /// The connections whose long poll of /ring/table is waiting, in the order of their requests.
-  std::list<connection*> waiting_followers_;
+  std::list<connection*> waiting_long_polls_;
   std::shared_ptr<job> metrics_job_;  ///< The request for /metrics that is under way, if any.
   std::unique_ptr<MHD_Daemon, void (*)(MHD_Daemon*)> daemon_;
   std::jthread thread_;
@@ -239,7 +240,7 @@ MHD_Daemon* server::start_daemon() {
     auto& client = connection_of(handle);
     try {
       if (client.state == stage::idle) return self.on_headers(client, method, path);
-      return self.advance(client, {body, std::exchange(*size, 0)});
+      return self.continue_request(client, {body, std::exchange(*size, 0)});
     } catch (const std::exception&) {
       return MHD_NO;  // Memory or threads have run out. This closes the connection.
     }
@@ -277,10 +278,10 @@ MHD_Daemon* server::start_daemon() {
 
 void server::run() {
   while (!stopping_) {
-    const bool accepting = accept_waiting();
+    const bool accepting = accept_connections();
     resume_ready_connections();
     MHD_run(daemon_.get());
-    wait_for_work(accepting, resume_followers());
+    wait_for_work(accepting, resume_long_polls());
   }
   finish_requests();
 }
@@ -288,9 +289,9 @@ void server::run() {
 /// Accepts waiting connections. Returns false if the process has run out of descriptors or memory,
 /// so that the caller pauses before it tries again. We accept connections ourselves because in that
 /// situation libmicrohttpd either spins, or accepts nothing more until one of its connections ends.
-bool server::accept_waiting() {
-  // `connections_` may not yet include the connections that this loop adds, since newer versions of
-  // libmicrohttpd report them only in the next iteration of the event loop. So `added` counts them.
+bool server::accept_connections() {
+  // `live` and `room` are computed once, and the loop counts its own additions in `added`. Newer
+  // versions of libmicrohttpd don't add a connection to `connections_` until the next MHD_run().
   const auto live = connections_.size() - count_in(stage::closing);
   const auto room = std::min(closing_max, connections_max_ + closing_max - connections_.size());
   for (std::size_t added = 0; added < room; ++added) {
@@ -345,16 +346,16 @@ void server::resume_ready_connections() {
 
 /// Resumes the long polls of /ring/table for which there is a new table, or whose deadline has
 /// passed. Returns how long the event loop may sleep before it calls this again.
-std::chrono::milliseconds server::resume_followers() {
+std::chrono::milliseconds server::resume_long_polls() {
   // A change of the ring normally wakes the event loop through an event. But a slow listener of the
   // application can delay events, so we also poll at this interval.
   constexpr std::chrono::milliseconds poll_interval{250};
   const auto now = std::chrono::steady_clock::now();
-  auto sleep = waiting_followers_.empty() ? heartbeat_interval : poll_interval;
+  auto sleep = waiting_long_polls_.empty() ? heartbeat_interval : poll_interval;
   std::map<std::string, std::shared_ptr<const encoded_table>> tables;
   std::size_t resumed = 0;
-  for (auto next = waiting_followers_.begin();
-       next != waiting_followers_.end() && resumed < tables_per_iteration;) {
+  for (auto next = waiting_long_polls_.begin();
+       next != waiting_long_polls_.end() && resumed < tables_per_iteration;) {
     connection& client = **next;
     auto& table = tables[client.table_query.ring];
     if (!table) table = tables_.current(client.table_query.ring);
@@ -367,7 +368,7 @@ std::chrono::milliseconds server::resume_followers() {
     }
     client.table = table;
     client.resume();
-    next = waiting_followers_.erase(next);
+    next = waiting_long_polls_.erase(next);
     ++resumed;
   }
   return resumed > 0 ? std::chrono::milliseconds(0) : sleep;
@@ -398,8 +399,9 @@ void server::close_longest_idle() {
     const bool exempt = each.state == stage::awaiting_worker || each.state == stage::streaming ||
                         each.state == stage::closing || each.state == stage::awaiting_table ||
                         each.state == stage::downloading;
-    // A delayed request with the right bearer token is closed last. Otherwise a flood of
-    // connections would close it before its delay is over.
+    // A request that has the right bearer token, but whose response access control is delaying, is
+    // closed last. Otherwise an attacker could evict it by opening many connections during the
+    // delay.
     const bool is_authorized = each.state == stage::delayed && !each.access.refusal;
     return std::tuple(exempt, is_authorized, each.last_active);
   };
@@ -414,20 +416,20 @@ MHD_Result server::on_headers(connection& client, const char* method, const char
   client.last_active = std::chrono::steady_clock::now();
   const auto now = to_base_time(client.last_active);
   client.access = access_.decide(client.asked, from, now);
-  if (now >= client.access.not_before) return apply_decision(client);
+  if (now >= client.access.not_before) return apply_access_decision(client);
   if (stopping_) return MHD_NO;
   return client.wait_in(stage::delayed);
 }
 
-MHD_Result server::apply_decision(connection& client) {
+MHD_Result server::apply_access_decision(connection& client) {
   auto& refusal = client.access.refusal;
   client.state = refusal ? stage::sending : stage::receiving;
   return refusal ? send_response(client.handle, *refusal) : MHD_YES;
 }
 
-MHD_Result server::advance(connection& client, std::string_view body) {
-  if (client.state == stage::delayed) return apply_decision(client);
-  if (client.state == stage::awaiting_worker) return on_answer(client);
+MHD_Result server::continue_request(connection& client, std::string_view body) {
+  if (client.state == stage::delayed) return apply_access_decision(client);
+  if (client.state == stage::awaiting_worker) return send_worker_answer(client);
   if (client.state == stage::awaiting_metrics) return send_metrics(client);
   if (client.state == stage::awaiting_table) return send_table(client);
   if (client.state != stage::receiving) return MHD_NO;
@@ -446,7 +448,7 @@ MHD_Result server::on_request(connection& client) {
     return send_response(client.handle, handler_(client.asked));
   if (stopping_) return client.refuse(503, "this member is stopping");
   if (is_probe(client.asked)) return await_metrics(client);
-  if (client.asked.path == "/ring/table" && is_read(client.asked)) return follow(client);
+  if (client.asked.path == "/ring/table" && is_read(client.asked)) return begin_long_poll(client);
   if (count_in(stage::awaiting_worker) >= workers_max)
     return client.refuse(503, std::to_string(workers_max) + " requests are under way; try again");
   client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
@@ -488,7 +490,7 @@ MHD_Result server::send_metrics(connection& client) {
   return send_response(client.handle, client.worker_job->answer, MHD_RESPMEM_PERSISTENT);
 }
 
-MHD_Result server::on_answer(connection& client) {
+MHD_Result server::send_worker_answer(connection& client) {
   LIFERING_CHECK(client.worker_job->is_done);
   client.answer = std::move(std::exchange(client.worker_job, nullptr)->answer);
   client.last_active = std::chrono::steady_clock::now();
@@ -505,14 +507,14 @@ MHD_Result server::on_answer(connection& client) {
                                                          &client, nullptr));
 }
 
-MHD_Result server::follow(connection& client) try {
+MHD_Result server::begin_long_poll(connection& client) try {
   client.table_query = tables_.parse_request(client.asked);
-  if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= followers_max_) {
-    release_departed_followers();
-    throw http_error(503, std::to_string(followers_max_) +
+  if (count_in(stage::awaiting_table) + count_in(stage::downloading) >= table_clients_max_) {
+    expire_abandoned_long_polls();
+    throw http_error(503, std::to_string(table_clients_max_) +
                               " clients follow this member's table; ask another member");
   }
-  waiting_followers_.push_back(&client);
+  waiting_long_polls_.push_back(&client);
   return client.wait_in(stage::awaiting_table);
 } catch (const http_error& error) {
   return client.refuse(error.status, error.what());
@@ -521,13 +523,13 @@ MHD_Result server::follow(connection& client) try {
 /// libmicrohttpd doesn't notice when the client of a suspended connection hangs up. This function
 /// finds the long polls of /ring/table whose client has done so, and makes them time out, so that
 /// they no longer count towards the limit.
-void server::release_departed_followers() {
+void server::expire_abandoned_long_polls() {
   std::vector<pollfd> sockets;
-  for (const connection* client : waiting_followers_)
+  for (const connection* client : waiting_long_polls_)
     sockets.push_back({client->socket(), POLLRDHUP, 0});
   ::poll(sockets.data(), sockets.size(), 0);
   auto polled = sockets.begin();
-  for (connection* client : waiting_followers_) {
+  for (connection* client : waiting_long_polls_) {
     if (polled++->revents != 0) client->table_query.deadline = {};
   }
 }
@@ -535,7 +537,7 @@ void server::release_departed_followers() {
 MHD_Result server::send_table(connection& client) {
   client.state = stage::downloading;
   client.last_active = std::chrono::steady_clock::now();
-  // A waiting request is resumed without a table only by finish_requests(), when the server stops.
+  // If there is no table, the server is stopping, and finish_requests() has resumed the request.
   if (!client.table) return client.refuse(503, "this member is stopping");
   const auto* answer = client.table->response_to(client.table_query);
   return answer ? send_response(client.handle, *answer, MHD_RESPMEM_PERSISTENT)

@@ -45,7 +45,8 @@ void read_control(const flag_value& given, [[maybe_unused]] member_settings& set
 #endif
 }
 
-/// Returns whether the file with a secret is missing or empty, and if so sets `missing_secret`.
+/// Checks a file that should contain a key or a bearer token. If it is missing or empty, stores an
+/// error message in `settings.missing_secret` and returns true.
 bool note_if_missing(const std::string& path, member_settings& settings) {
   std::error_code error;
   const auto size = std::filesystem::file_size(path, error);
@@ -158,14 +159,14 @@ log_sink json_log(std::string member_name) {
         {"time", utc_now()}, {"level", to_string(level)}, {"member", name}, {"message", message}};
     const std::string line = entry.dump(-1, ' ', false, json::error_handler_t::replace) + '\n';
     pollfd writable{STDERR_FILENO, POLLOUT, 0};
-    ::poll(&writable, 1, -1);  // The descriptor may be non-blocking.
+    ::poll(&writable, 1, -1);  // Wait for room, since stderr may be non-blocking.
     [[maybe_unused]] const auto written = ::write(STDERR_FILENO, line.data(), line.size());
   };
 }
 
-/// The environment variables that hold bearer tokens. Clients such as `lifering` read the same
-/// variables, so a user who sets one for a whole pod expects the member to require that bearer
-/// token. There are no flags for the values, since every user of the host can read a command line.
+/// The environment variables from which the member takes its bearer tokens. The command-line client
+/// reads the same variables, so setting one for a whole pod configures both sides. There are no
+/// flags for these secrets, since every user of the host can read a command line.
 constexpr std::array bearer_token_variables{
     std::pair("LIFERING_CONTROL_TOKEN", &options::control_token),
     std::pair("LIFERING_READ_TOKEN", &options::control_read_token)};

@@ -71,19 +71,19 @@ TEST_CASE("beyond the limit the newest message is dropped and counted, and room 
   dispatcher_fixture test(3 * each);
   const std::string filler(72, 'x');
   for (int i = 0; i < 3; ++i) {
-    CHECK(test.dispatcher->has_room(72));
+    CHECK(test.dispatcher->admit_message(72));
     test.push_message(filler);
   }
-  CHECK_FALSE(test.dispatcher->has_room(72));
-  CHECK_FALSE(test.dispatcher->has_room(0));
+  CHECK_FALSE(test.dispatcher->admit_message(72));
+  CHECK_FALSE(test.dispatcher->admit_message(0));
   test.push_message("late");
   CHECK(test.dispatcher->count().messages_dropped == 1);
   CHECK(test.dispatcher->count().messages_refused == 2);
   CHECK(test.dispatcher->count().message_bytes == 3 * each);
   test.run();
   CHECK(test.calls == std::vector<std::string>{filler, filler, filler});
-  CHECK(test.dispatcher->has_room(3 * each - 128));
-  CHECK_FALSE(test.dispatcher->has_room(3 * each - 127));
+  CHECK(test.dispatcher->admit_message(3 * each - 128));
+  CHECK_FALSE(test.dispatcher->admit_message(3 * each - 127));
 }
 
 TEST_CASE("many queued events and messages are all delivered", "[dispatcher]") {
@@ -99,7 +99,7 @@ TEST_CASE("many queued events and messages are all delivered", "[dispatcher]") {
 TEST_CASE("without a listener, messages are refused", "[dispatcher]") {
   dispatcher_fixture test;
   test.dispatcher->remove_listener(test.message_listener);
-  CHECK_FALSE(test.dispatcher->has_room(0));
+  CHECK_FALSE(test.dispatcher->admit_message(0));
   test.push_message("lost");
   test.run();
   CHECK(test.calls.empty());
@@ -114,7 +114,7 @@ TEST_CASE("a closed dispatcher calls no listener", "[dispatcher]") {
   test.push_message("later");
   test.run();
   CHECK(test.calls.empty());
-  CHECK_FALSE(test.dispatcher->has_room(0));
+  CHECK_FALSE(test.dispatcher->admit_message(0));
 }
 
 TEST_CASE("a listener's exception is reported, and the next listener is called", "[dispatcher]") {
