@@ -45,7 +45,7 @@ int main() {
   lifering::testing::network network;
   const auto options_for = [&](const char* name) {
     auto options = network.options(name);
-    // This table doesn't move entries to a new owner, so a short outage must not move keys.
+    // Be slow to declare a member failed, since this example doesn't copy entries to a new owner.
     options.protocol.tolerated_outage = std::chrono::minutes(1);
     return options;
   };

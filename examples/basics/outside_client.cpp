@@ -23,7 +23,7 @@ int main() {
     members.try_emplace(name, options).first->second.start();
     control_addresses.push_back(options.control.text());
   }
-  // A member's table shows what that member knows, so wait until all three know each other.
+  // The client will download the ring from one member, so wait until each knows all three.
   for (const auto& each : members) {
     if (!lifering::testing::eventually([&] { return each.second.ring().size() == 3; })) return 1;
   }

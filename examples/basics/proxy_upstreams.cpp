@@ -44,14 +44,15 @@ std::optional<std::string> refusal_reason(const lifering::ring_node& server,
   return std::nullopt;
 }
 
+/// The members that go into the proxy's configuration, and those that can't.
 struct selection {
   /// Sorted by name, which is the order in which the placements number them.
   server_list servers;
   std::string left_out;  ///< A line of explanation for each member that the proxy can't use.
 };
 
-/// Chooses the servers for the proxy. This reads the members and not the ring, because the ring
-/// isn't updated while one member has a weight that the placement refuses.
+/// Chooses the servers for the proxy. This reads the member list instead of the ring, because one
+/// member with a weight that the placement refuses would stop all updates of the ring.
 selection select_servers(const lifering::member_list& members,
                          const lifering::placement_options& placement) {
   selection result;

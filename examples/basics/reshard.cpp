@@ -135,7 +135,7 @@ void add_shard(shard_map& shards, lifering::hash_ring& ring, const std::string& 
 }  // namespace
 
 int main() try {
-  // Few, large segments keep the number of ranges small, and with it the number of queries.
+  // Cut the ring into only 2^10 segments. Each range of hashes that moves costs SQL queries.
   lifering::hash_ring ring({.segments = 10});
   shard_map shards;
   for (const char* name : {"shard-1", "shard-2", "shard-3", "shard-4"}) {

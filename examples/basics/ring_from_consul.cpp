@@ -21,7 +21,7 @@ namespace {
 std::vector<lifering::ring_node> read_nodes(const std::string& answer) {
   std::vector<lifering::ring_node> nodes;
   std::set<std::string> names;
-  // dump() is recursive, so a deeply nested answer would overflow the stack.
+  // Reject deeply nested JSON, on which the recursive dump() below would overflow the stack.
   const auto limit_depth = [](int depth, auto, auto&) {
     return depth <= 64 ? true : throw std::length_error("the answer is nested too deeply");
   };

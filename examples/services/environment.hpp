@@ -26,6 +26,7 @@ inline unsigned parse_number(const std::string& name, const std::string& text, u
                               ", not \"" + text + '"');
 }
 
+// The value of an environment variable as a whole number, or `fallback` if it is not set.
 inline unsigned number_variable(const std::string& name, unsigned fallback) {
   return parse_number(name, variable(name, std::to_string(fallback)));
 }

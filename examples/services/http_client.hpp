@@ -13,6 +13,7 @@
 
 namespace web {
 
+/// Sends HTTP POST requests in the background, on one thread of its own.
 class poster {
  public:
   ~poster() {
@@ -32,6 +33,7 @@ class poster {
  private:
   using connection = std::pair<std::string, asio::ip::tcp::socket>;
 
+  /// Sends one request and reads its response, on an idle connection if there is one.
   awaitable<void> exchange(std::string address, http::request<http::string_body> out,
                            std::function<void(std::string_view)> done) {
     const auto leads_to_address = [&](const connection& each) { return each.first == address; };

@@ -54,7 +54,8 @@ struct connection {
 
   template <bool IsRequest>
   awaitable<void> read_header(http::parser<IsRequest, body>& parser) {
-    // Beast's own limit misses a header that arrives line by line, so we wait for all of it.
+    // Read the whole header and check its size before parsing it. Beast's own size limit doesn't
+    // catch a header that arrives line by line.
     boost::system::error_code error;
     const std::size_t size = co_await asio::async_read_until(
         stream, input, "\r\n\r\n", asio::redirect_error(use_awaitable, error));
@@ -106,13 +107,15 @@ struct client : connection {
   void start_waiting(steady_clock::duration timeout);
   void stop_waiting() { waiting_since = steady_clock::time_point::max(); }
 
-  /// Moves `waiting_since` forward for bytes that the client has transferred, but so little that a
-  /// trickle still counts as a stall. The deadline of the stream doesn't change.
+  /// Credits the client for transferred bytes: moves `waiting_since` forward by the time that they
+  /// would take at the lowest acceptable rate. A slower client therefore falls behind, and counts
+  /// as stalled. The deadline of the stream doesn't change.
   void count_progress(std::size_t bytes);
 
+  /// Since when we have been waiting for this client, or max() if we aren't.
   steady_clock::time_point waiting_since = steady_clock::now();
-  unsigned version = 11;
-  bool is_head = false;
+  unsigned version = 11;  ///< The request's HTTP version: 11 is HTTP/1.1.
+  bool is_head = false;   ///< The request's method is HEAD, so the response has no body.
   bool keep_alive = false;
   bool is_idle = true;      ///< The header of its next request has not arrived.
   bool must_close = false;  ///< The server is shutting down, so the next response is the last.

@@ -30,10 +30,10 @@ using namespace std::chrono_literals;
 /// How long a request's body, or a piece of a response, may take.
 constexpr auto transfer_timeout = 30s;
 
-// The steps of a shutdown, which ~server() in http_server.hpp describes.
-constexpr auto late_request_time = 1s;
-constexpr auto last_idle_time = 2s;
-constexpr auto stop_timeout = 20s;
+// The steps of a shutdown; see ~server() in http_server.hpp.
+constexpr auto late_request_time = 1s;  ///< How long the port stays open for late requests.
+constexpr auto last_idle_time = 2s;     ///< From closing the port to dropping idle clients.
+constexpr auto stop_timeout = 20s;      ///< From closing the port to dropping all clients.
 
 // These decide which clients count as stalled. Such clients are disconnected only when new ones
 // need their place.
@@ -82,6 +82,7 @@ bool matches(std::string_view pattern, request& incoming) {
   return pattern.empty() && path.empty();
 }
 
+/// Reads one request from the client, and answers it by the first route that matches.
 awaitable<void> serve_routes(const std::vector<route>& routes, client& peer) {
   request incoming;
   co_await peer.read_request(incoming, 64 << 10, [&](auto piece) { incoming.body() += piece; });
@@ -151,7 +152,7 @@ awaitable<void> client::read_request(http::request_header<>& header, std::size_t
   try {
     co_await read_header(parser);
     is_idle = false;
-    // The header is taken now because Beast adds the fields of a chunked body's trailer to it.
+    // Take the header before reading the body, or Beast would add a chunked body's trailer to it.
     header = std::move(parser.get().base());
     version = header.version();
     is_head = header.method() == verb::head;
@@ -191,7 +192,8 @@ std::string client::begin_response(response& answer) {
 }
 
 awaitable<void> client::send(std::string bytes) {
-  // Most responses fit into the socket's buffer, and need neither a timer nor a loop iteration.
+  // Try a non-blocking write first. Most responses fit into the socket's buffer, and then need no
+  // timer and no asynchronous write.
   boost::system::error_code error;
   bytes.erase(0, stream.socket().write_some(asio::buffer(bytes), error));
   if (bytes.empty()) co_return;
@@ -253,6 +255,7 @@ class server::worker {
   }
 
  private:
+  /// Waits until `time` after the shutdown began, and disconnects the chosen clients that remain.
   void disconnect_after(steady_clock::duration time, bool (*is_chosen)(const client&)) {
     if (running_.wait_until(*shutdown_began_ + time) == std::future_status::ready) return;
     asio::post(io_, [this, is_chosen] {
@@ -262,9 +265,9 @@ class server::worker {
     });
   }
 
-  /// Accepts all queued connections before it waits again. With one at a time, each new client
-  /// would have to wait for a request of every existing one. This also empties the queue before the
-  /// port is closed, which would reset the connections in it.
+  /// Accepts all queued connections before it waits again. If it accepted only one per turn of the
+  /// event loop, new clients would queue behind the requests of all existing ones. At shutdown it
+  /// also empties the queue first, because closing the port resets queued connections.
   awaitable<void> accept() {
     for (boost::system::error_code error;;) {
       tcp::socket socket = acceptor_.accept(error);
@@ -307,7 +310,8 @@ class server::worker {
       if (refusal) co_await peer.reply(*std::move(refusal));
     } while (peer.keep_alive);
 
-    // Closing with unread input would reset the connection, which can destroy the last response.
+    // Discard input until the client closes, for up to 1 s. Closing with unread input would reset
+    // the connection, and the client could lose the last response.
     peer.stream.socket().shutdown(tcp::socket::shutdown_send);
     peer.start_waiting(1s);
     peer.input.consume(buffer_size);
@@ -324,7 +328,7 @@ class server::worker {
   bool is_shutting_down_ = false;
   /// Used only by the thread that destroys the server.
   std::optional<steady_clock::time_point> shutdown_began_;
-  std::future<void> running_;
+  std::future<void> running_;  ///< The thread that runs `io_`.
 };
 
 server::server(const std::string& address, std::vector<route> routes, server_options options)

@@ -60,9 +60,9 @@ struct server_options {
   std::chrono::seconds header_timeout{75};
 };
 
-/// Returns `wanted`, but at most a third of the descriptors that the process may have. A client
-/// needs up to two, so some are always left for gossip. Raises the soft limit for descriptors to
-/// the hard one.
+/// Raises the process's limit of file descriptors as far as allowed, and returns how many clients
+/// to accept: `wanted`, but at most a third of that limit. A client needs up to two descriptors, so
+/// some are always left for gossip.
 std::size_t clients_allowed(std::size_t wanted);
 
 struct client;  // Defined in http_connection.hpp.

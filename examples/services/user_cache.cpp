@@ -7,7 +7,7 @@
 
 #include "environment.hpp"
 #include "http_server.hpp"
-// Included after Boost.Asio, so that it uses Boost's Asio and not the standalone one.
+// This header comes after Boost.Asio, so that it uses Boost's Asio and not the standalone one.
 #include <lifering/asio.hpp>
 
 using namespace std::chrono_literals;

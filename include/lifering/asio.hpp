@@ -103,8 +103,8 @@ template <class Result>
 struct initiation {
   template <class Handler, class Begin>
   void operator()(Handler handler, Begin begin) const {
-    // The cancellation slot is filled before the operation starts, because from then on the handler
-    // may run on another thread.
+    // Fill the cancellation slot before starting the operation. Once the operation has started,
+    // another thread may already be running the handler.
     std::shared_ptr<pending_call> to_cancel;
 #if defined(LIFERING_ASIO_HAS_CANCELLATION)
     if (auto slot = LIFERING_ASIO::get_associated_cancellation_slot(handler); slot.is_connected()) {

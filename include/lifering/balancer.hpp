@@ -10,8 +10,8 @@
 //     const lifering::ring_node* target = ring.route(tenant, request_number++);
 //
 // There is no coordinator. In each round, a member compares its load with that of eight peers. If
-// it is well above them, it offers segments of the ring to the least busy, which accepts by
-// claiming them; see <lifering/ring/claims.hpp>.
+// it is well above them, it offers segments (slices of the ring) to the least busy peer. That peer
+// accepts by *claiming* them, which makes it their owner; see <lifering/ring/claims.hpp>.
 //
 // Guarantees:
 //   - Loads are compared relative to weights. The members that share a tenant get equal parts of
@@ -19,8 +19,8 @@
 //   - Where peers have room, a shared tenant is spread over zones, and any other stays in its zone.
 //   - A pinned key never moves. A member accepts nothing while it is joining, draining, dedicated
 //     or paused.
-//   - A member that serves far less of a tenant than it was offered returns it within three rounds,
-//     and backs off.
+//   - A member that takes over a tenant, but then serves far less of its load than expected, gives
+//     the tenant back within three rounds, and backs off.
 //   - Moves are paced, so that the extra load of cold caches causes no further moves.
 //
 // Limits: during a move, both members get requests for about a second, and `max_width` can be
@@ -44,8 +44,8 @@ class cluster;
 /// balancer::count() has counted.
 struct balancer_options {
   /// Over how many members one tenant's requests may be spread, at least 1. Raise it only if any of
-  /// several members can serve a tenant's requests. A tenant is shared only until each part is
-  /// below a third of a typical member's load.
+  /// several members can serve a tenant's requests. A tenant is spread over just enough members
+  /// that each one's part is below a third of a typical member's load.
   std::uint32_t max_width = 1;
 
   /// A member gives tenants away when its load exceeds a typical member's by this fraction, 0.02 to
@@ -57,9 +57,10 @@ struct balancer_options {
   /// of 1 for each request.
   double least_load = 50;
 
-  /// Whether the busiest member may move all its small tenants away when it has had, for 24
-  /// intervals, a hot tenant that can't be moved or shared. That protects the small tenants, but
-  /// moves the member's whole share of the keys. Only one member does so at a time.
+  /// Applies when the busiest member has had a hot tenant for 24 intervals, and can neither move
+  /// nor share it. If true, the member gives all its small tenants away instead. That protects them
+  /// from the overload, but moves the member's whole share of the keys. Only one member does so at
+  /// a time.
   bool may_shed = true;
 
   /// The time between rounds, 10 ms to 10 min, and several times as long as gossip takes to spread.
@@ -73,8 +74,9 @@ struct balancer_options {
 /// Balances one member's load on the cluster ring. Make at most one for a cluster object, which
 /// must outlive it.
 ///
-/// If the members use lifering::ownership, it balances that ring instead, moves whole shards and
-/// shares none. Call count() where you get the guard.
+/// If the members use lifering::ownership, it balances the ownership ring instead. It then moves
+/// whole shards, and never spreads one over several members. Call count() wherever
+/// ownership::enter() returns a guard.
 ///
 /// It is thread-safe and runs one thread. It takes 8 bytes for each segment, at least 2 MB,
 /// whatever keys you count. After fork(), the child may only destroy it. The metrics and the status

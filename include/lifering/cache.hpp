@@ -9,9 +9,9 @@
 //     because of another member: after half of its timeout it also loads the key locally, without
 //     storing it. So allow twice as long as a load takes.
 //   - Concurrent gets of a missing key cause one load in the whole cluster, unless that load takes
-//     more than half of their timeout or they fill half of `requests_max`.
+//     more than half of their timeout or the waiting gets reach half of `requests_max`.
 //   - After a successful remove(), get() on any member returns only values whose load began after
-//     remove() was called. set() and clear() invalidate as strongly.
+//     remove() was called. set() and clear() give the same guarantee.
 //   - Joins, leaves and drains lose no entry. A crash does, unless there are `replicas`.
 //   - Memory, waiting callers and threads are bounded, even while the loader hangs.
 //
@@ -47,8 +47,8 @@ struct load_state;
 /// fork(), the child may only destroy it and its caches.
 class LIFERING_API cache_node {
  public:
-  /// Opens a TCP port. The cluster must be started, and must outlive this object. Unless it has
-  /// `options::seeds`, join it before the first get().
+  /// Opens a TCP port. The cluster must be started, and must outlive this object. If the cluster
+  /// has no `options::seeds`, call cluster::join() before the first get().
   ///
   /// Throws errc::invalid_option, invalid_address, address_in_use, not_started, or name_in_use if
   /// the member already has a named service of that name.
@@ -164,8 +164,9 @@ class LIFERING_API cache {
   pending_call get(std::string_view key, std::optional<milliseconds> timeout,
                    callback<result<std::string>> done);
 
-  /// Gets all keys concurrently, each with its own outcome. A batch_loader is called once for the
-  /// keys to load here, and again only for keys that had to wait for another member.
+  /// Gets all keys concurrently, each with its own outcome. A batch_loader gets the keys that this
+  /// member must load in one call. Only keys that first had to wait for another member come in
+  /// further calls.
   results get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout = {});
   pending_call get_many(std::vector<std::string> keys, callback<results> done);
   pending_call get_many(std::vector<std::string> keys, std::optional<milliseconds> timeout,
@@ -179,8 +180,9 @@ class LIFERING_API cache {
   /// Removes a key; call it after you have changed the data that the loader reads. Waits up to
   /// `cache_node_options::request_timeout` for the key's replicas.
   ///
-  /// Errors: unreachable, timed_out, busy, stopped. The old value may then remain. It fails while
-  /// the key's owner answers pings but no requests, and while all members are joining.
+  /// Errors: unreachable, timed_out, busy, stopped. The old value may then remain. The call fails
+  /// while the key's owner answers pings but no requests, and while all members are still in the
+  /// phase `joining`.
   result<> remove(std::string_view key);
   pending_call remove(std::string_view key, callback<result<>> done);
 

@@ -11,8 +11,8 @@
 //   - Otherwise it runs on the member's thread "lifering-calls", under no lock. Don't block there,
 //     since all later callbacks would wait.
 //   - A callback may make the next call. Such a chain can't overflow the stack.
-//   - A destructor fails its object's pending calls and waits for their callbacks, unless it runs
-//     in one. So end a chain at errc::stopped.
+//   - Destroying an object fails its pending calls, so make no further call after errc::stopped.
+//     The destructor waits for their callbacks, unless it is itself called from a callback.
 //
 // What the blocking form throws, this form throws too, without calling back. An exception from a
 // callback reaches the caller if it runs inside the call, and is otherwise logged.

@@ -155,7 +155,8 @@ class LIFERING_API cluster {
   /// Blocks only to resolve a host name in `options::advertise`. Returns this object.
   ///
   /// If you bind a wildcard address and pass your seeds to join(), give one seed's IP address as
-  /// `towards`. The member then advertises the local address of the route to it.
+  /// `towards`. The member then advertises the local IP address from which this host reaches that
+  /// seed.
   ///
   /// Throws already_started, stopped, address_in_use or invalid_address. After the last two you may
   /// try again.
@@ -214,8 +215,8 @@ class LIFERING_API cluster {
   /// listener calls it. May be called twice.
   void stop();
 
-  /// The *cluster ring*, in which all serving members take part; see ring_view. Takes no lock and
-  /// doesn't allocate. Release the view before you destroy the cluster object.
+  /// The *cluster ring*, which divides the keys among all serving members; see ring_view. Takes no
+  /// lock and doesn't allocate. Release the view before you destroy the cluster object.
   ring_view ring() const noexcept;
 
   /// A *service ring*: the ring of the serving members that have this name in member::services. It
@@ -251,8 +252,9 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can answer
   /// requests, except:
-  ///   - until its first join has ended, for at most 10 s after start(). If a seed with its cluster
-  ///     id has refused that join, as for a wrong encryption key, then until the refusals end;
+  ///   - until its first join has ended, for at most 10 s after start(). If a seed of the same
+  ///     cluster refuses the join, as for a wrong encryption key, it stays unready until the
+  ///     refusals end;
   ///   - while its peers refuse it, or its protocol is more than 3 s behind schedule;
   ///   - with `options::serve_alone` off, while it is isolated or all its peers have failed, unless
   ///     it holds keys by a lease of `ownership`.

@@ -12,8 +12,8 @@
 // To get the same owners:
 //   - Pass exactly the bytes that the other system hashes. An empty key has no owner here.
 //   - Name each node as the other system does, or map the names with `ids`.
-//   - Give the configured order of the servers in `order`. Unlisted nodes follow by name, so in a
-//     cluster it is easiest to sort the other system's configuration by name.
+//   - Give the configured order of the servers in `order`. Unlisted nodes come last, sorted by
+//     name, so in a cluster it is easiest to sort the other system's configuration by name.
 //   - Choose `unit` so that each weight times `unit` is the other system's whole-number weight.
 //     Fractions are rounded, to at least 1, and placement_options::validate(nodes) reports them.
 #pragma once
@@ -45,8 +45,8 @@ struct server_id {
 /// The `hash` directive of nginx 1.22, and Perl's Cache::Memcached::Fast.
 ///
 /// Name each node exactly as its `server` line does: "10.0.0.1" and "10.0.0.1:80" differ. owners()
-/// gives the order in which nginx tries the servers. Each unit of weight costs 160 points, so avoid
-/// huge weights.
+/// gives the order in which nginx tries the servers. Each unit of weight costs 160 points on the
+/// hash ring, so avoid huge weights.
 struct LIFERING_API nginx {
   /// The forms of nginx's `hash` directive.
   enum class methods : std::uint8_t {
@@ -63,7 +63,7 @@ struct LIFERING_API nginx {
   /// `ketama_points`.
   std::uint32_t points = 160;
 
-  std::uint32_t unit = 1;          ///< Scales ring weights to nginx's whole numbers, 1 to 1000.
+  std::uint32_t unit = 1;          ///< nginx's weight = ring weight x `unit`. 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose `server` line differs from their name.
 
@@ -94,9 +94,11 @@ struct LIFERING_API haproxy {
   /// alone means sdbm with avalanche, and `hash-type consistent sdbm` means sdbm without it.
   bool avalanche = true;
 
-  /// What a server's points are computed from: the setting `hash-key`, since HAProxy 3.0.
+  /// What a server's points on the hash ring are computed from: the setting `hash-key`, since
+  /// HAProxy 3.0.
   enum class keys : std::uint8_t {
-    /// The server's number. Two servers whose numbers are equal modulo 2^20 get the same points.
+    /// The server's numeric `id`. Two servers whose ids are equal modulo 2^20 land on the same
+    /// points of the hash ring.
     id,
 
     /// The server's IP address, which no other server may share.
@@ -123,7 +125,7 @@ struct LIFERING_API haproxy {
   numbers number = numbers::position;  ///< How servers are numbered.
   friend constexpr auto names_of(numbers) { return std::array{"position", "name"}; }
 
-  /// Scales ring weights to HAProxy's whole numbers (0 to 256). 1 to 1000.
+  /// HAProxy's weight (0 to 256) = ring weight x `unit`. `unit` is 1 to 1000.
   std::uint32_t unit = 1;
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
@@ -169,8 +171,8 @@ struct LIFERING_API ketama {
     one_at_a_time,
     md5,
 
-    /// libmemcached's `crc` and twemproxy's `crc32`, which keep 15 bits. In the weighted form that
-    /// sends all keys to one server, so it needs `allow_crc`.
+    /// libmemcached's `crc` and twemproxy's `crc32`, which keep only 15 bits. With weighted ketama,
+    /// such small hashes send all keys to one server, so this is refused unless `allow_crc` is set.
     crc,
     crc16,
     crc32a,  ///< The whole CRC-32.
@@ -198,13 +200,13 @@ struct LIFERING_API ketama {
   hashes ring_hash = hashes::automatic;
 
   bool allow_crc = false;  ///< Accepts `crc`, to reproduce a client that is set up that way.
-  bool spy = false;        ///< libmemcached's KETAMA_SPY, whose labels are "/HOST:PORT-i".
+  bool spy = false;        ///< libmemcached's KETAMA_SPY: point i is the hash of "/HOST:PORT-i".
 
   /// twemproxy's hash_tag: empty, or two bytes such as "{}". If a key contains them, only the text
   /// between them is hashed.
   std::string hash_tag;
 
-  std::uint32_t unit = 1;  ///< Scales ring weights to the client's whole numbers, 1 to 1000.
+  std::uint32_t unit = 1;  ///< The client's weight = ring weight x `unit`. 1 to 1000.
 
   /// For libmemcached only: node names in the order of the configuration.
   std::vector<std::string> order;
@@ -217,8 +219,9 @@ struct LIFERING_API ketama {
 /// The ring_hash load balancer of Envoy and of gRPC, for requests whose only hash policy is the
 /// key.
 ///
-/// Name each node "IP:PORT", or by the `hash_key` in its endpoint's metadata. The order decides
-/// which servers get a spare point. gRPC-Go sorts by name, which is the default here.
+/// Name each node "IP:PORT", or by the `hash_key` in its endpoint's metadata. Where the ring's
+/// points can't be divided evenly, `order` decides which servers get one more. gRPC-Go sorts by
+/// name, which is the default here.
 struct LIFERING_API envoy_ring {
   std::uint64_t minimum = 1024;  ///< minimum_ring_size, from 1 to `maximum`.
 
@@ -232,7 +235,7 @@ struct LIFERING_API envoy_ring {
   hashes hash = hashes::xxhash64;  ///< The hash function to use.
   friend constexpr auto names_of(hashes) { return std::array{"xxhash64", "murmur2"}; }
 
-  std::uint32_t unit = 1;          ///< Scales ring weights to Envoy's whole numbers, 1 to 1000.
+  std::uint32_t unit = 1;          ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< For nodes whose name is not the string that Envoy hashes.
 
@@ -247,7 +250,7 @@ struct LIFERING_API maglev {
   /// The number of slots: a prime up to 5000011. Allow at least 100 slots for each server.
   std::uint32_t size = 65537;
 
-  std::uint32_t unit = 1;      ///< Scales ring weights to Envoy's whole numbers, 1 to 1000.
+  std::uint32_t unit = 1;      ///< Envoy's weight = ring weight x `unit`. 1 to 1000.
   std::vector<server_id> ids;  ///< For nodes whose name is not the string that Envoy hashes.
 
   /// The placement with these settings.
@@ -278,7 +281,7 @@ struct LIFERING_API redis_slots {
   /// `redis-cli --cluster create`. Every change of the nodes then moves slots of all nodes.
   std::vector<range> ranges;
 
-  std::vector<std::string> order;  ///< Node names in the order in which slots are spread.
+  std::vector<std::string> order;  ///< If `ranges` is empty, nodes get slots in this order.
 
   /// The placement with these settings.
   placement_options placement() const;

@@ -70,8 +70,9 @@ class LIFERING_API handler {
   ~handler();
 
   /// Answers one request, with any error in the response. Thread-safe. GET /ready and GET /metrics
-  /// without `wait` never block. For other routes the callback form starts a thread, and answers
-  /// 503 if 64 are running or the call is canceled. The destructor waits for running requests.
+  /// never block, unless the query has the parameter `wait`. For other routes, the overload with a
+  /// callback starts a thread. It answers 503 if 64 such threads are running or the call is
+  /// canceled. The destructor waits for running requests.
   response operator()(const request& asked) const;
   pending_call operator()(request asked, callback<response> done) const;
 

@@ -37,7 +37,7 @@ enum class errc {
   invalid_weight,       ///< A number that `weight` can't hold.
   invalid_option,       ///< An option is out of range, or conflicts with another option.
   invalid_placement,    ///< An unknown placement, or one with impossible parameters.
-  too_many_points,      ///< The ring would need more points than the limit.
+  too_many_points,      ///< The hash ring would need too many points (virtual nodes).
   duplicate_node,       ///< The ring holds a node of that name already.
   unknown_node,         ///< The ring holds no node of that name.
   empty_key,            ///< An empty key has no owner.
@@ -73,7 +73,7 @@ enum class errc {
   // Pins, claims and service rings.
   invalid_claim,    ///< A pinned key's length or a claimed segment's number is out of range.
   too_many_claims,  ///< The member has no room for more pins or claims; see claim_map.
-  pin_conflict,     ///< The key, or another one of its segment, is pinned to another member.
+  pin_conflict,     ///< The key, or one in the same slice of the ring, is pinned elsewhere.
   too_many_rings,   ///< The limit of service rings is reached; see cluster::ring().
 
   // Ownership.

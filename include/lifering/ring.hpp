@@ -70,10 +70,12 @@ struct claimed_segment {
 
 /// Decides whether diff() counts a node that has restarted as the same owner as before.
 enum class diff_by : std::uint8_t {
-  /// Owners are compared by name, so a restart moves nothing. For routing and for data on disk.
+  /// Owners are compared by name, so a restarted node's ranges don't count as moved. Use this for
+  /// routing, and for data on disk, which survives a restart.
   name,
 
-  /// Epochs are compared too, so a restarted node's ranges count as moved. For data in memory.
+  /// A restarted node (one with a new epoch) counts as a new owner, so its ranges count as moved.
+  /// Use this for data in memory, which a restart loses.
   instance,
 };
 
@@ -127,8 +129,8 @@ class LIFERING_API ring_table {
   /// node has a positive weight.
   const ring_node* owner(std::string_view key) const noexcept LIFERING_LIFETIMEBOUND;
 
-  /// Writes the owner of `keys[i]` to `out[i]`, which beats single lookups from eight keys on.
-  /// Aborts if the sizes differ.
+  /// Writes the owner of `keys[i]` to `out[i]`, which is faster than single lookups for eight or
+  /// more keys. Aborts if the sizes differ.
   void owner(std::span<const std::string_view> keys,
              std::span<const ring_node*> out) const noexcept;
 
@@ -146,9 +148,9 @@ class LIFERING_API ring_table {
 
   // Pins and claims, which all other queries respect too.
 
-  /// Like owner(), but if several nodes share the key's segment, `request_number` selects one. Pass
-  /// a random number, or a counter of this key's requests. Logarithmic in the number of claimed
-  /// segments.
+  /// Like owner(), but if the balancer has spread the key's segment (its slice of the ring) over
+  /// several nodes, `request_number` selects one. Pass a random number, or a counter of this key's
+  /// requests. Logarithmic in the number of claimed segments.
   const ring_node* route(std::string_view key,
                          std::uint64_t request_number) const noexcept LIFERING_LIFETIMEBOUND;
 
@@ -156,7 +158,8 @@ class LIFERING_API ring_table {
   /// placement is `slots`.
   std::uint32_t segment(std::string_view key) const noexcept;
 
-  /// All pinned and claimed segments, in ascending order.
+  /// The segments (slices of the ring) whose owner was set by an operator's pin or the balancer's
+  /// claim, in ascending order.
   std::span<const claimed_segment> claims() const noexcept LIFERING_LIFETIMEBOUND;
 
   /// Returns the entry of claims() for that segment, or null. Takes logarithmic time.
@@ -168,14 +171,14 @@ class LIFERING_API ring_table {
   /// first. Returns their number, which is `out.size()` unless too few nodes are eligible, and 0
   /// for an empty key. A shorter list is a prefix of a longer one.
   ///
-  /// Nodes that claim the key's segment come first. A node that takes only its pins or claims is in
-  /// no other list. Replicas are spread evenly over zones: the best node of every zone comes before
-  /// the second best of any. So nodes in small zones hold more replicas. Nodes without a zone count
-  /// as one zone.
+  /// Nodes that claim the key's segment come first. A node that takes only pinned or claimed keys
+  /// is never a replica of other keys. Replicas are spread evenly over zones: the best node of
+  /// every zone comes before the second best of any. So nodes in small zones hold more replicas.
+  /// Nodes without a zone count as one zone.
   ///
-  /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. Without
-  /// zones, the second node becomes the owner. With zones, the new owner may come from outside the
-  /// list.
+  /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. If the
+  /// owner is removed and there are no zones, the second node of the list becomes the owner. With
+  /// zones, the new owner may come from outside the list.
   ///
   /// The time grows with the number of nodes (`slots`) or of points passed (`classic`, `mixed`).
   /// Allocates only to examine more than sixteen nodes.
@@ -295,9 +298,9 @@ class LIFERING_API ring_view : public ring_table {
   /// Clears the hazard pointer, which allows the ring's state to be freed.
   void release() noexcept {
     if (hazard_ != nullptr) {
-      // Step (3) in lib/ring/publication/publication.hpp. This release store pairs with the
-      // writer's acquire load in any_points_to(). It ensures that our reads of the state are
-      // complete before a writer frees the state.
+      // The release order ensures that our reads of the state are complete before a writer frees
+      // it. This store pairs with the writer's acquire load in any_points_to(), and is step (3) in
+      // lib/ring/publication/publication.hpp.
       hazard_->store(nullptr, std::memory_order_release);
       hazard_ = nullptr;
     }

@@ -143,7 +143,7 @@ class LIFERING_API ring_client {
 
   /// Why the latest attempt failed, if it did:
   ///   - unreachable, timed_out: the member didn't answer;
-  ///   - busy: it has too many clients, or doubts its own ring;
+  ///   - busy: it has too many clients, or its own ring is unreliable, as when it is isolated;
   ///   - invalid_option: it refused the bearer token, cluster or ring, or its placement has no
   ///     table;
   ///   - not_a_member: the answer was malformed.

@@ -14,19 +14,21 @@
 //   1. A change that succeeds was applied exactly once, and was stored before its answer. One that
 //      fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
-//   3. Neither depends on your transport, which may lose, delay, repeat, swap or invent messages.
-//      The first doesn't depend on leases or clocks either. It holds with two holders, a paused
-//      machine and a wiped lease store, as long as the state store keeps what it has acknowledged.
+//   3. Neither guarantee depends on your transport, which may lose, delay, repeat, swap or invent
+//      messages. The first doesn't depend on leases or clocks either. It holds with two holders, a
+//      paused machine and a wiped lease store, as long as the state store keeps what it has
+//      acknowledged.
 //
 // Limits:
-//   - A read trusts the lease, so it can be stale where <lifering/ownership.hpp> allows two
-//     holders. A change that alters nothing is a read that doesn't trust the lease.
+//   - A read is answered from memory, so it can be stale in the cases in which
+//     <lifering/ownership.hpp> allows two holders. To rule that out, read by a change that alters
+//     nothing.
 //   - Each save writes the tenant's whole state and its stored answers, so keep both small.
 //   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
 //     changes of that time and no others. Within seconds the members report it, and go on from
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
-//   - A member that reaches the leases but not the states reports that, and keeps its tenants.
-//     Their requests time out until you drain it.
+//   - A member that reaches the lease store but not the state store reports that, and keeps its
+//     tenants. Their requests time out until you drain it.
 //   - Without `options::keys`, whoever reaches receive() can read and change any tenant. With them,
 //     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
 #pragma once
@@ -106,19 +108,20 @@ struct LIFERING_API tenants_options {
   /// else limits the number of tenants in memory, and even a read of an unknown key creates one.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
-  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Only the time that the
-  /// tenant spends in memory counts, so that a wrong clock can't shorten it. Once the stored
-  /// answers fill `answers_max`, wall-clock time counts too.
+  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Normally a key ages only
+  /// while its tenant is in memory, so that a wrong wall clock can't make it expire early. If the
+  /// stored answers fill `answers_max`, keys expire by the wall clock too, to make room.
   std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
 
   std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.
   std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
-  /// Limits the requests that wait for one tenant, each of which counts 1 KiB more than its size.
-  /// Those for all tenants together may have 64 times as much.
+  /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
+  /// 1 KiB. The limit for all tenants together is 64 times as high.
   std::size_t queue_max = 4 << 20;
-  /// Limits the answers that a tenant stores for idempotency keys, each counted with its key and 32
-  /// extra bytes. Separately, it limits the answers that are stored in case lifering itself resends
-  /// a request: one for each concurrent change, kept for a minute.
+  /// The most bytes of past answers that a tenant stores, so that it can answer a repeated change
+  /// without applying it again. The limit applies separately to two kinds. Answers for idempotency
+  /// keys count with their key and 32 extra bytes. Answers for lifering's own resends are kept for
+  /// a minute, one for each concurrent change.
   std::size_t answers_max = 1 << 20;
 
   /// How many calls of the state store may run at once, each on a thread of its own. 1 to 256.
@@ -166,10 +169,10 @@ struct tenants_status {
 ///     idempotency key was used for another request.
 ///   - errc::empty_key, and errc::message_too_large for a key, a request, an answer or a state.
 ///
-/// After these it may have been, so repeat a change only with its idempotency key:
-///   - errc::timed_out, with the reason in the message. The change can't overtake a later one,
-///     provided that the holder's monotonic clock runs. After the other errors it can, until its
-///     timeout has passed.
+/// After these errors it may have been applied, so repeat a change only with its idempotency key:
+///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
+///     you make later, provided that the holder's monotonic clock runs. After the errors below,
+///     that can happen until the change's timeout has passed.
 ///   - errc::busy: `queue_max` or `answers_max` is reached.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
 ///   - errc::not_found: the answer is gone, because the tenant was erased, a minute has passed, or
@@ -214,9 +217,9 @@ class LIFERING_API tenants {
   pending_call read(std::string_view key, std::string_view request, const request_options& options,
                     callback<result<std::string>> done);
 
-  /// A change that removes the tenant's state and stored answers, so that it is like a new one.
-  /// Neither a former holder nor a repeat of an earlier change can bring them back. For that
-  /// purpose a small record stays in the store, with the tenant's key and its idempotency keys.
+  /// A change that removes the tenant's state and stored answers, so that it is like a new one. A
+  /// small record stays in the store, with the tenant's key and its idempotency keys. It prevents a
+  /// former holder, or a repeat of an earlier change, from bringing the state back.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

@@ -35,12 +35,12 @@ class LIFERING_API network {
   network& operator=(const network&) = delete;
 
   /// Options for one cluster object on this network: options::local() with this name, the cluster
-  /// "test" and no logging, passed through attach().
+  /// "test" and no logging. attach() has already been applied to them.
   lifering::options options(std::string name);
 
-  /// Returns the options with this network as their `transport`. A name keeps its address when it
-  /// is attached again. That is `bind` if it is specific, and otherwise 10.0.0.1:7946,
-  /// 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
+  /// Returns the options with this network as their `transport`. A member's name keeps its address
+  /// when it is attached again. The address is `bind` if that is a specific address, and otherwise
+  /// 10.0.0.1:7946, 10.0.0.2:7946 and so on. Empty `seeds` are set to all addresses so far.
   lifering::options attach(lifering::options given);
 
   /// Silently cuts these members off from all others. Call it again for further partitions. Throws

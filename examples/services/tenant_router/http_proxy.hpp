@@ -35,13 +35,13 @@ using namespace std::chrono_literals;
 inline constexpr std::size_t request_body_max = 1 << 20;
 inline constexpr std::ptrdiff_t hops_max = 8;  ///< The most proxies that a request may pass.
 
-/// Each client may occupy a buffer and a region of the spool, so a proxy takes fewer of them.
+/// A proxy accepts fewer clients than a plain server, because it stores each client's request body
+/// in memory or in a temporary file.
 inline constexpr server_options proxy_options{
     .threads = 1, .clients_max = 1024, .header_timeout = 5s};
 
-/// One temporary file for all large bodies, with a region of `request_body_max` bytes for each. In
-/// memory the bodies would need a common limit, and uploads that stall would keep all others
-/// waiting for that memory.
+/// One temporary file for all large bodies, with a region of `request_body_max` bytes for each. A
+/// file is used because memory would need a total limit, which a few stalled uploads could use up.
 struct spool {
   struct closer {
     void operator()(std::FILE* opened) const { std::fclose(opened); }
@@ -55,7 +55,8 @@ struct spool {
   off_t end = 0;  ///< The end of the regions that have ever been used.
 };
 
-/// The body of a request. Up to `buffer_size` bytes stay in memory, and the rest goes to the spool.
+/// The body of a request. Up to `buffer_size` bytes stay in memory, and the rest goes to a
+/// temporary file (the spool).
 class stored_body {
  public:
   explicit stored_body(spool& overflow) : spool_(overflow) {}
@@ -95,6 +96,7 @@ class stored_body {
   }
 
  private:
+  /// The offset of this body's region in the temporary file. The first call reserves the region.
   off_t region() {
     if (region_) return *region_;
     if (spool_.free_regions.empty()) {
@@ -132,15 +134,16 @@ class connection_pool : public asio::execution_context::service {
 
   /// Returns an idle connection with this key, or else a socket that isn't open.
   tcp::socket take(const std::string& key, const asio::any_io_executor& executor) {
-    // We drop idle connections after 1 s. Backends keep them longer, so no request meets one that
-    // is just being closed.
+    // Drop connections that have been idle for 1 s. Backends wait longer before they close one, so
+    // we never send a request on a connection that the backend is just closing.
     const auto oldest = steady_clock::now() - 1s;
-    idle_.remove_if([oldest](const entry& each) { return each.since < oldest; });
+    idle_.remove_if([oldest](const entry& each) { return each.idle_since < oldest; });
     const auto found = std::ranges::find(idle_, key, &entry::key);
     if (found == idle_.end()) return tcp::socket(executor);
     tcp::socket socket = std::move(found->socket);
     idle_.erase(found);
-    // If there is anything to read, the server has closed it or has sent what nobody asked for.
+    // An idle socket must have nothing to read. Otherwise the backend has closed the connection or
+    // has sent stray bytes.
     char byte = 0;
     const bool is_usable =
         ::recv(socket.native_handle(), &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
@@ -156,7 +159,7 @@ class connection_pool : public asio::execution_context::service {
   struct entry {
     std::string key;
     tcp::socket socket;
-    steady_clock::time_point since;
+    steady_clock::time_point idle_since;
   };
 
   void shutdown() override { idle_.clear(); }
@@ -207,7 +210,7 @@ class exchange : connection {
   awaitable<void> relay_to(client& peer) {
     const auto length = parser_->content_length();
     const bool is_chunked = !length && has_body_ && peer.version == 11;
-    // Closing the connection marks the end of the body.
+    // With neither a length nor chunks, only closing the connection can mark the end of the body.
     if (!length && has_body_ && !is_chunked) peer.keep_alive = false;
     remove_hop_by_hop(header_);
     if (length) header_.content_length(length);
@@ -241,7 +244,8 @@ class exchange : connection {
   }
 
   awaitable<void> write_request(tcp::endpoint address, const stored_request& incoming) {
-    // Some servers don't read the body of a GET or the like, and take it for the next request.
+    // Don't reuse the connection after a GET or the like that has a body. Some backends don't read
+    // such a body, and would parse it as the next request.
     const http::verb method = incoming.method();
     is_reusable_ = incoming.content.size() == 0 || method == http::verb::post ||
                    method == http::verb::put || method == http::verb::patch;
@@ -252,7 +256,8 @@ class exchange : connection {
       bytes += (std::ostringstream() << "Host: " << address << "\r\n").str();
     bytes += is_reusable_ ? "\r\n" : "Connection: close\r\n\r\n";
 
-    // A server may answer and close before it has read everything, so we read after an error too.
+    // A write error only ends this loop, and the caller still reads the response. A backend may
+    // answer and close before it has read the whole request.
     boost::system::error_code error;
     stream.expires_after(timeout_);
     for (std::size_t sent = 0; !error && (sent < incoming.content.size() || !bytes.empty());) {
@@ -271,18 +276,18 @@ class exchange : connection {
       parser_->skip(is_head);
       co_await read_header(*parser_);
     } while (parser_->get().result_int() / 100 == 1);
-    // A copy, because the parser later adds the fields of a trailer.
+    // Copy the header now, because the parser later adds the fields of a trailer to its own.
     header_.base() = parser_->get().base();
     has_body_ = !parser_->is_done();
     if (has_body_) co_await read_piece(*parser_);
   }
 
-  std::string key_;
+  std::string key_;  ///< The key of this connection in the connection_pool.
   steady_clock::duration timeout_;
   std::optional<http::response_parser<body>> parser_;
   response header_;
   bool was_sent_ = false;
-  bool is_reusable_ = false;
+  bool is_reusable_ = false;  ///< The connection may go back to the pool after the response.
   bool has_body_ = false;
 };
 

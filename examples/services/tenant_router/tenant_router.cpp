@@ -58,16 +58,16 @@ constexpr const char* usage =
 If LIFERING_KEY_FILE names a key file, gossip is encrypted with it. HTTP is not.
 )";
 
-constexpr auto agreement_timeout = 5s;
+constexpr auto agreement_timeout = 5s;  ///< How long to wait until all peers have our ring.
 constexpr auto session_idle_time = 10s;
 constexpr auto drain_timeout = 20s;  ///< Sessions that last longer after a SIGTERM are cut off.
 
 struct settings {
   lifering::options member;
   lifering::endpoint http;
-  unsigned busy = 64;
+  unsigned busy = 64;  ///< With this many requests in flight, a backend counts as busy.
   unsigned timeout_ms = 1000;
-  unsigned width = 8;
+  unsigned width = 8;  ///< How many backends may share one tenant.
   unsigned least_load = 50;
   unsigned interval_ms = 5000;
 };
@@ -178,7 +178,7 @@ class backend {
 class router {
  public:
   router(lifering::cluster& cluster, const settings& given)
-      : cluster_(cluster), busy_(given.busy), timeout_(given.timeout_ms) {}
+      : cluster_(cluster), busy_threshold_(given.busy), timeout_(given.timeout_ms) {}
 
   awaitable<void> serve(web::client& client) {
     web::stored_request request(spool_);
@@ -217,19 +217,20 @@ class router {
     return {*member};
   }
 
-  /// The backends to try, in order: the one chosen by load, and then the first three of the
-  /// tenant's preference list.
+  /// The backends to try, in order: the one chosen by load, and then the tenant's owner and its
+  /// next two fallbacks on the ring.
   std::vector<lifering::member> candidates(const std::string& tenant) {
     auto targets = cluster_.owners(tenant, 3);
     const auto ring = cluster_.ring();
-    // A backend that isn't busy counts as having no load. With few requests in flight, chance alone
-    // would otherwise exceed its share and send tenants elsewhere.
+    // Report a load of 0 for a backend below the busy threshold. With only a few requests in
+    // flight, a backend often exceeds its share by chance, which is no reason to divert a tenant.
     const auto load = [this](const lifering::ring_node& node) -> std::uint64_t {
       const std::size_t count = in_flight_.count(node.name);
-      return count < busy_ ? 0 : count;
+      return count < busy_threshold_ ? 0 : count;
     };
     const lifering::ring_node* picked = ring.pick(tenant, load, in_flight_.size(), 1250);
-    // Unless the request spills over, it goes to any one of the backends that share the tenant.
+    // If pick() chose the owner, the owner isn't overloaded. The balancer may have spread the
+    // tenant over several backends, so choose one of those at random.
     if (picked == ring.owner(tenant)) picked = ring.route(tenant, random_());
     if (picked == ring.owner(tenant)) return targets;
     const auto members = cluster_.members();
@@ -255,8 +256,8 @@ class router {
     for (const lifering::member& target : targets) {
       const auto address = lifering::endpoint::parse(target.service);
       if (!address) continue;
-      // Tenants share no connection. So even a backend that loses track of where a request ends
-      // can't give one tenant's answer to another.
+      // The pool's key includes the tenant, so tenants share no connection. Then even a backend
+      // that loses track of where a request ends can't give one tenant's answer to another.
       web::exchange exchange(client, target.service + ' ' + std::string(request["X-Tenant"]),
                              timeout_);
       const auto deadline = steady_clock::now() + timeout_;
@@ -266,14 +267,15 @@ class router {
       if (answered) co_return co_await exchange.relay_to(client);
       static_cast<void>(lifering::monitor(cluster_).suspect(target.name));  // Asks for a probe.
       if (exchange.was_sent() && !is_repeatable) break;
-      // A tenant that overloads the backend to which it is pinned must not reach the others.
+      // After a timeout, try no other backend for a pinned tenant. The tenant may have overloaded
+      // its own backend, and would overload the others too.
       if (steady_clock::now() >= deadline && is_pinned(std::string(request["X-Tenant"]))) break;
     }
     co_await client.reply(text_response("the backend doesn't answer", status::bad_gateway));
   }
 
   lifering::cluster& cluster_;
-  unsigned busy_;
+  unsigned busy_threshold_;
   std::chrono::milliseconds timeout_;
   web::spool spool_;
   std::multiset<std::string> in_flight_;  ///< The backend's name, for each request in flight.
@@ -288,8 +290,8 @@ void warn_if_failed(const lifering::result<>& outcome) {
 // The main thread only waits here for a signal or the member's end.
 boost::asio::io_context main_loop;
 
-/// Serves until a signal comes or the member ends. A backend can't call begin_leave() on the
-/// signal, because the routers must know it for as long as it has sessions.
+/// Serves until a signal comes or the member ends. The signal doesn't call begin_leave(), because a
+/// backend must stay in the routers' member lists until its sessions have ended.
 void serve_until_signal(lifering::cluster& cluster) {
   cluster.on_event([](const lifering::end_event&) { main_loop.stop(); });
   cluster.serve_when_joined();
@@ -315,7 +317,7 @@ int run_backend(settings given) {
 int run_router(settings given) {
   given.member.weight = *lifering::weight::from_thousandths(0);  // An observer owns no keys.
   lifering::cluster cluster(given.member);
-  cluster.start().serve_when_joined();  // Without a ring, we could only refuse requests.
+  cluster.start().serve_when_joined();  // Join before opening the port: routing needs the ring.
   {
     router routes(cluster, given);
     const web::server server = serve_http(given.http, routes);

@@ -19,9 +19,9 @@ class database {
   /// Takes a connection string of libpq, such as "host=db dbname=shop". Connects when needed.
   explicit database(std::string address) : address_(std::move(address)) {}
 
-  /// Returns the first column of the statement's first row, or nothing if there is no row. The
-  /// first parameter chooses the connection. Throws std::runtime_error if the statement fails.
-  /// The statement must be idempotent, because it is repeated once if the connection breaks.
+  /// Returns the first column of the statement's first row, or nothing if there is no row. The hash
+  /// of `parameters[0]` selects the pooled connection. Throws std::runtime_error if the statement
+  /// fails. The statement must be idempotent, because it is repeated once if the connection breaks.
   std::optional<std::string> query(const char* statement,
                                    const std::vector<std::string>& parameters) {
     std::vector<const char*> values;
@@ -31,7 +31,8 @@ class database {
     auto& [mutex, connection] = pool_[std::hash<std::string>()(parameters.at(0)) % pool_.size()];
     const std::lock_guard lock(mutex);
     std::unique_ptr<PGresult, decltype(&PQclear)> rows(nullptr, PQclear);
-    // After a restart of the server, a connection turns out to be broken only when it is used.
+    // Try twice, because a connection that a restart of the server has broken looks fine until it
+    // is used.
     for (int attempt = 0; attempt < 2; ++attempt) {
       if (PQstatus(connection.get()) != CONNECTION_OK) connection.reset(connect());
       if (PQstatus(connection.get()) != CONNECTION_OK) break;
@@ -53,7 +54,7 @@ class database {
                                  "keepalives_interval", "dbname",           nullptr};
     const char* const values[] = {"2", "4000", "2", "1", address_.c_str(), nullptr};
     PGconn* const connection = PQconnectdbParams(names, values, 1);
-    if (PQstatus(connection) == CONNECTION_OK)  // A failed connection keeps its error message.
+    if (PQstatus(connection) == CONNECTION_OK)  // A query would overwrite the connect error.
       PQclear(PQexec(connection, "SET statement_timeout = '5s'"));
     return connection;
   }

@@ -33,12 +33,13 @@ inline std::shared_ptr<grpc::Channel> channel_to(const std::string& address) {
 
 using status_callback = std::function<void(grpc::Status)>;
 
-/// What to do with a call. Neither function may block or throw. Each must call its last argument
-/// once, at any time and on any thread, and touch nothing of the call afterwards.
+/// A gRPC call's key, and how to execute the call here or forward it. Neither function may block or
+/// throw. Each must call its last argument once, at any time and on any thread, and touch nothing
+/// of the call afterwards.
 struct keyed_call {
   std::string key;
-  /// Only a read-only call is repeated when it may have been executed. To be idempotent is not
-  /// enough: an attempt that we have given up can still run later, and undo a newer call.
+  /// If true, the call is retried even if an earlier attempt may have run. Don't set it for an
+  /// idempotent write: an abandoned attempt can still run later, and overwrite a newer write.
   bool is_read_only;
   /// Executes the call on this member, which holds the key.
   std::function<void(const lifering::tenure&, status_callback)> handle;
@@ -47,9 +48,9 @@ struct keyed_call {
       forward;
 };
 
-/// Takes a call to the holder of its key, and repeats it while that is unavailable, for up to 15 s
-/// or until the client gives up. A failure with the trailer "x-not-executed" has had no effect.
-/// Return `new dispatcher(...)` from the call's method; the object deletes itself.
+/// Executes a call on the member that holds its key, and retries while that member is unavailable,
+/// for up to 15 s or until the client gives up. A failure with the trailer "x-not-executed" has had
+/// no effect. Return `new dispatcher(...)` from the call's method; the object deletes itself.
 class dispatcher final : public grpc::ServerUnaryReactor {
  public:
   dispatcher(lifering::ownership& keys, grpc::CallbackServerContext& context, keyed_call call)
@@ -79,41 +80,43 @@ class dispatcher final : public grpc::ServerUnaryReactor {
     guard_ = std::move(guard);
     call_.handle(*guard_, [this](grpc::Status status) {
       if (!std::exchange(guard_, {})->valid()) status = {grpc::UNAVAILABLE, "the key was lost"};
-      may_be_executed_ = true;
+      may_have_run_ = true;
       conclude(status);
     });
   }
 
   void forward(const std::string& address) {
     const auto channel = channel_to(address);
-    // Don't send on a broken channel. A call that was never sent is known not to have run, so even
-    // a write can be repeated on the successor of a dead holder.
+    // If the channel is not connected, fail without sending. The call has then certainly not run,
+    // so even a write can be retried once another member has taken over the key.
     if (channel->GetState(true) != GRPC_CHANNEL_READY)
       return conclude({grpc::UNAVAILABLE, "there is no connection to the holder at " + address});
     forward_context_ = grpc::ClientContext::FromCallbackServerContext(context_);
     for (std::size_t hop = 0; hop <= hops_; ++hop)
       forward_context_->AddMetadata("x-hop", "1");
-    // A frozen holder never answers. A read-only call may be repeated on its successor, so it gets
-    // a short deadline.
+    // Give a read-only call a short deadline. If the key's holder is frozen, that leaves time to
+    // retry on the member that takes over the key.
     const auto soon = std::min(deadline_, clock::now() + milliseconds(2000));
     forward_context_->set_deadline(call_.is_read_only ? soon : deadline_);
     call_.forward(channel, forward_context_.get(), [this](grpc::Status status) {
       const auto& trailers = forward_context_->GetServerTrailingMetadata();
-      may_be_executed_ |= !trailers.contains("x-not-executed");
+      may_have_run_ |= !trailers.contains("x-not-executed");
       if (!trailers.contains("x-answered"))  // The status is that of gRPC, or of a proxy.
         status = {grpc::UNAVAILABLE, "the holder has not answered: " + status.error_message()};
       conclude(status);
     });
   }
 
+  /// Ends one attempt: schedules a retry if that is safe, and otherwise answers the client.
   void conclude(const grpc::Status& status) {
     const bool is_temporary = status.error_code() == grpc::UNAVAILABLE;
-    const bool may_repeat = is_temporary && (call_.is_read_only || !may_be_executed_);
+    const bool may_repeat = is_temporary && (call_.is_read_only || !may_have_run_);
     const auto next = clock::now() + milliseconds(50);
-    // Only the member that the client has called repeats, so that attempts don't multiply.
+    // Only the member that the client has called retries. If the members that a call is forwarded
+    // to retried too, the attempts would multiply.
     if (may_repeat && hops_ == 0 && next < deadline_ && !context_.IsCancelled())
       return retry_alarm_.emplace().Set(next, [this](bool) { attempt(); });
-    if (!may_be_executed_) context_.AddTrailingMetadata("x-not-executed", "1");
+    if (!may_have_run_) context_.AddTrailingMetadata("x-not-executed", "1");
     context_.AddTrailingMetadata("x-answered", "1");
     Finish(status);
   }
@@ -123,10 +126,11 @@ class dispatcher final : public grpc::ServerUnaryReactor {
   lifering::ownership& keys_;
   grpc::CallbackServerContext& context_;
   const keyed_call call_;
+  /// How often the call was forwarded before it reached this member.
   const std::size_t hops_ = context_.client_metadata().count("x-hop");
   const clock::time_point deadline_ =
       std::min(context_.deadline(), clock::now() + milliseconds(15000));
-  bool may_be_executed_ = false;
+  bool may_have_run_ = false;
   lifering::guard guard_;
   std::unique_ptr<grpc::ClientContext> forward_context_;
   std::optional<grpc::Alarm> retry_alarm_;

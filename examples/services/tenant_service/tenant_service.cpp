@@ -60,9 +60,9 @@ tenant& tenant_of(const lifering::tenure& held) {
   return *held.get<std::shared_ptr<tenant>>();
 }
 
-/// Writes our fencing token to the tenant's row, which shuts out all earlier holders, and loads its
-/// items. That write is conditional too, so a member that stalls here can't shut out a
-/// successor.
+/// Loads the tenant's items, and writes our fencing token to its row, so that the database refuses
+/// writes of earlier holders. Throws if the row has a greater fencing token, which means that
+/// another member has acquired the tenant after us.
 void load(database& db, const lifering::tenure& held) {
   const auto items = db.query(
       "INSERT INTO tenants VALUES ($1, $2, 0, '') ON CONFLICT (name) "
@@ -77,9 +77,9 @@ void load(database& db, const lifering::tenure& held) {
   held.state() = loaded;
 }
 
-/// Writes the tenant's items, unless the row is newer. So it also repairs a row that a failover of
-/// the database has lost. Returns false if another member has acquired the tenant since we did.
-/// Throws if the database is down.
+/// Writes the tenant's items to its row, unless the row is newer. A row that is missing or outdated
+/// after a failover of the database is repaired that way. Returns false if another member has
+/// acquired the tenant since we did. Throws if the database is down.
 bool store(database& db, const lifering::tenure& held) {
   tenant& state = tenant_of(held);
   const std::lock_guard in_order(state.writing);
@@ -97,8 +97,8 @@ bool store(database& db, const lifering::tenure& held) {
   return stored.has_value();
 }
 
-/// A `release` that throws is repeated. If store() returns false instead, a later holder has the
-/// tenant, and there is nothing left to do.
+/// The handlers that load and store a tenant. If store() throws, lifering calls `release` again. A
+/// result of false is ignored, since another member has the tenant and a retry can't help.
 lifering::ownership_handlers handlers_for(const std::shared_ptr<database>& db) {
   return {.acquire = [db](const lifering::tenure& held) { load(*db, held); },
           .release = [db](const lifering::tenure& held) { store(*db, held); }};
@@ -137,6 +137,7 @@ class writer_threads {
   std::vector<std::jthread> threads_;
 };
 
+/// Whether the text is a valid name for a tenant or an item.
 bool is_name(const std::string& text) {
   return !text.empty() && text.size() <= 256 && text.find_first_of({'\n', '\0'}) == text.npos;
 }
@@ -153,8 +154,8 @@ std::int64_t list(tenant& state, tenants::ListReply& reply, std::int64_t known_v
   return state.version;
 }
 
-/// Serves one call of Watch. It holds a guard, which delays any move of its tenant, so it must end
-/// when the guard's stop token says so.
+/// Serves one call of Watch. Its lifering::guard keeps the tenant from moving to another member, so
+/// it ends the call when the guard's stop token is triggered.
 class watcher final : public grpc::ServerWriteReactor<tenants::ListReply> {
  public:
   watcher(lifering::ownership& keys, grpc::CallbackServerContext& call, const std::string& key)
@@ -267,12 +268,14 @@ class service final : public tenants::Tenants::CallbackService {
     return true;
   }
 
+  /// Removes and returns the tenant's first item, or "" if there is none.
   static std::string take(tenant& state) {
     const std::lock_guard lock(state.mutex);
     ++state.version;
     return state.items.empty() ? "" : state.items.extract(state.items.begin()).value();
   }
 
+  /// Answers a change: at once, or if `is_durable`, after it is written to the database.
   void acknowledge(const lifering::tenure& held, bool is_durable, const status_callback& done) {
     if (!is_durable) return done(grpc::Status::OK);
     writers_.post([=, this] { done(store_now(held)); });
@@ -285,7 +288,7 @@ class service final : public tenants::Tenants::CallbackService {
     } catch (const std::runtime_error& error) {
       return {grpc::UNAVAILABLE, error.what()};
     }
-    // Our copy is out of date, so it must be loaded again.
+    // Another member has acquired the tenant since we loaded it, so drop our outdated copy.
     keys_.deactivate(held.key()).or_throw();
     return {grpc::UNAVAILABLE, "a later holder has acquired the tenant"};
   }
@@ -332,7 +335,8 @@ int run(settings given) {
   std::cout << "gossip " << cluster.self().address.to_string() << " grpc "
             << given.grpc_address.to_string() << std::endl;
 
-  // We are not ready before we serve, so this listener misses no change.
+  // Report readiness to gRPC's health check. The member can't be ready before serve_when_joined()
+  // below, so this listener is registered in time.
   const auto health = cluster.on_event([&](const lifering::readiness_event& event) {
     server->GetHealthCheckService()->SetServingStatus(event.readiness.ready);
   });

@@ -14,9 +14,10 @@ namespace lifering {
 /// The options of a cache_node. All members must have the same `name` and `shard_bits`. A rolling
 /// restart can change the others.
 struct LIFERING_API cache_node_options {
-  /// The memory for the entries of all caches on this member, in bytes, at least 64 KiB. The near
-  /// cache may take an eighth more; see `cache_options::near_time`. A value that exceeds its
-  /// owner's limit is loaded by each member that wants it.
+  /// The memory for the entries of all caches on this member, in bytes, at least 64 KiB. Local
+  /// copies of other members' values may take an eighth more; see `cache_options::near_time`. A
+  /// value that is too large for its owner's memory is not cached, so each member that wants it
+  /// loads it.
   std::size_t memory = std::size_t{64} << 20;
 
   /// The name of the cache's entry in member::services, and so of its service ring. 1 to 64 bytes.
@@ -35,7 +36,7 @@ struct LIFERING_API cache_node_options {
   std::string advertise{};
 
   /// How many members hold each entry, including its owner, 1 to 8. set() and remove() wait for all
-  /// of them. While members differ, the greatest value applies.
+  /// of them. If members have different values, the greatest applies.
   unsigned replicas = 1;
 
   /// The base-2 logarithm of the number of shards, 1 to 16. Allow at least 50 shards for each
@@ -55,9 +56,9 @@ struct LIFERING_API cache_node_options {
   std::chrono::milliseconds lease{1000};
 
   /// How long cache nodes that can't reach a majority bypass the cache and fail set() and remove().
-  /// Then they start an empty cache of their own. When the partition heals, the losing side
-  /// invalidates the keys that it has changed, except those whose owner is gone. From twice `lease`
-  /// to ten years.
+  /// Then they start an empty cache of their own. When the partition heals, only one side's cache
+  /// is kept. The keys that the other side has changed meanwhile are removed from it, except those
+  /// whose owner is gone. From twice `lease` to ten years.
   std::chrono::milliseconds partition_timeout{30000};
 
   /// The cluster-wide rate limit for copying shards. A shard's old owner serves it until the copy
@@ -65,15 +66,15 @@ struct LIFERING_API cache_node_options {
   std::uint64_t move_bytes_per_second = 256 << 20;
 
   /// How many of this member's get() calls may be waiting. Requests from peers have a separate
-  /// limit of the same size. Further ones fail with errc::busy. Once gets of popular keys reach
-  /// half of this limit, those keys are also loaded locally. 1 to 10,000,000.
+  /// limit of the same size. Further ones fail with errc::busy. Once the waiting gets of popular
+  /// keys reach half of this limit, this member also loads those keys itself. 1 to 10,000,000.
   std::size_t requests_max = 65536;
 
   /// The first option that is out of range, if any.
   std::optional<problem> validate() const;
 };
 
-/// The options of a cache. They may differ between members, but see `near_time`.
+/// The options of a cache. They may differ between members, though `near_time` should be equal.
 struct LIFERING_API cache_options {
   /// How long a value or a "not found" is kept, unless it has an expiry of its own. Up to ten
   /// years; 0 keeps it until it is evicted or removed.
@@ -91,16 +92,17 @@ struct LIFERING_API cache_options {
   /// owns. That keeps a popular key from overloading its owner. Up to 1 min; 0 asks the owner every
   /// time.
   ///
-  /// set() and remove() wait this long for the copies to expire, so while members differ in this
-  /// option, a copy may outlast them. A value may be returned for this long after its `expiry`.
+  /// set() and remove() wait this long for the copies to expire, so a member with a greater
+  /// `near_time` may still return the old value afterwards. A value may be returned for this long
+  /// after its `expiry`.
   std::chrono::milliseconds near_time{100};
 
   /// After this time a load is abandoned, and begun again for the callers that still wait. 10 ms to
   /// 1 h.
   std::chrono::milliseconds load_timeout{10000};
 
-  /// How many calls of the loader may run at once on this member, 1 to 1024. Up to 1024 loads that
-  /// have exceeded `load_timeout` don't count.
+  /// How many calls of the loader may run at once on this member, 1 to 1024. Calls that hang beyond
+  /// `load_timeout` don't count against this limit, up to 1024 of them.
   unsigned loaders = 128;
 
   /// The first option that is out of range, if any.
@@ -109,7 +111,8 @@ struct LIFERING_API cache_options {
 
 /// The state of a cache_node, and its counters since it was constructed.
 struct cache_node_stats {
-  /// The node may answer requests: it has a lease, or is idle and can get one when a request comes.
+  /// The node may answer requests. Either a majority has recently answered its pings (see
+  /// `cache_node_options::lease`), or it is idle and will ping them when a request comes.
   bool serving = false;
   bool balanced = false;          ///< No rebalancing is in progress.
   std::size_t nodes = 0;          ///< Cache nodes, including this one.
@@ -128,7 +131,7 @@ struct cache_node_stats {
   /// Reads that were answered together with a concurrent read of the same key. Only the program
   /// lifering-cache does that.
   std::uint64_t shared_reads = 0;
-  std::uint64_t backup_reads = 0;  ///< Reads answered here because the owner was silent.
+  std::uint64_t backup_reads = 0;  ///< Reads served from a backup, as the owner was silent.
   std::uint64_t failed = 0;        ///< Requests that ended with an error.
   std::uint64_t resets = 0;        ///< How often the node dropped its entries and rejoined.
 };

@@ -9,7 +9,8 @@
 //   - The first event about a peer is `joined`. After `suspected` comes `recovered`, `failed`,
 //     `left`, or `updated` if it has restarted. After `failed` or `left` comes `joined`.
 //   - When a member event is delivered, ring() already includes the change, and the ring event
-//     follows. Changes within 300 ms after a new ring wait for the next ring.
+//     follows. However, changes within 300 ms after a new ring are collected, and show only in the
+//     next ring.
 //   - Each ring event's `before` is the previous one's `after`.
 //   - If the listeners fall 4096 events behind, waiting events are merged. The last state is always
 //     delivered.
@@ -37,11 +38,11 @@ enum class event_kind : std::uint8_t {
   joined,      ///< The member is new, or is back after it failed or left.
   updated,     ///< The member has restarted, or a field other than `state` has changed.
   suspected,   ///< The member has missed probes, but keeps its keys.
-  recovered,   ///< The member has refuted a suspicion.
+  recovered,   ///< The member was suspected, but has proved to be alive.
   failed,      ///< The member was declared failed, and its keys have moved.
   left,        ///< The member has left gracefully, and its keys have moved.
   superseded,  ///< Another process has taken this member's name, so this one has stopped.
-  isolated,    ///< No peer answers; see `options::take_all_when_isolated`.
+  isolated,    ///< No peer answers this member; see `options::take_all_when_isolated`.
 
   /// The peers had declared this member failed and taken its keys. JSON and to_string() call this
   /// "evicted".
@@ -53,7 +54,8 @@ struct member_event {
   event_kind kind{};                           ///< What happened.
   std::uint64_t number = 0;                    ///< The event's sequence number.
   std::chrono::system_clock::time_point time;  ///< When this process learned of the change.
-  /// How many earlier events about this member it replaces, because the listeners were slow.
+  /// How many earlier events about this member were merged into this one, because the listeners
+  /// were slow.
   std::uint32_t merged = 0;
   member subject;  ///< The member after the change.
 

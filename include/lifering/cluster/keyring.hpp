@@ -87,7 +87,8 @@ class LIFERING_API keyring {
   result<> add_file(const std::string& path);
 
   /// Replaces the keys with those now in the files given to add_file(). The first file must exist,
-  /// and its first key becomes primary. Fails if a file still has a key that remove() has removed.
+  /// and its first key becomes primary. Fails if a file still has a key that remove() has removed,
+  /// so that such a key can't come back.
   result<> reload();
 
   /// The path of the first file that add_file() has read. Empty if there is none.

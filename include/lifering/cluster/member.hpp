@@ -62,13 +62,14 @@ struct member {
   /// another address gets its keys back.
   std::string name;
 
-  /// Identifies one life of the member; a later one has a greater epoch. An equal epoch proves that
-  /// the process has not restarted. A running process also raises its epoch if its peers remember a
-  /// greater one, usually when it joins, or after monitor::forget().
+  /// Identifies one run of the member's process: after a restart, the epoch is greater. An equal
+  /// epoch proves that the process has not restarted. The epoch can also rise without a restart: if
+  /// the peers remember a greater one for this name, which usually shows at the join, or after
+  /// monitor::forget().
   std::uint64_t epoch = 0;
 
-  /// SWIM's incarnation number. The member raises it when it refutes a suspicion or changes a field
-  /// below.
+  /// SWIM's incarnation number, by which peers tell newer news about the member from older. The
+  /// member raises it when it changes a field below, or denies a suspicion that it has failed.
   std::uint64_t incarnation = 0;
 
   member_state state = member_state::alive;    ///< Whether it is alive, suspected or gone.

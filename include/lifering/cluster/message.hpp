@@ -33,8 +33,8 @@ struct message {
 /// What messenger::query() asks. Topic and payload together must fit into `limits.datagram` with
 /// about 130 bytes of headers, the sender's name, and 70 more bytes if encrypted.
 struct question {
-  /// The topic selects the listeners, which get the payload. Topics that begin with "lifering." are
-  /// reserved.
+  /// The listeners that messenger::on_query() has registered for this topic get the payload. Topics
+  /// that begin with "lifering." are reserved.
   std::string topic;
   std::string payload{};
   /// The members to ask. Empty: all, including this one.

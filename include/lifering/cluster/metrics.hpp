@@ -56,8 +56,8 @@ struct peer_status {
   std::optional<std::chrono::milliseconds> heard_ago{};   ///< Time since its latest packet.
   std::optional<std::chrono::microseconds> round_trip{};  ///< Measured by a direct ping.
   std::optional<std::uint64_t> fingerprint{};             ///< Its last reported ring checksum.
-  /// Whether the peer has this member's ring. Empty from a local change until the peer's next
-  /// packet.
+  /// Whether the peer has this member's ring. After this member's ring has changed, it is empty
+  /// until the peer's next packet arrives.
   std::optional<bool> agrees{};
 };
 

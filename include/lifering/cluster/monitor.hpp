@@ -19,8 +19,8 @@
 namespace lifering {
 
 /// Observes and operates a member. It is a cheap reference to a cluster object, which must outlive
-/// it, and follows the rules of `cluster` for threads and errors. Only functions with a callback
-/// form wait.
+/// it, and follows the rules of `cluster` for threads and errors. Only the functions that also have
+/// an overload with a callback can block.
 class LIFERING_API monitor {
  public:
   /// Refers to a cluster object, which need not have been started.
@@ -76,8 +76,8 @@ class LIFERING_API monitor {
 
   // Failures.
 
-  /// Probes a peer now, for example after your own connection to it broke. A peer that answers is
-  /// not suspected. Errors: unknown_member.
+  /// Probes a peer now, for example after your own connection to it broke. The peer becomes
+  /// suspected only if it doesn't answer. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
   /// Force-leave: tells the cluster that a failed member won't return, so that it counts as having

@@ -55,7 +55,8 @@ struct protocol_options {
   std::chrono::milliseconds gossip_interval{200};
   unsigned gossip_peers = 3;
 
-  /// Each member sends an update multiplier x ceil(log10(members + 1)) times. 1 to 100.
+  /// Scales how often each member gossips one update: retransmit_multiplier x ceil(log10(members +
+  /// 1)) times. 1 to 100.
   unsigned retransmit_multiplier = 4;
 
   /// How often a member exchanges its whole member list with a random peer (anti-entropy). Above 32
@@ -70,14 +71,14 @@ struct protocol_options {
   /// How long failed and left members are remembered. At least 10 probe intervals; at most 7 days.
   std::chrono::milliseconds tombstone_time{std::chrono::hours{24}};
 
-  /// How long a failed member that has not been replaced makes `lifering status` call the cluster
-  /// unhealthy. Raise it if a rebooting host must hold up `lifering rolling` for longer. 0 to 7
-  /// days, in whole seconds.
+  /// After a member has failed, `lifering status` calls the cluster unhealthy for this long, unless
+  /// a new member replaces it. A rolling restart (`lifering rolling`) pauses meanwhile, so raise
+  /// this if it should wait longer for a rebooting host. 0 to 7 days, in whole seconds.
   std::chrono::milliseconds missing_time{std::chrono::minutes{1}};
 
-  /// Flap damping: a member that fails twice within five times this duration stays out of the ring
-  /// this long after it returns. Further failures double the time, up to 16-fold. Restarts and mass
-  /// failures don't count. 0 (off), or 1 s to 1 h.
+  /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
+  /// applies from the second failure within 5 x `hold_down`. Further failures double the time, up
+  /// to 16-fold. Restarts and mass failures don't count. 0 (off), or 1 s to 1 h.
   std::chrono::milliseconds hold_down{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -89,7 +90,8 @@ struct limit_options {
   std::size_t members = 16384;    ///< Alive or suspected members, 2 to 1,000,000.
   std::size_t tombstones = 4096;  ///< Failed and left members remembered, 16 to 1,000,000.
   /// The limit for open TCP connections, 4 to 10,000. Incoming connections may use three quarters
-  /// of it, but only five eighths if they come from hosts on which no known member runs.
+  /// of it, which leaves room for outgoing ones. Those from hosts without a known member may use
+  /// only five eighths, which leaves room for peers.
   std::size_t streams = 192;
   /// The limit for incoming connections from one IPv4 address or IPv6 /64, 1 to 10,000. Members
   /// behind one NAT share it. Keep it well below `streams`.
@@ -170,8 +172,8 @@ struct LIFERING_API options {
   /// behind NAT. The port defaults to the bound one. A seed probes this address before it admits
   /// the member.
   ///
-  /// Empty means the bound address. For a wildcard, that is the local address of the route to the
-  /// seeds, which is chosen anew if the host loses it.
+  /// Empty means the bound address. If `bind` is a wildcard, it means the local IP address from
+  /// which this host reaches the seeds. That is chosen anew if the host loses the address.
   std::string advertise{};
 
   /// The members through which start() joins the cluster. One running seed is enough. A member
@@ -238,11 +240,11 @@ struct LIFERING_API options {
 
   /// Whether the member owns keys before it has joined a peer. Choose false if a member that can't
   /// reach its seeds must not take all keys. It then stays `joining` until it has joined once or
-  /// has bootstrapped a new cluster. This is no protection against a later partition.
+  /// has founded (*bootstrapped*) a new cluster. This is no protection against a later partition.
   ///
-  /// A member bootstraps when all its seeds have led only to itself for five seconds, or ten probe
-  /// intervals if that is less. With several seeds, the first member therefore owns nothing until a
-  /// second one starts.
+  /// A member bootstraps when its attempts to contact the seeds have reached only the member itself
+  /// for five seconds, or ten probe intervals if that is less. With several seeds, the first member
+  /// therefore owns nothing until a second one starts.
   bool serve_alone = true;
 
   /// How many members must gather before a new cluster starts to serve, as in Consul. The member
@@ -271,9 +273,9 @@ struct LIFERING_API options {
   /// socket, which contains a `/` or ends in `.sock`. See <lifering/control.hpp>. Empty: nowhere.
   control_address control{};
 
-  /// The service ring for requests to `control` that name no ring. Set it if the application routes
-  /// all its keys by that ring. Empty: the ring that `ownership_options::is_default_ring` selects,
-  /// or else the cluster ring.
+  /// The name of the service ring (see cluster::ring()) that HTTP requests to `control` refer to if
+  /// they name no ring. Set it if the application routes all its keys by that ring. Empty: the ring
+  /// that `ownership_options::is_default_ring` selects, or else the cluster ring.
   std::string control_ring{};
 
   /// The bearer token that TCP clients of `control` need, except for GET /ready and GET /metrics:
@@ -300,8 +302,8 @@ struct LIFERING_API options {
   [[nodiscard]] std::optional<problem> validate() const;
 };
 
-/// Reads the environment variables of `lifering-agent` over `defaults`. Each flag of its `--help`
-/// has one: `--key-file` is LIFERING_KEY_FILE. The usual ones are:
+/// Returns `defaults`, overridden by the environment variables of the program `lifering-agent`.
+/// Each flag of its `--help` has a variable: `--key-file` is LIFERING_KEY_FILE. The usual ones are:
 ///
 ///     LIFERING_NAME, LIFERING_CLUSTER   required unless `defaults` has them
 ///     LIFERING_JOIN                     `seeds`, separated by commas

@@ -57,8 +57,9 @@ class LIFERING_API routing {
 
   // Reading.
 
-  /// The current ring. Unlike cluster::ring(service), it doesn't count against the limit of service
-  /// rings, so the name may come from a request. It may take a lock and build the ring.
+  /// The current ring. Unlike cluster::ring(service), this doesn't count against the limit of 64
+  /// service rings, so the service's name may come from an untrusted request. It may take a lock
+  /// and build the ring.
   ring_snapshot snapshot() const;
 
   /// Like cluster::owner() and cluster::owners(), on snapshot().
@@ -86,8 +87,8 @@ class LIFERING_API routing {
   pending_call pin(std::string_view key, std::string_view member, std::chrono::milliseconds timeout,
                    callback<result<>> done) const;
 
-  /// Removes a key's pin, if it has one. Errors: unreachable if a failed member has the pin, which
-  /// would return with that member.
+  /// Removes a key's pin, if it has one. Errors: unreachable if the key is pinned to a failed
+  /// member, because only that member stores the pin and would bring it back when it returns.
   result<> unpin(std::string_view key, std::chrono::milliseconds timeout = default_timeout) const;
   pending_call unpin(std::string_view key, callback<result<>> done) const;
   pending_call unpin(std::string_view key, std::chrono::milliseconds timeout,

@@ -11,7 +11,8 @@
 //
 // Threads. The library calls a transport from one thread at a time. No function may throw, and only
 // open() may block. The transport may call the listener and the completions from any thread, also
-// concurrently or from within a call. They only queue their arguments.
+// concurrently or from within a call. That is safe because those functions only queue their
+// arguments.
 #pragma once
 
 #include <cstddef>
@@ -81,8 +82,8 @@ class LIFERING_API transport {
   virtual ~transport() = default;
 
   /// Begins to listen, and returns this member's address: `return {{}, address};`. `bind` is
-  /// `options::bind`, and may be ignored. `receiver` may be called at once. cluster::start() throws
-  /// any error, and a later start() calls open() again.
+  /// `options::bind`, and may be ignored. `receiver` may be called at once. If you return an error,
+  /// cluster::start() throws it, and a later start() calls open() again.
   virtual result<endpoint> open(const endpoint& bind, std::shared_ptr<listener> receiver) = 0;
 
   /// Sends a datagram of at most `limits.datagram` bytes, or drops it rather than wait. The bytes

@@ -28,8 +28,8 @@ struct component_report {
   /// Whether the component can answer requests.
   bool available = true;
 
-  /// Empty while the component is rebalancing. Afterwards it is the member's phase for which the
-  /// rebalancing was done, so `draining` means that all data has been handed over.
+  /// The member's phase for which the component has finished moving its data. For example,
+  /// `draining` means that all data has been handed over. Empty while data is still moving.
   std::optional<member_phase> settled_in{};
 
   /// The members for which a move of data is waiting.
@@ -46,7 +46,8 @@ struct component_report {
   /// but delays neither readiness nor a drain.
   bool degraded = false;
 
-  /// The component holds keys by a lease, so the member is ready even if it is alone or isolated.
+  /// The component holds keys under a lease from an external store, so the member is ready even if
+  /// it is alone or isolated.
   bool holds_lease = false;
 
   /// Moving keys now would leave them unserved for a long time, as when the lease store is slow.
@@ -70,8 +71,9 @@ struct held_keys {
   std::vector<held_key> keys{};  ///< Some of them. Those that need attention come first.
 };
 
-/// The entry of member::services whose value is the member's vote for extension::default_ring().
-/// Names that begin with "lifering." are reserved, and are not offered as rings.
+/// The key in member::services under which a member names the ring that it wants as the cluster's
+/// default; see extension::default_ring(). Names that begin with "lifering." are reserved, and are
+/// not offered as rings.
 inline constexpr std::string_view default_ring_service = "lifering.default-ring";
 
 LIFERING_API std::string to_string(const component_report& report);
@@ -83,8 +85,8 @@ class LIFERING_API part {
   virtual ~part() = default;
 
   /// Called when the member begins to leave. The member waits up to `timeout` for the component to
-  /// hand its data over, and a report made at that deadline still counts. Called again only if a
-  /// later leave() shortens the wait. Must not block or throw.
+  /// hand its data over, and still accepts an extension::report() made at that deadline. Called
+  /// again only if a later leave() shortens the wait. Must not block or throw.
   virtual void on_leave(std::chrono::milliseconds /*timeout*/) {}
 
   /// Whether this query changes the state of the member that receives it. Without encryption such a
@@ -110,9 +112,9 @@ class LIFERING_API extension {
 
   // The state of this member.
 
-  /// Whether a component that finds no peer running it may start a new group alone. That is so when
-  /// `options::serve_alone` and `options::bootstrap_expect` allow this member to own keys, the join
-  /// has ended, and each seed has answered, refused or timed out.
+  /// Whether a component, such as the cache, may start up alone if it finds no peer that runs the
+  /// same component. That is so when `options::serve_alone` and `options::bootstrap_expect` allow
+  /// this member to own keys, the join has ended, and each seed has answered, refused or timed out.
   ///
   /// Call it before you read members(). It is false before start(), after stop() and during a later
   /// join. No event reports a change, so poll it. Takes no lock.
@@ -124,12 +126,13 @@ class LIFERING_API extension {
   /// Whether `options::warm_up` is still raising this member's weight. Takes no lock.
   bool warming_up() const noexcept;
 
-  /// The ring that the balancer and the control server follow: the service ring for which at least
-  /// half of the key-taking members vote, or else "" for the cluster ring. Linear in the number of
-  /// members.
+  /// The name of the ring that the balancer and the control server use. It is the service ring that
+  /// at least half of the key-taking members ask for (see `default_ring_service`), or else "" for
+  /// the cluster ring. Linear in the number of members.
   std::string default_ring() const;
 
-  /// The thread "lifering-calls", for a component's callback forms; see lib/base/threads/calls.hpp.
+  /// The thread "lifering-calls", on which a component runs the application's callbacks; see
+  /// lib/base/threads/calls.hpp.
   const std::shared_ptr<base::callback_thread>& callbacks() const noexcept;
 
   /// After a new ring is published, further membership changes are collected for this time, so that
@@ -140,9 +143,9 @@ class LIFERING_API extension {
 
   // Other members.
 
-  /// The failed and left members that no new member has replaced, sorted by name. Members of weight
-  /// 0 (observers) replace only each other. Members that this one never heard from are not listed.
-  /// At most a second old.
+  /// The failed and left members that no new member has replaced, sorted by name. A new member of
+  /// weight 0 (an observer) counts as a replacement only for another observer, and vice versa.
+  /// Members that this one never heard from are not listed. At most a second old.
   std::vector<member> unreplaced() const;
 
   /// The failed and left members that had keys, have not been replaced, and have been gone for less
@@ -163,24 +166,24 @@ class LIFERING_API extension {
   /// Like messenger::query(), but doesn't wait, and ignores the replies.
   void notify(question asked, std::chrono::milliseconds timeout) const;
 
-  /// Like cluster::agreed(), but waits only until all peers have this member's own changes, so it
-  /// succeeds while others keep changing.
+  /// Waits until all peers have confirmed this member's own changes. Unlike cluster::agreed(), it
+  /// doesn't need equal rings, so it succeeds even while other members keep changing.
   result<member_names> confirmed(std::chrono::milliseconds timeout) const;
   pending_call confirmed(std::chrono::milliseconds timeout,
                          callback<result<member_names>> done) const;
 
   // Components.
 
-  /// Registers a component. `name` is that of its report, if it makes any.
+  /// Registers a component. If it calls report(), component_reports() lists it under `name`.
   void attach(part& added, std::string name = {}) const;
 
   /// Withdraws a component and its report, if it is attached, and waits until its functions have
   /// returned on other threads.
   void detach(const part& removed) const;
 
-  /// Replaces or withdraws a component's report, without waiting. The member is ready only while
-  /// all components are available. cluster::leave(), and cluster::agreed() during a drain, wait
-  /// until the available ones have finished rebalancing.
+  /// Sets a component's current condition, or withdraws it if `condition` is empty. Doesn't wait.
+  /// The member is ready only while all components are available. cluster::leave(), and
+  /// cluster::agreed() during a drain, wait until the available ones have finished rebalancing.
   void report(const part& component, std::optional<component_report> condition) const;
 
   /// The current reports, by the component's name.
@@ -201,12 +204,13 @@ class LIFERING_API extension {
   // Both functions return when cluster::update() would. They fail with too_many_claims, and throw
   // invalid_claim for a value out of range.
 
-  /// Replaces this member's claimed segments, in any order, and ring_claims::claims_only on that
-  /// ring. Throws invalid_placement unless its placement is `slots`.
+  /// Makes this member claim exactly these segments (slices) of the ring, given in any order. With
+  /// `claims_only`, it takes no other keys but pinned ones. Throws invalid_placement unless its
+  /// placement is `slots`.
   result<> claim(std::string_view ring, std::vector<std::uint32_t> segments,
                  bool claims_only = false) const;
 
-  /// Sets this member's ring_claims::segment_bits on a service ring.
+  /// Asks that a service ring be cut into 2^`bits` segments; see ring_claims::segment_bits.
   result<> set_segment_bits(std::string_view ring, unsigned bits) const;
 
  private:

@@ -26,7 +26,7 @@ class LIFERING_API usage_error : public std::runtime_error {
 
 /// One value of a flag, not yet checked.
 struct flag_value {
-  std::string text;  ///< Empty for a switch.
+  std::string text;  ///< Empty for an on/off flag (a switch).
 
   /// Where the value was given, for error messages: `--zone`, `LIFERING_ZONE` or `zone in FILE`.
   std::string source;

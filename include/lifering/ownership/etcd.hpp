@@ -27,7 +27,8 @@ struct etcd_options {
   /// balancer. No HTTP proxy is used.
   std::vector<std::string> endpoints{"http://127.0.0.1:2379"};
 
-  /// The prefix of the keys in etcd, which are `PREFIXGROUP/NAME`. It must not be empty.
+  /// The prefix of the keys in etcd. A key is this prefix followed by `GROUP/RECORD_NAME`. It must
+  /// not be empty.
   std::string prefix = "/lifering/";
 
   /// A PEM file with the trusted certificate authorities. Empty: the system's. This file and the

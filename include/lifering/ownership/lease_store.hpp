@@ -65,15 +65,16 @@ class LIFERING_API lease_store {
   virtual result<std::vector<lease_record>> list(const std::string& group,
                                                  std::chrono::milliseconds timeout) = 0;
 
-  /// Returns those of the one or two named records that exist, in any order. They need not be read
-  /// atomically.
+  /// Returns the records named in `keys` (one or two), in any order, and omits any that doesn't
+  /// exist. They need not be read atomically.
   virtual result<std::vector<lease_record>> get(const std::string& group,
                                                 const std::vector<std::string>& keys,
                                                 std::chrono::milliseconds timeout) = 0;
 
-  /// Stores `record.value` if the record has `record.version`, and returns the new version. An
-  /// empty version creates a record that doesn't exist; any other must never create one. If the
-  /// condition fails, returns an empty optional, which is no error.
+  /// Compare-and-swap: stores `record.value` if the stored version equals `record.version`, and
+  /// returns the new version. An empty `record.version` means "create the record if it doesn't
+  /// exist". With any other version, never create a record. If the condition fails, returns an
+  /// empty optional, which is no error.
   virtual result<std::optional<std::string>> write(const std::string& group,
                                                    const lease_record& record,
                                                    std::chrono::milliseconds timeout) = 0;

@@ -2,8 +2,8 @@
 // *segments*. An operator *pins* a key to a node, and lifering::balancer makes a node *claim* a
 // segment. These rules decide who owns a segment:
 //
-//   1. A node that has pinned one of its keys owns it alone. Among several, the highest generation
-//      wins, and then the smallest name.
+//   1. A node that has pinned one of its keys owns it alone. Among several, the latest pin (highest
+//      generation) wins, and then the smallest name.
 //   2. Otherwise the nodes that claim it share it, and one of them is its owner.
 //   3. Otherwise the placement decides among the nodes that are neither `dedicated` nor
 //      `claims_only`. If there is none, it decides among those that are not `dedicated`, or else
@@ -34,7 +34,7 @@ inline constexpr std::uint64_t pin_generation_max = (std::uint64_t{1} << 48) - 1
 /// How many segments one node can claim on one ring.
 inline constexpr std::size_t claimed_segments_max = 64;
 
-/// The greatest value of ring_claims::segment_bits.
+/// The greatest value of ring_claims::segment_bits: a service ring may ask for 2^18 segments.
 inline constexpr unsigned named_ring_bits_max = 18;
 
 /// The keys and segments that are explicitly assigned to one node on one ring, overriding the
@@ -47,15 +47,15 @@ struct ring_claims {
   /// The segments that this node claims, in ascending order; see ring_table::segment().
   std::vector<std::uint32_t> segments{};
 
-  /// The node takes only what is pinned to it. Its `segments` are ignored.
+  /// The node owns only the keys that are pinned to it. Its claimed `segments` are ignored.
   bool dedicated = false;
 
-  /// The node takes only what it has claimed and what is pinned to it.
+  /// The node owns only its claimed `segments` and its pinned keys, and gets no share by weight.
   bool claims_only = false;
 
   /// Gives a service ring the placement `slots` with 2^`segment_bits` segments. The smallest value
-  /// among the members applies, and 0 means no preference. It also makes the service's address
-  /// private: outside clients get member::service instead.
+  /// among the members applies, and 0 means no preference. Any other value also marks the service's
+  /// address as internal, so a ring_client is given member::service instead.
   unsigned segment_bits = 0;
 
   /// Compares all fields.

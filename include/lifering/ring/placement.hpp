@@ -32,13 +32,13 @@ enum class placement_kind : std::uint8_t {
   /// Like `classic`, but applies mix32() to every hash, which makes the shares more even.
   mixed,
 
-  /// The default: weighted rendezvous hashing with the winners in a table. It has the most even
-  /// shares, and a lookup is one hash and one table read.
+  /// The default: weighted rendezvous hashing, with the owners precomputed in a table. It has the
+  /// most even shares, and a lookup is one hash and one table read.
   ///
   ///   1. The circle is cut into 2^`segments` equal *segments*. The top bits of `mix32(crc32(key))`
   ///      select a key's segment.
-  ///   2. Every node shuffles the segments by its name. A segment's position, scaled to between 0
-  ///      and 1, is the node's draw `u`.
+  ///   2. Every node shuffles the segments, with its name as the seed. A segment's position in that
+  ///      order, scaled to between 0 and 1, is the node's random number `u` for the segment.
   ///   3. The node with the lowest `-log2(1 - u) / weight` owns the segment, and the next ones hold
   ///      its replicas.
   ///
@@ -104,8 +104,8 @@ struct LIFERING_API placement_options {
   /// value moves almost all keys.
   std::uint32_t segments = 18;
 
-  /// A custom hash function for keys, and for the labels of `classic` and `mixed`. Null means
-  /// CRC-32.
+  /// A custom hash function for keys, and for the points' `label` texts with `classic` and `mixed`.
+  /// Null means CRC-32.
   hash_function hash = nullptr;
 
   /// Identifies a custom `hash` to peers. Pick a fixed random number other than 0. Without a custom
@@ -126,8 +126,8 @@ struct LIFERING_API placement_options {
   std::optional<problem> validate() const;
 
   /// Like validate(), and also checks that these nodes need at most 67,108,864 points, and that the
-  /// other system of a foreign placement would accept their names and weights. A ring itself
-  /// refuses only too many points.
+  /// other system of a foreign placement would accept their names and weights. Of these two checks,
+  /// a hash_ring makes only the first.
   std::optional<problem> validate(std::span<const ring_node> nodes) const;
 
   /// Describes what is valid but probably unintended, such as a node that gets no keys. Can take as

@@ -88,7 +88,7 @@ class weight {
 inline std::string to_string(weight value) {
   std::string text = std::to_string(value.thousandths() / 1000);
   if (const std::uint32_t rest = value.thousandths() % 1000; rest != 0) {
-    std::string places = std::to_string(1000 + rest);  // The leading 1 keeps zeros after the point.
+    std::string places = std::to_string(1000 + rest);  // Zero padding: 5 -> "1005" -> ".005".
     places.front() = '.';
     text += places;
     text.erase(text.find_last_not_of('0') + 1);
