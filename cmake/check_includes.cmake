@@ -85,7 +85,7 @@ set(rules
   "tests/support/freezer.hpp     : std impure public cluster"
   "tests/support/named_store.hpp : std public"
   "tests/support                 : std impure system value local support catch"
-  "tests/balancer                : std impure public base balancer support catch"
+  "tests/balancer                : std impure public base ring balancer support catch"
   "tests/sim/balancing           : std impure value base ring balancer sim support catch"
   "tests/bench/bench_balancer.cpp : std impure balancer sim"
   "tests/base                    : std impure system value base local support catch"
