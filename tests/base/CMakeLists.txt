@@ -16,4 +16,5 @@ lifering_test(base
     text_test.cpp
     thread_test.cpp
     wide_test.cpp
-  LAYERS base)
+  LAYERS base
+  LABELS unit long)

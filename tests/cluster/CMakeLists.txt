@@ -13,7 +13,8 @@ lifering_test(cluster_parts
     parts/options_test.cpp parts/peers_file_test.cpp parts/publisher_test.cpp parts/present_members_test.cpp
     parts/own_role_test.cpp parts/status_log_test.cpp parts/warm_up_test.cpp
     ${compat}
-  LAYERS ${all_layers})
+  LAYERS ${all_layers}
+  LABELS unit long)
 
 lifering_test(cluster_facade
   SOURCES async_test.cpp callback_test.cpp cluster_test.cpp fork_test.cpp message_test.cpp role_test.cpp error_message_test.cpp

@@ -5,16 +5,17 @@ lifering_test(net
     driver_log_test.cpp driver_stop_test.cpp driver_test.cpp handshake_disturbed_test.cpp handshake_test.cpp
     encryption_test.cpp keyless_test.cpp
   LAYERS base swim wire net
+  LABELS unit long
   WAITS)
 
 if(TARGET net_test)
   target_sources(net_test PRIVATE system_resolver_test.cpp)
   lifering_add_test(net_system_resolver
     COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/in_namespaces.sh $<TARGET_FILE:net_test> [system]
-    WAITS PROPERTIES SKIP_RETURN_CODE 77)
+    LABELS long WAITS PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
-# These cases are quick, but are a program of their own so that the short run needn't compile them.
+# These cases script the transport instead of using sockets.
 lifering_test(net_scripted
   SOURCES carrier_test.cpp transport_test.cpp
   LAYERS base swim wire net

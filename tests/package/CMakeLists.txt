@@ -81,7 +81,7 @@ foreach(kind static shared)
     PROPERTIES FIXTURES_SETUP installed_${kind})
 
   consumer_test(find_package_${kind} OPTIONS -D CMAKE_PREFIX_PATH=${prefix}
-    LABELS ${${kind}_labels} PROPERTIES FIXTURES_REQUIRED installed_${kind})
+    LABELS long PROPERTIES FIXTURES_REQUIRED installed_${kind})
 
   lifering_add_test(package.pkg_config_${kind} LABELS long
     COMMAND bash ${here}/pkg_config.sh ${prefix} ${CMAKE_CXX_COMPILER} ${here}/consumer/consumer.cpp ${scratch}

@@ -35,7 +35,7 @@ lifering_test(process
   SOURCES agent_test.cpp conversation_test.cpp examples_test.cpp flags_test.cpp pause_test.cpp restart_test.cpp encryption_test.cpp
     ${control_test}
   LINKS lifering_stories
-  LABELS process
+  LABELS process long
   WAITS)
 runs_programs(process_test hello_cluster)
 target_compile_definitions(process_test PRIVATE $<$<BOOL:${LIFERING_CONTROL}>:LIFERING_CONTROL>)

@@ -174,9 +174,6 @@ if(LIFERING_SANITIZE)
   list(REMOVE_ITEM scenarios blocked crash-10-of-1000 flip-flop idle-1000 join-overloaded join-stalled loss-20 lossy-receiver
     lossy-senders one-change-1000 partition-half partition-three vanish-after-mass-start)
 endif()
-set(long_scenarios
-  blocked crash-10-of-1000 everything flip-flop idle-1000 join-overloaded join-stalled lossy-receiver lossy-senders loss-20 one-change-1000
-  partition-half partition-three troubled vanish-after-mass-start)
 
 # The scenarios are sorted into folders by topic, and their names are unique.
 file(GLOB_RECURSE scenario_files scenarios/*.scenario)
@@ -186,13 +183,7 @@ foreach(file IN LISTS scenario_files)
 endforeach()
 
 foreach(scenario IN LISTS scenarios)
-  set(long)
-  if(scenario IN_LIST long_scenarios)
-    set(long long)
-  endif()
-  lifering_add_test(sim.${scenario}
-    COMMAND lifering-sim run ${file_of_${scenario}}
-    LABELS ${long})
+  lifering_add_test(sim.${scenario} COMMAND lifering-sim run ${file_of_${scenario}} LABELS long)
 endforeach()
 
 if(NOT LIFERING_SANITIZE)
@@ -216,7 +207,8 @@ endif()
 
 # Random scenarios. Sanitizers make a step an order of magnitude slower, so fewer seeds have to do there.
 lifering_add_test(sim.sweep
-  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..10 --jobs 1)
+  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..10 --jobs 1
+  LABELS long)
 if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim.sweep.long
     COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 11..200 --jobs 1
@@ -226,17 +218,17 @@ endif()
 # The program: what fails says how to repeat it, what is wrong says where.
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/unmet.scenario "nodes 2\nuntil 5s\nexpect at most 0 packets per second\n")
 lifering_add_test(sim.unmet
-  COMMAND lifering-sim run unmet.scenario --seed 3
+  COMMAND lifering-sim run unmet.scenario --seed 3 LABELS long
   PROPERTIES WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}
              PASS_REGULAR_EXPRESSION "replay: lifering-sim run unmet.scenario --seed 3")
 lifering_add_test(sim.unmet-exit
-  COMMAND lifering-sim run unmet.scenario --seed 3
+  COMMAND lifering-sim run unmet.scenario --seed 3 LABELS long
   PROPERTIES WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR} WILL_FAIL TRUE)
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/wrong.scenario "nodes 2\nuntil 5s\nat 1s crush 2\n")
 lifering_add_test(sim.wrong
-  COMMAND lifering-sim run wrong.scenario
+  COMMAND lifering-sim run wrong.scenario LABELS long
   PROPERTIES WORKING_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}
              PASS_REGULAR_EXPRESSION "^wrong.scenario:3: .crush. is nothing that can happen")
 lifering_add_test(sim.unreadable
-  COMMAND lifering-sim run .
+  COMMAND lifering-sim run . LABELS long
   PROPERTIES PASS_REGULAR_EXPRESSION "^\\.: can't be read")
