@@ -37,6 +37,7 @@ class StoreTest(unittest.TestCase):
         proxy = {"all_proxy": "http://127.0.0.1:1", "no_proxy": "", "NO_PROXY": ""}  # No store may use it.
         client = servers.start(self.cleanup, [PROGRAM, store], env={**os.environ, **proxy, **environment},
                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.cleanup.callback(self.finish, client)
 
         def ask(command, freeze=lambda is_frozen: None):
             with contextlib.suppress(BrokenPipeError):
@@ -48,6 +49,11 @@ class StoreTest(unittest.TestCase):
             return ask("done", freeze)
         ask.process = client
         return ask
+
+    def finish(self, client):
+        """Lets the client end by itself. Killing it would skip the store's destructor, and lose the counts of a coverage build."""
+        client.stdin.close()
+        self.assertIn(client.wait(servers.PATIENCE), (0, 1), "the client has crashed")  # It returns 1 for a wrong option.
 
     def await_answer(self, ask, text):
         """A write has only a second, which a busy machine may need more than once."""
@@ -69,7 +75,8 @@ def timed(ask, command):
 
 class Connections:
     """The rules for connecting that hold for every store. A subclass has start_server(), which returns the address for a
-    Relay, and connect_at(), which takes a host and a port for each server. store_client.cpp explains the names in .test."""
+    Relay, connect_at(), which takes a host and a port for each server, and SIGN_OF_A_WRITE, the bytes by which a Relay
+    recognizes a write. store_client.cpp explains the names in .test."""
 
     def test_no_call_and_no_destructor_waits_for_dns(self):
         relay = servers.Relay(self.cleanup, self.start_server())
@@ -89,14 +96,15 @@ class Connections:
         self.assertEqual(ask("code"), UNREACHABLE)
 
     def test_connecting_counts_against_the_timeout(self):
+        """Connecting takes an hour on the client's clock, which leaves one second for a write that is never answered.
+        A store that began its timeout anew would wait for another hour, so no load can blur the difference."""
         relay = servers.Relay(self.cleanup, self.start_server())
-        self.await_answer(self.connect_at(("127.0.0.1", relay.port)), "ok")
-        relay.delay = 0.7
-
-        def attempt():
-            answer, took = timed(self.connect_at(("twins.test", relay.port)), "write")
-            return answer != "ok" and took < 1.3
-        servers.wait_until(attempt, "a call fails within its timeout")
+        relay.freezes_at = self.SIGN_OF_A_WRITE
+        ask = self.connect_at(("late.test", relay.port), CALL_TIMEOUT="3601")
+        watchdog = threading.Timer(servers.PATIENCE, ask.process.kill)
+        watchdog.start()
+        self.cleanup.callback(watchdog.cancel)
+        self.assertRegex(ask("put a - x"), "in time|no time to connect|timed out|Timeout|timeout")
 
     def test_address_that_accepts_but_is_silent_costs_at_most_one_call(self):
         server = self.start_server()
@@ -128,6 +136,8 @@ def start_postgres(cleanup):
 class PostgresTest(StoreTest):
     """The tests of a class share one server, and each begins without tables."""
 
+    SIGN_OF_A_WRITE = b"INSERT"
+
     @classmethod
     def setUpClass(cls):
         cleanup = contextlib.ExitStack()
@@ -142,9 +152,9 @@ class PostgresTest(StoreTest):
     def start_server(self):
         return f"{self.server.folder}/.s.PGSQL.5432"
 
-    def connect_at(self, *places):
+    def connect_at(self, *places, **environment):
         hosts, ports = (",".join(map(str, each)) for each in zip(*places))
-        return self.connect(f"postgres:{self.server.address_in(hosts, ports)} sslmode=disable gssencmode=disable")
+        return self.connect(f"postgres:{self.server.address_in(hosts, ports)} sslmode=disable gssencmode=disable", **environment)
 
     def relay(self):
         return servers.Relay(self.cleanup, self.start_server())
@@ -185,15 +195,19 @@ class Postgres(PostgresTest):
         self.assert_once(lambda: ask("write") == "ok")
         self.assertEqual(self.server.query("SELECT DISTINCT value FROM shop.leases"), "value")
         for table in "", "1st", "Leases", "a.b.c", "shop.", "leases; DROP TABLE users":
-            self.assertIn("use a name such as", self.connect(both, STORE_TABLE=table)("write"))
+            self.assertEqual(self.connect(both, STORE_TABLE=table)("write"),
+                             f'the table of the lease store is "{table}"; use a name such as my_table or shop.my_table')
+
+    def test_does_not_connect_without_time(self):
+        self.assertEqual(self.connect(f"postgres:{self.server.address}", CALL_TIMEOUT="0")("list"), "PostgreSQL: no time to connect")
 
     def test_says_what_is_wrong_but_not_the_password(self):
         self.server.query("CREATE ROLE guest LOGIN")
         guest = self.connect("postgres:" + self.server.address_in(self.server.folder, user="guest"))
         self.await_answer(guest, "can't create the table lifering_leases: ERROR:  permission denied")
-        answer = self.connect("postgres:password=two secrets")("write")
-        self.assertIn("can't read the connection string", answer)
-        self.assertNotIn("secrets", answer)
+        self.assertEqual(self.connect("postgres:password=two secrets")("write"),
+                         "libpq can't read the connection string of the lease store; "
+                         'write it as "host=db dbname=shop" or as "postgresql://db/shop"')
 
 
 class PostgresTimeouts(PostgresTest, SeveralServers):
@@ -312,7 +326,7 @@ class PostgresServers(PostgresTest):
 class Double(http.server.ThreadingHTTPServer):
     """Gives every request the `answer` that is set, and records the request. A real server can't be made to fail in each way."""
 
-    Request = collections.namedtuple("Request", "method path authorization body port time")
+    Request = collections.namedtuple("Request", "method path authorization body port time headers")
     SUCCESS = 200, {"succeeded": True, "responses": [], "token": "1", "metadata": {"uid": "1", "resourceVersion": "1"}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -323,7 +337,8 @@ class Double(http.server.ThreadingHTTPServer):
             status, body = self.server.answers_by_path.get(self.path, self.server.answer)
             self.close_connection = not self.server.keeps_connections
             self.server.requests.append(Double.Request(self.command, self.path, self.headers["Authorization"],
-                                                       asked and json.loads(asked), self.client_address[1], time.monotonic()))
+                                                       asked and json.loads(asked), self.client_address[1], time.monotonic(),
+                                                       dict(self.headers)))
             time.sleep(self.server.delay)
             body = (body if isinstance(body, str) else json.dumps(body)).encode()
             self.send_response(status)
@@ -373,12 +388,14 @@ class ApiServerDouble(Double):
 
 
 class KubernetesTest(StoreTest):
+    SIGN_OF_A_WRITE = b""  # A Relay can't see through TLS, so it stops at the handshake.
+
     def start_server(self):
         self.server = ApiServerDouble(self.cleanup)
         return self.server.server_address
 
-    def connect_at(self, place):
-        return self.connect(f"kubernetes:{self.server.folder}", STORE_SERVER="https://%s:%d" % place)
+    def connect_at(self, place, **environment):
+        return self.connect(f"kubernetes:{self.server.folder}", STORE_SERVER="https://%s:%d" % place, **environment)
 
     def connect_to_double(self, **more):
         server = ApiServerDouble(self.cleanup)
@@ -433,7 +450,8 @@ class Kubernetes(KubernetesTest):
         servers.Relay(self.cleanup, working.server_address, ("127.0.0.2", port))
         ask = self.connect(f"kubernetes:{working.folder}", STORE_SERVER=f"https://twins.test:{port}")
         self.assertEqual(ask("list"), "")
-        self.assertTrue(working.requests[0].path.endswith("/leases/lifering"))
+        probe = "GET", "/apis/coordination.k8s.io/v1/namespaces/test/leases/lifering", "Bearer test", b""
+        self.assertEqual(working.requests[0][:4], probe)
 
     def test_follows_a_rotation_of_the_authority_and_believes_no_other_host(self):
         server, ask = self.connect_to_double()
@@ -476,10 +494,13 @@ class Kubernetes(KubernetesTest):
         self.await_answer(given, "ok")
         self.assertIn("/namespaces/shop/", server.requests[-1].path)
         self.assertIn("https://[::1]:1", self.connect_to_double(KUBERNETES_SERVICE_HOST="::1", KUBERNETES_SERVICE_PORT="1")[1]("write"))
-        self.assertIn("https://HOST:PORT", self.connect_to_double(STORE_SERVER=server.url)[1]("write"))
+        self.assertEqual(self.connect_to_double(STORE_SERVER=server.url)[1]("write"),
+                         f'the Kubernetes API server is "{server.url}"; run in a pod, or set kubernetes_options::server to https://HOST:PORT')
         (server.folder / "token").unlink()
-        self.assertIn("automountServiceAccountToken", ask("write"))
-        self.assertIn("there is no namespace", self.connect("kubernetes:/", **server.environment)("write"))
+        self.assertEqual(ask("list"), f"the Kubernetes API at https://127.0.0.1:{server.server_port}: "
+                                      f"there is no token in {server.folder}/token; set automountServiceAccountToken")
+        self.assertEqual(self.connect("kubernetes:/nowhere", **server.environment)("write"),
+                         "there is no namespace in /nowhere/namespace; mount the service account, or set kubernetes_options::lease_namespace")
 
     def test_does_not_wait_for_a_server_that_shuts_down(self):
         server, ask = self.connect_to_double()
@@ -525,11 +546,13 @@ def to_base64(text):
 
 
 class EtcdTest(StoreTest):
+    SIGN_OF_A_WRITE = b"/v3/kv/txn"
+
     def start_server(self):
         return Double(self.cleanup).server_address
 
-    def connect_at(self, *places):
-        return self.connect_to("http://%s:%d" % each for each in places)
+    def connect_at(self, *places, **environment):
+        return self.connect_to(["http://%s:%d" % each for each in places], **environment)
 
     def connect_to(self, urls, **environment):
         return self.connect("etcd:" + ",".join(urls), **environment)
@@ -643,22 +666,51 @@ class Etcd(EtcdTest):
         self.assert_once(lambda: requests_for("count") == 1)
 
     def test_says_which_option_is_wrong(self):
+        not_one_url = 'endpoints has "%s"; give each server as one http://HOST:PORT'
+        not_tls = 'endpoints has "http://etcd"; with files for TLS, write https://HOST:PORT'
+        no_user = "user is empty; name the user whose password you have given"
+        not_one_password = 'user is "shop"; set either password or password_file'
         for urls, environment, message in [
-                ([], {}, "endpoints is empty"),
-                (["etcd:2379"], {}, 'has "etcd:2379"; give each server as one http://HOST:PORT'),
-                (["http://shop:secret@etcd"], {}, "has a URL with a user; set user and password instead"),
-                (["http://one http://two"], {}, "give each server as one"),
-                (["http://etcd"], {"STORE_PREFIX": ""}, "prefix is empty"),
-                (["http://etcd"], {"CA_FILE": "ca.crt"}, "write https://"),
-                (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, "write https://"),
-                (["http://etcd"], {"PASSWORD_FILE": "file"}, "user is empty"),
-                (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, "set either"),
-                (["https://etcd"], {"KEY_FILE": "key"}, "set certificate_file too"),
-                (["http://etcd"], {"STORE_PASSWORD": "secret"}, "user is empty"),
-                (["http://etcd"], {"STORE_USER": "shop"}, "set either password or password_file")]:
-            answer = self.connect_to(urls, **environment)("write")
-            self.assertIn(message, answer)
-            self.assertNotIn("secret", answer)
+                ([], {}, "endpoints is empty; name each server as http://HOST:PORT"),
+                (["http://etcd", "etcd:2379"], {}, not_one_url % "etcd:2379"),
+                (["http://one http://two"], {}, not_one_url % "http://one http://two"),
+                (["http://shop:secret@etcd"], {}, "endpoints has a URL with a user; set user and password instead"),
+                (["http://etcd"], {"STORE_PREFIX": ""}, 'prefix is empty; use one such as "/lifering/"'),
+                (["http://etcd"], {"CA_FILE": "ca.crt"}, not_tls),
+                (["http://etcd"], {"CERTIFICATE_FILE": "shop.crt"}, not_tls),
+                (["http://etcd"], {"KEY_FILE": "key"}, not_tls),
+                (["https://etcd"], {"KEY_FILE": "key"}, "key_file is set; set certificate_file too"),
+                (["http://etcd"], {"PASSWORD_FILE": "file"}, no_user),
+                (["http://etcd"], {"STORE_PASSWORD": "secret"}, no_user),
+                (["http://etcd"], {"STORE_USER": "shop"}, not_one_password),
+                (["http://etcd"], {"STORE_USER": "shop", "STORE_PASSWORD": "secret", "PASSWORD_FILE": "file"}, not_one_password)]:
+            self.assertEqual(self.connect_to(urls, **environment)("write"), "etcd_options::" + message)
+
+    def test_probes_with_a_read_and_sends_only_the_headers_that_it_needs(self):
+        gateway = Double(self.cleanup)
+        self.assertEqual(self.connect_to([gateway.url, "http://127.0.0.1:1"])("get"), "")
+        self.assertEqual([each[:4] for each in gateway.requests], [("POST", "/v3/kv/range", None, {"key": to_base64("/lifering/")}),
+                                                                   ("POST", "/v3/kv/txn", None, {"success": []})])
+        self.assertEqual(gateway.requests[1].headers, {
+            "Host": f"127.0.0.1:{gateway.server_port}", "User-Agent": "lifering", "Accept": "*/*",
+            "Content-Type": "application/json", "Content-Length": str(len('{"success":[]}'))})
+
+    def test_explains_any_error_in_one_line(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url])
+        for body, explanation in [({"message": "first\nsecond"}, r"first\x0asecond"), ({"message": 7}, r'"{\x22message\x22: 7}"'),
+                                  ("first\r\nsecond", '"first"'), ("", '""')]:
+            gateway.answer = 400, body
+            self.assertEqual(ask("list"), f"etcd at {gateway.url}: status 400, {explanation}")
+
+    def test_refuses_an_answer_of_more_than_64_mib(self):
+        gateway = Double(self.cleanup)
+        ask = self.connect_to([gateway.url])
+        gateway.answer = 200, '{"succeeded": true}'.ljust(64 << 20)
+        self.assertEqual(ask("erase a 7"), "erased")
+        gateway.answer = 200, gateway.answer[1] + " "
+        self.assertRegex(ask("erase a 7"), f"^etcd at {gateway.url}: Fail.* writing ")  # The wording is libcurl's.
+        self.assertEqual(ask("code"), UNREACHABLE)
 
 
 class EtcdTimeouts(EtcdTest, SeveralServers):

@@ -9,8 +9,9 @@
 //     enter    lets a member that stays enter a key, and answers with the fencing token
 //     hold     lets one member hold a key and leave, and another take it over
 //
-// These commands make one call, whose timeout is a minute. "-" stands for the empty version.
+// These commands make one call. "-" stands for the empty version.
 //     list     get KEY...     put KEY VERSION VALUE     erase KEY VERSION
+// Their timeout is a minute, or as many seconds as the variable CALL_TIMEOUT says.
 //
 // The command `code` answers with the text of the error code of the last `write` or of these calls.
 //
@@ -18,10 +19,13 @@
 //     silent.test    gets no answer
 //     unknown.test   doesn't exist
 //     slow.test      is 127.0.0.1, after 1.5 s
+//     late.test      is 127.0.0.1, and the lookup puts this program's steady clock forward an hour
 //     twins.test     is 127.0.0.1 and 127.0.0.2
 #include <dlfcn.h>
 #include <netdb.h>
 
+#include <atomic>
+#include <ctime>
 #include <iostream>
 #include <lifering/testing.hpp>
 #include <optional>
@@ -33,6 +37,8 @@
 namespace {
 
 using namespace std::chrono_literals;
+
+std::atomic<int> skipped_seconds{0};  ///< How far the steady clock has been put forward.
 
 std::string hold(const std::string& address) {
   lifering::testing::network network;
@@ -68,15 +74,17 @@ lifering::result<std::string> call(lifering::lease_store& store, const std::stri
   std::vector<std::string> words;
   for (std::string each; line >> each;)
     words.push_back(each == "-" ? "" : each);
+  const std::chrono::seconds timeout(std::stoi(lifering_test::variable("CALL_TIMEOUT", "60")));
   if (command == "put") {
-    const auto written = store.write("test", {words.at(0), words.at(1), words.at(2)}, 1min);
+    const auto written = store.write("test", {words.at(0), words.at(1), words.at(2)}, timeout);
     return {written, written.value.value_or("refused")};
   }
   if (command == "erase") {
-    const auto erased = store.erase("test", words.at(0), words.at(1), 1min);
+    const auto erased = store.erase("test", words.at(0), words.at(1), timeout);
     return {erased, erased.value ? "erased" : "refused"};
   }
-  const auto found = command == "get" ? store.get("test", words, 1min) : store.list("test", 1min);
+  const auto found =
+      command == "get" ? store.get("test", words, timeout) : store.list("test", timeout);
   for (const lifering::lease_record& each : found.value)
     text += '(' + each.key + ',' + each.version + ',' + each.value + ')';
   return {found, text};
@@ -90,6 +98,14 @@ void freeze(bool is_frozen) {
 
 }  // namespace
 
+extern "C" int clock_gettime(clockid_t clock, timespec* time) noexcept {
+  static const auto ask =
+      reinterpret_cast<int (*)(clockid_t, timespec*)>(::dlsym(RTLD_NEXT, "clock_gettime"));
+  const int status = ask(clock, time);
+  if (clock == CLOCK_MONOTONIC) time->tv_sec += skipped_seconds;
+  return status;
+}
+
 extern "C" int getaddrinfo(const char* host, const char* port, const addrinfo* hints,
                            addrinfo** found) {
   const auto ask = reinterpret_cast<decltype(&getaddrinfo)>(::dlsym(RTLD_NEXT, "getaddrinfo"));
@@ -99,6 +115,7 @@ extern "C" int getaddrinfo(const char* host, const char* port, const addrinfo* h
   if (name == "unknown.test") return EAI_NONAME;
   if (name == "silent.test") std::this_thread::sleep_for(1h);
   if (name == "slow.test") std::this_thread::sleep_for(1500ms);
+  if (name == "late.test") skipped_seconds += 3600;
   const int status = ask("127.0.0.1", port, hints, found);
   if (status != 0 || name != "twins.test") return status;
   return ask("127.0.0.2", port, hints, &(*found)->ai_next);

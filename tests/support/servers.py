@@ -93,7 +93,7 @@ class Relay:
     def __init__(self, cleanup, server, at=("127.0.0.1", 0)):
         self.server, self.is_thawed = server, threading.Event()
         self.cuts_next_answer = False  # If set, the connection is closed in place of that answer.
-        self.delay = 0  # Of each answer, in seconds.
+        self.freezes_at = None  # If set, the relay freezes when it receives these bytes, and holds them back.
         self.is_thawed.set()
         listener = cleanup.enter_context(socket.create_server(at))
         self.port = listener.getsockname()[1]
@@ -115,11 +115,12 @@ class Relay:
             if sink.family == socket.AF_INET:
                 sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
+                if self.freezes_at is not None and self.freezes_at in data:
+                    self.freeze(True)
                 self.is_thawed.wait()
                 if is_answer and self.cuts_next_answer:
                     self.cuts_next_answer = False
                     break
-                time.sleep(self.delay if is_answer else 0)
                 sink.sendall(data)
             sink.shutdown(socket.SHUT_RDWR)
 
