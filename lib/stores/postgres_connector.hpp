@@ -68,7 +68,7 @@ class postgres_connector {
       errors += "; at " + each.name() + ": " +
                 (each.link ? "it has not answered in time" : host_lookups::no_answer);
     }
-    throw store_error{running.empty() ? errc::unreachable : errc::timed_out,
+    throw store_error{running.empty() && waiting.empty() ? errc::unreachable : errc::timed_out,
                       "PostgreSQL" + (errors.empty() ? ": no time to connect" : errors.substr(1))};
   }
 

@@ -199,7 +199,8 @@ class Postgres(PostgresTest):
                              f'the table of the lease store is "{table}"; use a name such as my_table or shop.my_table')
 
     def test_does_not_connect_without_time(self):
-        self.assertEqual(self.connect(f"postgres:{self.server.address}", CALL_TIMEOUT="0")("list"), "PostgreSQL: no time to connect")
+        ask = self.connect(f"postgres:{self.server.address}", CALL_TIMEOUT="0")
+        self.assertEqual([ask("list"), ask("code")], ["PostgreSQL: no time to connect", TIMED_OUT])
 
     def test_says_what_is_wrong_but_not_the_password(self):
         self.server.query("CREATE ROLE guest LOGIN")
