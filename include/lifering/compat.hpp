@@ -125,7 +125,7 @@ struct LIFERING_API haproxy {
   numbers number = numbers::position;  ///< How servers are numbered.
   friend constexpr auto names_of(numbers) { return std::array{"position", "name"}; }
 
-  /// HAProxy's weight (0 to 256) = ring weight x `unit`. `unit` is 1 to 1000.
+  /// HAProxy's weight = ring weight x `unit`. 1 to 1000. HAProxy allows weights of 0 to 256.
   std::uint32_t unit = 1;
   std::vector<std::string> order;  ///< Node names in the order of the configuration.
   std::vector<server_id> ids;      ///< Numbers, addresses or GUIDs, depending on `key`.
@@ -200,7 +200,7 @@ struct LIFERING_API ketama {
   hashes ring_hash = hashes::automatic;
 
   bool allow_crc = false;  ///< Accepts `crc`, to reproduce a client that is set up that way.
-  bool spy = false;        ///< libmemcached's KETAMA_SPY: point i is the hash of "/HOST:PORT-i".
+  bool spy = false;        ///< libmemcached's KETAMA_SPY: points come from "/HOST:PORT-i".
 
   /// twemproxy's hash_tag: empty, or two bytes such as "{}". If a key contains them, only the text
   /// between them is hashed.

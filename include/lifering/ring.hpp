@@ -172,8 +172,8 @@ class LIFERING_API ring_table {
   /// for an empty key. A shorter list is a prefix of a longer one.
   ///
   /// Nodes that claim the key's segment come first. A node that takes only pinned or claimed keys
-  /// is never a replica of other keys. Replicas are spread evenly over zones: the best node of
-  /// every zone comes before the second best of any. So nodes in small zones hold more replicas.
+  /// is left out of the lists of other keys. Replicas are spread evenly over zones: the best node
+  /// of every zone comes before the second best of any. So nodes in small zones hold more replicas.
   /// Nodes without a zone count as one zone.
   ///
   /// When a node is removed, only its own replicas move, except with <lifering/compat.hpp>. If the

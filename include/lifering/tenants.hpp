@@ -108,9 +108,9 @@ struct LIFERING_API tenants_options {
   /// else limits the number of tenants in memory, and even a read of an unknown key creates one.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
-  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Normally a key ages only
-  /// while its tenant is in memory, so that a wrong wall clock can't make it expire early. If the
-  /// stored answers fill `answers_max`, keys expire by the wall clock too, to make room.
+  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Normally such a key ages
+  /// only while its tenant is in memory, so that a wrong wall clock can't make it expire early. If
+  /// the stored answers fill `answers_max`, keys expire by the wall clock too, to make room.
   std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
 
   std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.

@@ -42,9 +42,10 @@ class health_monitor {
   survey_result survey_now(scope coverage, const std::string& suspect = {},
                            std::optional<blocked_path> suspect_path = {});
 
-  /// Returns the cluster's health, judged from the members' latest answers (the survey). If those
-  /// are more than a second old, or longer in a large cluster, asks the members again in the
-  /// background. While that is under way, waits until it has ended or has run for `wait_max`.
+  /// Returns the cluster's health, judged from the members' latest answers (the survey). If the
+  /// last survey of that scope ended at least a second ago, asks the members again in the
+  /// background; in a large cluster that interval is longer. While a survey is under way, waits
+  /// until it has ended or has run for `wait_max`.
   verdict latest_verdict(scope coverage, std::chrono::milliseconds wait_max);
 
  private:

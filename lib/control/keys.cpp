@@ -200,7 +200,8 @@ void require_whole_cluster(cluster& local, bool without_left) {
   // Ignore the faults that are harmless for a key rotation: no member owns keys ("no_owners"), or
   // data is moving between members ("unsettled"). With `without_left`, also ignore that the cluster
   // has fewer members than expected ("bootstrap"). All other faults prevent the rotation, since
-  // they may hide a member that would miss the new key.
+  // they may hide a member that would miss the new key. For example, a degraded component may know
+  // of a member that gossip doesn't reach.
   std::erase_if(health.faults, [without_left](const fault& each) {
     return each.cause == "no_owners" || each.cause == "unsettled" ||
            (each.cause == "bootstrap" && without_left);

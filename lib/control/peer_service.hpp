@@ -15,9 +15,9 @@
 
 namespace lifering::control {
 
-/// The topics of the queries between members.
+/// The topics of the queries between members. All but `balancer` are documented at the function of
+/// peer_service that answers them, such as answer_view() for `view`.
 namespace topic {
-/// Each topic is handled by the peer_service function `answer_` plus its name, which documents it.
 inline constexpr char view[] = "lifering.view";
 inline constexpr char confirmed[] = "lifering.confirmed";
 inline constexpr char phase[] = "lifering.phase";

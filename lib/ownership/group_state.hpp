@@ -24,7 +24,8 @@ class group_state {
   /// lost writes, returns the evidence as a text, and otherwise null.
   const char* read(const std::vector<lease_record>& records);
   /// Counts each revoked lease as a crash of its member, in our copy of the group record. Call it
-  /// after each listing of the store. We keep the crashes until a write has stored them.
+  /// after each listing of the store. We keep the crashes until a write has stored them, since no
+  /// other member may have seen them.
   void note_crashes(const std::vector<session>& revoked, wall_time now);
   /// Called after a listing. Decides whether the record must be written.
   void plan(const session_table& sessions, bool needs_new_term, base::rng& random);

@@ -242,7 +242,8 @@ class key_machine {
     base::mutex mutex;
     std::map<std::string, key_state, std::less<>> keys;
     /// A hash table in front of `keys` that speeds up try_enter(). (`keys` is a tree, so that no
-    /// choice of keys can make it slow.) The size is 0 or a power of two.
+    /// choice of keys can make it slow.) The index is the low bits of the key's hash, and the size
+    /// is 0 or a power of two.
     std::vector<key_state*> lookup_cache;
     /// The other member that holds the shard, if requests can be forwarded to it at once.
     std::shared_ptr<const member> holder;

@@ -29,7 +29,7 @@ class own_session {
                      time_point now, wall_time wall, base::rng& random);
   /// Reports that the write sent at `sent` has succeeded, which extends our lease. It also forgets
   /// how slow earlier failed calls were, unless `lists_fail` says that listings of the store still
-  /// fail.
+  /// fail, since they may need the longer timeout.
   void acknowledge(const std::string& version, time_point sent, time_point now, bool lists_fail);
   /// Reports that the write was refused. Returns whether the write before it was refused too.
   bool refuse();

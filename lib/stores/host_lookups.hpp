@@ -24,7 +24,8 @@ struct host_addresses {
 };
 
 /// Looks up host names in the background. Each name has at most one lookup running, so a name
-/// server that hangs costs only one thread per name. It is thread-safe.
+/// server that hangs costs only one thread per name. A result that comes too late for one call is
+/// used by the next. It is thread-safe.
 class host_lookups {
  public:
   static constexpr std::chrono::milliseconds poll_interval{2};

@@ -13,7 +13,9 @@ namespace {
 
 /// For how many milliseconds the answer to a change is stored, to recognize a repeat of the
 /// request. The first limit counts only the time for which the tenant is loaded. The second is by
-/// the wall clock, for tenants that are seldom loaded.
+/// the wall clock, for tenants that are seldom loaded. Once the answers fill `answers_max`, the
+/// first limit applies by the wall clock too. Dropping an answer is safe, because record::horizon
+/// then makes us refuse a repeat.
 constexpr std::uint64_t receipt_lifetime = 60'000;
 constexpr std::uint64_t receipt_wall_lifetime = 24 * 3600'000;
 constexpr const char* lease_ended_text = "the holder's lease has run out";

@@ -92,8 +92,8 @@ struct LIFERING_API cache_options {
   /// owns. That keeps a popular key from overloading its owner. Up to 1 min; 0 asks the owner every
   /// time.
   ///
-  /// set() and remove() wait this long for the copies to expire, so a member with a greater
-  /// `near_time` may still return the old value afterwards. A value may be returned for this long
+  /// set() and remove() wait this long for the copies to expire, so if members differ in this
+  /// option, a copy of the old value may outlast those calls. A value may be returned for this long
   /// after its `expiry`.
   std::chrono::milliseconds near_time{100};
 
@@ -111,7 +111,7 @@ struct LIFERING_API cache_options {
 
 /// The state of a cache_node, and its counters since it was constructed.
 struct cache_node_stats {
-  /// The node may answer requests. Either a majority has recently answered its pings (see
+  /// The node may answer requests: either a majority has recently answered its pings (see
   /// `cache_node_options::lease`), or it is idle and will ping them when a request comes.
   bool serving = false;
   bool balanced = false;          ///< No rebalancing is in progress.

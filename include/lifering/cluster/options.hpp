@@ -55,8 +55,8 @@ struct protocol_options {
   std::chrono::milliseconds gossip_interval{200};
   unsigned gossip_peers = 3;
 
-  /// Scales how often each member gossips one update: retransmit_multiplier x ceil(log10(members +
-  /// 1)) times. 1 to 100.
+  /// Each member gossips an update retransmit_multiplier x ceil(log10(members + 1)) times.
+  /// 1 to 100.
   unsigned retransmit_multiplier = 4;
 
   /// How often a member exchanges its whole member list with a random peer (anti-entropy). Above 32

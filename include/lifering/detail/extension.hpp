@@ -205,8 +205,8 @@ class LIFERING_API extension {
   // invalid_claim for a value out of range.
 
   /// Makes this member claim exactly these segments (slices) of the ring, given in any order. With
-  /// `claims_only`, it takes no other keys but pinned ones. Throws invalid_placement unless its
-  /// placement is `slots`.
+  /// `claims_only`, it takes no other keys but pinned ones. Throws invalid_placement unless the
+  /// ring's placement is `slots`.
   result<> claim(std::string_view ring, std::vector<std::uint32_t> segments,
                  bool claims_only = false) const;
 

@@ -124,8 +124,8 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Delivers a limited number of queued events and messages, and posts itself again if more
   /// remain.
   void deliver_some();
-  template <class Value>
   /// Calls the listeners for this type of value, skipping those with ids up to `after`.
+  template <class Value>
   void deliver(unique_lock& lock, const Value& value, listener_id after = {})
       LIFERING_REQUIRES(mutex_);
   /// Posts deliver_some() if there is something to deliver and it isn't posted yet.

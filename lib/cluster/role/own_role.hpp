@@ -51,8 +51,8 @@ class own_role {
   /// Call this when a join has ended and the members that it has found are published.
   void end_join();
   /// Records the error with which a seed has recently refused this member, which makes the member
-  /// unready. An empty error clears it. Refusals of later joins than the first are normally
-  /// ignored, so that they can't make a serving member unready.
+  /// unready. An empty error clears it. A refusal counts only if it comes during the first join, or
+  /// if the refusals have continued since, so that a later one can't make a serving member unready.
   void note_refusal(std::error_code error) {
     if (awaits_seeds_ || refusal_ != 0) refusal_ = error.value();
   }

@@ -51,7 +51,7 @@ std::optional<std::uint64_t> generation_of_pin(const member& subject, std::strin
 /// Returns the generation (version number) for a new pin, chosen so that it wins over all earlier
 /// pins of the key. It is greater than that of any pin of `members` or `gone`. It is also at least
 /// the wall-clock time in milliseconds, so that it wins over pins that we can't see, such as one
-/// saved by a member that is down.
+/// saved by a member that is down. A wrong clock affects only the order against such unseen pins.
 std::uint64_t next_generation(const record_list& members, const std::vector<member>& gone,
                               std::string_view ring, std::string_view key);
 

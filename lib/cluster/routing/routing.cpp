@@ -1,6 +1,6 @@
 // The functions of lifering::routing. A pin, which assigns a key to a member, is stored in the data
-// that this member gossips about itself, and no other member can change that data. So to pin or
-// unpin a key, we send a query to the member in question. pins.hpp has the rules.
+// that the chosen member gossips about itself, and no other member can change that data. So to pin
+// or unpin a key, we send a query to the member in question. pins.hpp has the rules.
 #include <algorithm>
 #include <lifering/cluster/routing.hpp>
 

@@ -74,8 +74,8 @@ class http_connection {
  public:
   /// Connects by sending the request `probe` to all addresses of all servers at once, and keeps the
   /// first server whose response `is_good`. Trying them in turn would cost a timeout for each dead
-  /// one. If there is only one address, no probe is sent. Throws an http_failure if no server is
-  /// good.
+  /// one, and a connection alone proves nothing, since it may end at a proxy. If there is only one
+  /// address, no probe is sent. Throws an http_failure if no server is good.
   http_connection(http_servers& servers, const http_request& probe,
                   bool (*is_good)(const http_response&), deadline_type deadline)
       : servers_(servers) {
