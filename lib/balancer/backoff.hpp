@@ -50,7 +50,8 @@ class offer_backoff {
   bool allows(double awaited) const { return !is_limited() || awaited <= allowed_load_; }
 
  private:
-  /// A backoff starts only if at least this much expected load fails to arrive. Less may be chance.
+  /// If less than this much expected load fails to arrive, that may be chance. It then starts a
+  /// backoff only while the member is still limited by an earlier one.
   static constexpr double least_significant_load = 0.02;
   /// How much `allowed_load_` grows in each round after a backoff, even if no load arrives.
   static constexpr double allowed_growth_per_round = 0.02;

@@ -155,8 +155,8 @@ class balancer::shell : part {
   }
 
   /// If the application now routes its keys by a different ring, resets the balancer to work on
-  /// that ring, and returns true. The only ring other than the cluster's is that of
-  /// lifering::ownership. There only one member at a time may serve a key, so segments are never
+  /// that ring, and returns true. Besides the cluster's ring, only the ring of lifering::ownership
+  /// can have that role. There only one member at a time may serve a key, so segments are never
   /// shared.
   bool follow_default_ring() LIFERING_REQUIRES(mutex_) {
     const std::string name = extension(cluster_).default_ring();
@@ -175,7 +175,8 @@ class balancer::shell : part {
 
   /// Pauses balancing if the application asks for it, or if the lease store of lifering::ownership
   /// is slow. With a slow store the leases can't follow the segments that we move, so clients would
-  /// be sent to a member that can't serve their keys yet.
+  /// be sent to a member that can't serve their keys yet. We would also back off, because the
+  /// accepted load wouldn't arrive.
   void update_pause() LIFERING_REQUIRES(mutex_) {
     const auto reports = extension(cluster_).component_reports();
     const auto found = reports.find(ring_name_);

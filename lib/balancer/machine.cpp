@@ -196,7 +196,8 @@ double machine::large_load() const {
 }
 
 /// Whether we are still moving small segments as a test, to measure how much extra load a move
-/// causes through cold caches. That ends as soon as any member has measured it.
+/// causes through cold caches. That ends as soon as any member has measured it, or after
+/// `move_cost_test_rounds_max` rounds of trying.
 bool machine::is_testing_move_cost() const {
   return move_cost_.generation == 0 && move_cost_test_rounds_ <= move_cost_test_rounds_max;
 }

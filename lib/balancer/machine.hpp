@@ -294,8 +294,8 @@ class machine {
   double capacity_of(const ring_node& node) const;
   /// The load that we would have in a perfectly balanced cluster, given our weight.
   double fair_load() const { return usual_load_ * capacity_; }
-  /// Whether our load exceeds fair_load() by more than the fraction `tolerances *
-  /// options_.tolerance`.
+  /// Whether our load exceeds fair_load() by more than the fraction
+  /// `tolerances * options_.tolerance`.
   bool is_overloaded_by(double tolerances) const;
   /// Whether we are still clearly overloaded after several rounds of asking peers to take segments.
   bool is_stuck() const;

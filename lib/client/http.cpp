@@ -16,8 +16,8 @@ namespace {
 
 using std::chrono::steady_clock;
 
-/// The largest ring table has 2^22 segments with a two-byte owner each, which is 8 MiB. The other 8
-/// MiB leave room for the list of members.
+/// The largest ring table has 2^22 segments with a two-byte owner each, which is 8 MiB. The other
+/// 8 MiB leave room for the list of members.
 constexpr std::size_t response_bytes_max = 16 << 20;
 
 /// Waits until the socket is ready for `events`. Throws errc::timed_out or errc::canceled.

@@ -29,7 +29,8 @@ bool is_prime(std::uint32_t number) {
 
 /// A server's state while the servers take turns to fill the Maglev table. `slot` is the next slot
 /// that the server tries; if that is taken, it advances by `skip`. `target` slows down servers of
-/// low weight: one skips its turn while the round's number times its weight fraction is below that.
+/// low weight: a server skips its turn while the round's number times its fraction of the total
+/// weight is below `target`.
 struct fill_state {
   std::uint64_t slot;
   std::uint64_t skip;

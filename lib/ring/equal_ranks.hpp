@@ -19,7 +19,7 @@ inline constexpr std::size_t equal_ranks_batch = 16;
 /// The input and the results of find_winners_by_rank(), with one array element for each segment.
 struct segment_batch {
   std::uint32_t segments[equal_ranks_batch];  ///< The input: the segments to find winners for.
-  /// The index of the node that ranks the segment lowest.
+  /// The index of the node that ranks the segment lowest. In a tie it is the first such node.
   std::uint32_t winners[equal_ranks_batch];
   std::uint32_t ranks[equal_ranks_batch];  ///< The rank that this node gives the segment.
   std::uint32_t ties[equal_ranks_batch];   ///< Not 0 if another node gives the same lowest rank.

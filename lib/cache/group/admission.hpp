@@ -4,11 +4,12 @@
 // which is then *settled*. Until then no shard gets a new owner. So a new node that dies at once,
 // or that most members can't reach, holds up the group until it has been removed. Three rules keep
 // such a node from doing that repeatedly:
-//   - A new node asks for admission only when it has connections to most members. It adopts the
-//     group's view only when that view lists it.
+//   - A new node asks for admission only when it has connections to most members; relays can bridge
+//     the rest. It adopts the group's view only when that view lists it.
 //   - Members admit new nodes only while their view is settled.
 //   - If a member has recently seen two nodes of the same name crash, it admits the next node of
-//     that name only after that node has stayed up for reconnect_time().
+//     that name only after that node has stayed up for reconnect_time(). A member that has joined
+//     since the crashes doesn't know of them, and may admit the node sooner.
 //
 // Invariant: between two settled views, the group grows by at most the new nodes that were waiting
 // at the first. So the dead ids of a node in a crash loop can't pile up among the voters and cost

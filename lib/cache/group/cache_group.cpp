@@ -19,8 +19,9 @@ cache_group::cache_group(machine_context& context, node_record self)
 
 void cache_group::observe(const gossip_view& gossip, bool leaving) {
   // When this member is cut off from all peers, gossip keeps listing them, so we would wait for
-  // them for ever and serve nothing. If a loader can fetch the entries again, we treat all peers as
-  // gone instead, so that the last surviving node goes on caching.
+  // them for ever and serve nothing. That protects entries which exist nowhere else. But if a
+  // loader can fetch the entries again, we treat all peers as gone instead, so that the last
+  // surviving node goes on caching.
   const bool drops_all_peers = gossip.isolated && context_.source == entry_source::loader;
   const std::set<std::string> nobody;
   if (gossip_.update(drops_all_peers ? nobody : gossip.addresses, context_.now)) {
@@ -52,8 +53,8 @@ void cache_group::refused(const std::string& address, instant dialed) {
 }
 
 // Two groups with incompatible versions or settings can't talk, so they can't agree on which of
-// them dissolves. Each decides alone instead: our group dissolves unless it contains a majority of
-// the nodes that gossip lists.
+// them dissolves. Each decides alone instead: if the other group is certain to exist, ours
+// dissolves unless it contains a majority of the nodes that gossip lists.
 void cache_group::met_incompatible_group(std::string difference, bool is_certain) {
   bootstrapper_.saw_incompatible_group(std::move(difference));
   const bool has_majority = 2 * current().members.size() > gossip_.all().size() + 1;

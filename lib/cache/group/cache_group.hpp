@@ -87,7 +87,7 @@ class cache_group {
   // Sending.
 
   /// Sends a message that is retransmitted until it is acknowledged, and returns its sequence
-  /// number. If `to` is not a member, the message is dropped.
+  /// number. If `to` is not a member, the message is dropped. A removed peer never acknowledges it.
   std::uint64_t send(node_id to, payload body) { return routes_.send(to, std::move(body)); }
   /// Pings a peer that a request is waiting for, unless we have just heard from it.
   void ping_if_quiet(node_id id);

@@ -1,10 +1,10 @@
 // Decides to remove a member of the view, based on gossip, unanswered pings and refused
 // connections.
 //
-// A wrong removal is harmless, since no node takes over a removed node's shards until that node's
-// lease has run out. There are two exceptions, which the public headers name as limits: a refused
-// connection is taken as proof that the process is gone, and a minority serves without a quorum
-// after `partition_timeout`.
+// A wrong removal never lets two owners serve one shard, since no node takes over a removed node's
+// shards until that node's lease has run out. There are two exceptions, which the public headers
+// name as limits: a refused connection is taken as proof that the process is gone, and a minority
+// serves without a quorum after `partition_timeout`.
 //
 // Invariant: during an outage in which no node has a majority, a live node is removed only if
 // gossip reports it as failed for `partition_timeout`. That holds because we remove a peer for mere

@@ -127,8 +127,9 @@ void lease::send_pings() {
 }
 
 // Answers the peer's latest ping. If the peer has asked to share our lease, the pong tells it how
-// much of our lease is left. If that is less than two ping intervals, `awaits_delegation` stays
-// set, and send_pings() sends another pong once our lease has been renewed.
+// much of our lease is left. We share only a lease that a majority has granted us directly, never
+// one that was shared with us. If less than two ping intervals are left, `awaits_delegation`
+// stays set, and send_pings() sends another pong once our lease has been renewed.
 void lease::send_pong(node_id id, peer_state& peer) {
   if (peer.vote.awaits_delegation) {
     const duration left =

@@ -38,7 +38,7 @@ class lease {
   /// answer within a moment, we ping all peers for their votes instead.
   void ask_delegate();
   /// Recomputes the end of our lease from the peers' votes. Call it whenever the set of voters has
-  /// changed.
+  /// changed, or a removed node has been fenced and so has lost its vote.
   void count_votes();
   /// Restarts the timeout of poll_timeout(), because we have just been admitted to a group.
   void restart_wait() { awaited_since_.reset(); }

@@ -43,7 +43,7 @@ class route_table {
   /// Sends a message once, without retransmission. The route must be open.
   void transmit(node_id to, const message& outgoing);
   /// Sends a message that is retransmitted until it is acknowledged, and returns its sequence
-  /// number. If `to` is not a member, the message is dropped.
+  /// number. If `to` is not a member, the message is dropped. A removed peer never acknowledges it.
   std::uint64_t send(node_id to, payload body);
   /// Makes the next cache_group::flush() send our view to that node, if we can reach it.
   void schedule_report(node_id to);

@@ -301,8 +301,9 @@ void single_flight::on_acquired(load next, batch_id batch, const result<std::str
     if (!next.is_refresh) fetches_.at(next.key).awaited = step::locked_load;
     return begin_load(next, batch);
   }
-  // Our request for the lock has timed out, but the owner may still grant it later. We won't use
-  // that lock, so we send a request that releases it.
+  // Our request for the lock has timed out, but the owner may still grant it later, even after a
+  // remove() of the key. A value that we load now could then outlive that remove(), so we never
+  // store it under that lock, and release the lock instead.
   if (response.error == errc::timed_out) release_lock(next);
   if (next.is_refresh) return static_cast<void>(refreshes_.erase(next.key));
   key_fetch& fetch = fetches_.at(next.key);
@@ -460,8 +461,9 @@ void single_flight::on_filled(finished_load& finished, instant asked_at,
 }
 
 // Releases a load lock at the key's owner. If `body` is given, it is sent as the request, and also
-// stores the load's outcome. After an error the release is repeated until the lock expires, because
-// other members wait for as long as the lock exists.
+// stores the load's outcome. The request waits even for an owner that is silent, and after an error
+// the release is repeated until the lock expires, because other members wait for as long as the
+// lock exists.
 void single_flight::release_lock(const load& locked, std::string body) {
   const instant overdue_at = locked.began + settings_.load_timeout;
   if (now_ >= overdue_at) return;
@@ -482,8 +484,8 @@ void single_flight::release_lock(const load& locked, std::string body) {
 // that still wait get a new attempt.
 //
 // A timed-out load normally leaves its lock at the owner, so that a late value can still be stored.
-// But if the key has an old answer, we report a failure to the owner instead. That report lets the
-// owner serve the old answer beyond its expiry.
+// But if the key has an old answer, which includes every refresh, we report a failure to the owner
+// instead. That report lets the owner serve the old answer beyond its expiry.
 void single_flight::abandon(load overdue) {
   if (!stopped_) output_.count_failed_load();
   ++slow_failures_;
@@ -562,8 +564,9 @@ void single_flight::on_caller_deadlines(key_fetch& fetch) {
       each.fallback_at = forever;
       urgent_until_ = std::max(urgent_until_, each.deadline);
       if (fetch.batch != 0) due_batches_.push_back(fetch.batch);
-      // This caller has used half of its timeout, so we load the key locally. We skip that if one
-      // of our own loads of the key is already running, or if too many loads are queued.
+      // This caller has used half of its timeout, so we load the key locally. We skip that if we
+      // are already loading the key with the lock, if a local load is running whose outcome this
+      // caller may use, or if too many loads are queued.
       if (fetch.awaited != step::locked_load && !has_fallback_load(fetch, each) &&
           loads_.size() < fetches_max_)
         begin_fallback_load(fetch);

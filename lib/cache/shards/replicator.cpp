@@ -173,9 +173,9 @@ void replicator::compute_targets() {
 }
 
 // Runs when all members have confirmed the view. They then have the same assignments, so for each
-// shard whose owner was removed they all choose the same successor: the first surviving replica.
-// The successor publishes an assignment with a term (version) above any that the removed owner can
-// have used.
+// shard whose owner was removed they all choose the same successor: the first surviving replica, or
+// else the node on which the shard belongs. The successor publishes an assignment with a term
+// (version) above any that the removed owner can have used.
 void replicator::on_settled() {
   awaits_settling_ = false;
   compute_targets();

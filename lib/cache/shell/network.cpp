@@ -221,8 +221,8 @@ void network::on_read(const link_ptr& from, std::size_t size) {
   const node_id peer = from->frames.peer();
   const bool has_shaken_hands = in_handshake && peer != 0;
   if (has_shaken_hands && !from->dialed) {
-    // A peer has dialed us, so it is up. Dial it now if we haven't yet, because we send our
-    // messages only on connections that we have dialed.
+    // A peer has dialed us, so it is up. Dial it now if we haven't yet, because our reports,
+    // requests and updates travel only on connections that we have dialed.
     dial_missing_peers();
     return authenticate(from);
   }

@@ -22,8 +22,8 @@
 
 namespace lifering::cache_detail {
 
-/// How far clock_bound() may be ahead of the true time. The kernel's timer ticks at least every 10
-/// ms, and this allows for one late tick.
+/// How far clock_bound() may be ahead of the true time. The kernel's timer ticks at least every
+/// 10 ms, and this allows for one late tick.
 inline constexpr duration clock_bound_excess = std::chrono::milliseconds{20};
 /// A cheap substitute for clock_now() that errs on the late side, by at most `clock_bound_excess`.
 /// It reads the precise clock only once in each tick of the kernel's timer, and so costs a quarter

@@ -17,7 +17,8 @@ namespace lifering::cache_detail {
 /// Detects a dead connection by the absence of answers to our messages.
 class liveness {
  public:
-  /// A node confirms the messages that it has read with at most one receipt in this interval.
+  /// A node normally confirms all that it has read in this interval with a single receipt. See
+  /// network::exchange_receipts() for the receipts that are sent at once.
   static constexpr duration receipt_interval = std::chrono::seconds{1};
   /// An idle connection is tested with a message after this long without an answer. That only
   /// serves to close connections to hosts that have vanished. The interval is long because there

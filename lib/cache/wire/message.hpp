@@ -222,8 +222,8 @@ struct report {
 /// Tests whether a peer is alive, and asks for its vote for the sender's lease.
 struct ping {
   std::uint64_t sent_at = 0;
-  /// Asks the receiver, the group's oldest node, to share its lease with the sender, so that the
-  /// sender need not collect votes from all peers.
+  /// Asks the receiver, the group's oldest node, to keep its own lease renewed and to share it with
+  /// the sender, so that the sender need not collect votes from all peers.
   bool wants_delegation = false;
   static auto fields(auto& self) { return std::tie(self.sent_at, self.wants_delegation); }
 };
@@ -291,8 +291,9 @@ enum class operation : std::uint8_t {
   /// Erases the request's key. If the key is empty, erases those keys of the shard that begin with
   /// the request's body.
   clear,
-  /// A write that caches a value which the loader has fetched. Unlike other writes it doesn't mean
-  /// that the data has changed, so it is not recorded in the `change_log`.
+  /// A write that takes or releases a key's load lock, and may cache the value that was loaded.
+  /// Unlike other writes it doesn't mean that the data has changed, so it needs no undoing after a
+  /// split brain and is not recorded in the `change_log`.
   fill,
   last = fill
 };

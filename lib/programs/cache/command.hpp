@@ -102,7 +102,8 @@ struct command {
   std::optional<meta_options> meta{};  ///< Only for a meta command.
 
   // The remaining fields concern only the client's connection, and aren't sent to the key's owner.
-  /// The size of the value that follows the command on the connection, with its terminator.
+  /// The size of the value that follows the command on the connection. In the text protocol it
+  /// includes the final CRLF.
   std::uint64_t data_size = 0;
   /// If this isn't `done`, the command is refused with that error.
   outcome refusal = outcome::done;

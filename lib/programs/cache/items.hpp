@@ -32,7 +32,8 @@ class item_store final : public lifering::cache_detail::memory_store {
   /// Stores the item with a new CAS id, and returns the encoded answer.
   std::string put_item(shard_id shard, const command& request, answer item,
                        clock::time_point expires);
-  /// Called before each write. Lowers the store's limit while fragmentation bloats the process.
+  /// Called before a value is stored. Lowers the store's limit while fragmentation bloats the
+  /// process.
   void limit_fragmentation(std::size_t bytes_written);
 
   const std::size_t bytes_max_;

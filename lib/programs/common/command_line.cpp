@@ -44,8 +44,8 @@ const flag* flag_in_word(std::span<const flag> flags, std::string_view word) {
 // Reading the command line.
 
 /// Checks the words before CLI11 parses them. It throws for two mistakes that CLI11 would accept: a
-/// switch with a value, and a flag whose value is missing. It also turns `--zone=` into `--zone
-/// ""`, because CLI11 would otherwise take the next word as the value.
+/// switch with a value, and a flag whose value is missing. It also turns `--zone=` into
+/// `--zone ""`, because CLI11 would otherwise take the next word as the value.
 word_list checked_words(std::span<const flag> flags, const word_list& words) {
   word_list result;
   for (auto word = words.begin(); word != words.end(); ++word) {

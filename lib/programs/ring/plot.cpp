@@ -68,8 +68,8 @@ void draw_ring(std::ostream& out, const lifering::ring_table& ring) {
     const double from = static_cast<double>(i) / sectors;
     const double to = std::min(static_cast<double>(end) / sectors, from + 0.9999);
     const auto index = std::ranges::find(ring.nodes(), owner) - ring.nodes().begin();
-    // Successive nodes get hues 222.49 degrees apart (the golden ratio of a circle), so that their
-    // colours differ clearly.
+    // Successive nodes get hues 222.49 degrees apart (360 divided by the golden ratio), so that
+    // their colours differ clearly.
     const double hue = std::fmod(static_cast<double>(index) * 222.49, 360.0);
     draw_sector(out, from, to, 130, 190, "hsl(" + std::to_string(hue) + ",45%,68%)");
     if (index == busiest) {

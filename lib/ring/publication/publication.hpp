@@ -120,7 +120,8 @@ class publication {
   }
 
   /// The number of replaced states that are not yet freed, because readers were still using them at
-  /// the last publish().
+  /// the last publish(). It is at most the number of views that existed then, plus one for each
+  /// reader that was inside acquire().
   std::size_t retired() const noexcept { return retired_.size(); }
 
  private:
