@@ -55,8 +55,8 @@ struct driver_options {
   /// seeds.
   std::vector<endpoint> peers;
 
-  /// The settings of the gossip protocol. Leave its fields `datagram_budget`, `vouching_room` and
-  /// `allows` unset: the driver derives them from `keys` and `allow`.
+  /// The settings of the gossip protocol. The driver overwrites its fields `datagram_budget`,
+  /// `vouching_room` and `allows` with values that follow from the other options.
   swim::config protocol;
 
   std::shared_ptr<const keyring> keys;  ///< If null, nothing is encrypted or decrypted.

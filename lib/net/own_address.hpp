@@ -36,10 +36,10 @@ class own_address {
   /// Where the address comes from, for the log.
   std::string_view origin() const noexcept { return origin_; }
 
-  /// Remembers the address of a seed that we are about to contact. refresh() can then advertise the
-  /// local address that has a route to this seed. Once stored, a seed is not replaced for a second.
-  /// `is_from_last_run` says that `addresses` are peers from before a restart; they never replace a
-  /// stored seed.
+  /// Remembers one address of a seed that we are about to contact, if there is a route to it.
+  /// refresh() can then advertise the local end of that route. A stored seed is not replaced for a
+  /// second. `is_from_last_run` says that `addresses` are peers from before a restart; they are
+  /// stored only if nothing is stored yet, and a real seed replaces them at once.
   void remember_seed(std::span<const endpoint> addresses, base::time_point now,
                      bool is_from_last_run = false);
 

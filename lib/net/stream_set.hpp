@@ -62,10 +62,11 @@ class stream_set {
   stream& open(swim::stream_id id, const endpoint& to, base::duration deadline);
 
   /// Takes an incoming connection, or closes it if one of these limits is reached:
-  /// - Incoming streams may use 3/4 of `streams_max`. The rest is reserved for streams that we
-  ///   open.
-  /// - From 5/8 of `streams_max` on, only hosts on which a member runs are accepted.
-  /// - One host may have `per_source_max` streams.
+  /// - At most `streams_max` streams may be open, and 3/4 of that may be incoming ones. So we can
+  ///   still open streams during a flood of connections.
+  /// - Once incoming streams use 5/8 of `streams_max`, only hosts on which a member runs are
+  ///   accepted. So members can still reach us during such a flood.
+  /// - One host may have `per_source_max` incoming streams.
   void accept(std::unique_ptr<connection> made, const endpoint& from);
 
   /// The stream, or null if it has ended.

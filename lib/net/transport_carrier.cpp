@@ -37,7 +37,8 @@ class transport_inbox final : public transport::listener,
                               public std::enable_shared_from_this<transport_inbox> {
  public:
   /// `drain` is the callback that empties the inbox, by calling take() until that returns nothing.
-  /// The inbox posts it to the strand when an item arrives in the empty inbox, and on wake().
+  /// The inbox posts it to the strand on wake(), and for the first item that arrives after take()
+  /// has returned nothing.
   transport_inbox(io::executor executor, std::function<void()> drain)
       : drain_(std::move(drain)), executor_(std::move(executor)) {}
 

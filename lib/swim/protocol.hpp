@@ -128,7 +128,8 @@ class protocol {
   std::map<std::string, base::time_point> damping_ends() const;
 
   /// Whether a seed may still tell us of a running cluster: a join is under way, or one of its
-  /// seeds has neither answered nor refused yet.
+  /// seeds has neither answered nor refused yet. An accepted connection is no answer, since a proxy
+  /// may have accepted it.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
   /// The seeds whose last attempt failed, each with the reason.

@@ -68,8 +68,8 @@ class codec {
   void encode(const swim::packet& from, std::vector<std::uint8_t>& out,
               const handshake_numbers& handshake = {});
 
-  /// Like encode(), but appends a frame for a stream. The only difference is that a frame has no
-  /// tight limit on the data that lets the receiver skip handshakes (encryption/vouchers.hpp).
+  /// Like encode(), but appends a frame for a stream. The only difference is that the vouchers
+  /// (encryption/vouchers.hpp) of a frame are not limited to `vouchers_size_max` bytes.
   void encode_frame(const swim::packet& from, std::vector<std::uint8_t>& out,
                     const handshake_numbers& handshake = {});
 

@@ -14,10 +14,9 @@ namespace lifering::base {
 /// A set of blocked signals.
 class signal_mask {
  public:
-  /// Returns the signal mask of the calling thread. Our threads that run the application's
-  /// callbacks use the mask of the application thread that created them. With the library's mask, a
-  /// subprocess started by a callback would inherit a blocked SIGTERM, and could not be ended by
-  /// it.
+  /// Returns the signal mask of the calling thread. An object that runs the application's code
+  /// saves this mask in its constructor, and runs that code with it. With the library's mask, a
+  /// subprocess started by that code would inherit a blocked SIGTERM, and could not be ended by it.
   static signal_mask of_this_thread() noexcept {
     signal_mask mask;
     pthread_sigmask(SIG_SETMASK, nullptr, &mask.blocked_);

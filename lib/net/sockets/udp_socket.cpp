@@ -195,7 +195,8 @@ bool udp_socket::read_error_queue() {
 
 /// Reports congestion once a quarter of the send buffer is in use; the driver then stops answering
 /// unknown senders. Otherwise replies to forged addresses could fill the buffer and block our
-/// probes, because a datagram to an unused local address stays there until ARP times out.
+/// probes: a datagram to an unused address in the local network stays in the buffer for seconds,
+/// until ARP gives up.
 bool udp_socket::is_congested() {
   int unsent = 0;
   ::ioctl(socket_.native_handle(), SIOCOUTQ, &unsent);

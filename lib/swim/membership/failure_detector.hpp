@@ -84,7 +84,8 @@ class failure_detector {
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& accused_by);
   /// Whether we should probe this member ourselves instead of believing accusations against it.
   /// That is so just after our process was paused, since we may have missed the member's
-  /// refutation. It is not so if an accuser has found the member's port closed.
+  /// refutation. It is not so once an accuser has found the member's port closed. Without that
+  /// exception, a process that keeps pausing would never collect enough accusers.
   bool accusation_may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& accused_by);
   void gossip_failure(row_id id, std::uint32_t accuser_count);

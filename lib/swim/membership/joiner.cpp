@@ -206,9 +206,9 @@ void joiner::on_exchange_ended(const endpoint& address, const stream_outcome& ou
   // `invalid_address` means that we did not answer the seed's pings. If our process was just
   // paused, the pause is the likely cause, so we try that seed again.
   const bool missed_pings = error == errc::invalid_address && shared_.now < shared_.stale_until;
+  // A proxy with nothing behind it closes the connection without an answer. We note that as a
+  // refusal, so that we give the address up if its UDP port turns out to be closed too.
   if (outcome.ended_unanswered() && !contains(join.refused_streams, address))
-    // A connection closed without an answer may be a proxy's with nothing behind it. We note it as
-    // refused, so that we give the address up if its UDP port turns out to be closed too.
     join.refused_streams.push_back(address);
   if (error == errc::busy || error == errc::timed_out || missed_pings) return retry_later(address);
   if (error == errc::unreachable && outcome.detail.empty() && fall_back_to_datagrams(address))

@@ -51,8 +51,8 @@ struct join_attempt {
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
   /// The addresses of the seeds that the application gave, without those that lead to ourselves.
   std::vector<endpoint> configured;
-  /// We were in a cluster already when the join began. Only a seed can then complete the join.
-  /// Otherwise any peer whose member list equals ours completes it.
+  /// We were in a cluster already when the join began, so only a seed can complete the join. If
+  /// this is false, any peer whose member list equals ours completes it.
   bool was_member = false;
   /// Addresses to which a stream is open now.
   std::vector<endpoint> trying;
@@ -89,8 +89,9 @@ class joiner {
   /// Called with the result of looking up a seed's addresses.
   void on_resolved(const seed_resolved& answer);
 
-  /// Called when the member at this address has the same member list as we do. That completes a
-  /// pending join, which is how a join succeeds when only UDP works.
+  /// Called when the member at this address has the same member list as we do. That normally
+  /// completes a pending join (but see join_attempt::was_member), which is how a join succeeds when
+  /// only UDP works.
   void on_agreement(const endpoint& peer);
 
   /// Whether a join that the application asked for is under way.
@@ -103,8 +104,8 @@ class joiner {
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
 
-  /// The error with which a seed has recently refused our join, such as wrong_key. It is cleared
-  /// after five reconnects without another refusal.
+  /// The error with which a seed has recently refused our join, such as wrong_key. It is kept while
+  /// that seed restarts, and cleared after five reconnects without another refusal.
   std::error_code recent_refusal() const noexcept { return refusal_; }
 
   /// Whether the pending join has contacted this address by datagram and still awaits its answer.
@@ -158,8 +159,8 @@ class joiner {
   /// is somebody else, the address is not tried again.
   ///
   /// A new process with the same name may be the restarted member, or a member of an unrelated
-  /// cluster. We contact it only if it has no peers on two checks in a row; `was_alone` is the
-  /// result of the previous check.
+  /// cluster. We exchange views with it only if it has no peers on two checks in a row; `was_alone`
+  /// is the result of the previous check.
   void reconnect_to_failed(row_id id, bool was_alone);
   /// Ends the pending join and reports its result. `contacted` is 1 if a seed has admitted us.
   void finish(std::error_code error, std::uint32_t contacted);

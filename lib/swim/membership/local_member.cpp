@@ -196,7 +196,8 @@ void local_member::update_connectivity() {
 //
 // A higher epoch of our name usually belongs to a process that has ended. We ping that process, and
 // raise our own epoch if it stays silent. If it answers, and our peers also stop counting us as a
-// member, we stop. The second condition means that a forged answer alone cannot stop us.
+// member, we stop. So of two running processes, only the one with the lower epoch stops. A forged
+// answer alone cannot stop us, because it does not keep our peers from accepting us.
 
 void local_member::on_higher_epoch(const update& item) {
   const record_ptr& rival = item.subject;

@@ -70,7 +70,8 @@ class membership {
 
   /// A peer's report that a newer process with the name of one of our members has failed or left.
   /// Our member may still be running, for example if the newer process was started by mistake. So
-  /// we ping our member, and apply the report only if it stays silent for a probe interval.
+  /// we tell our member of the report, and apply it only if the member stays silent for a probe
+  /// interval. A running member answers by raising its epoch above the reported one.
   struct pending_tombstone {
     row_id id;
     view_row newer;  ///< The peer's row for the later process, which has failed or left.

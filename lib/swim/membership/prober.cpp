@@ -16,7 +16,7 @@ constexpr unsigned direct_tries_max = 10;
 /// only a few members may have a path to the target, and the kernel repeats a lost SYN only after a
 /// second.
 constexpr unsigned indirect_rounds = 3;
-/// Probes start only at multiples of the probe interval divided by this number.
+/// Regular probes are scheduled for multiples of the probe interval divided by this number.
 constexpr int ticks_per_interval = 5;
 
 }  // namespace

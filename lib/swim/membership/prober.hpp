@@ -99,7 +99,8 @@ class prober {
     /// We will not suspect the target if it stays silent, because the cluster is overloaded.
     bool is_inconclusive = false;
 
-    /// Whether the target's UDP and TCP ports are closed, and no indirect prober has reached it.
+    /// Whether the target's UDP and TCP ports are closed, and every indirect prober has sent a
+    /// nack.
     bool refused_on_all_paths() const noexcept {
       return udp_refused && tcp_refused && nacks == indirect_probers;
     }

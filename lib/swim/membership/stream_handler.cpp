@@ -185,7 +185,8 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
   if (shared_.find_epoch(request.target, request.target_epoch) != shared_.self_row) {
     ++shared_.counters.dropped_not_for_us;
     // If the ping was meant for an earlier process with our name, we answer with our record, so
-    // that the sender learns of the restart.
+    // that the sender learns of the restart. That may have been impossible by datagram, where a
+    // reply to an unknown sender must not be larger than its ping.
     if (local_.on_misdirected_ping(request))
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);

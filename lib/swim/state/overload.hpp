@@ -35,8 +35,8 @@ class overload {
   /// has more than `mass_join_size` members.
   void on_late(base::time_point now, base::duration late, bool is_large) noexcept {
     late_until_ = now + 2 * std::min(late, 2 * interval_);
-    // We assume for longer that members are joining, by the time for which our process was paused.
-    // We could not have seen joins during the pause.
+    // We could not see joins while our process was paused, so we extend `joins_until_` by the
+    // pause.
     if (std::exchange(has_seen_joins_, false)) joins_until_ += std::min(late, 2 * window());
     if (is_large) overloaded_until_ = now + window();
   }

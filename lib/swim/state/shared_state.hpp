@@ -74,7 +74,7 @@ struct shared_state {
   base::time_point last_heard = now;   ///< When the last packet of a present member arrived.
   base::time_point differed_at = now;  ///< When a peer's member list last differed from ours.
   std::size_t peer_view_size = 0;      ///< The member count that a peer has most recently reported.
-  base::time_point view_changed_at = now;  ///< When our list of present members last changed.
+  base::time_point view_changed_at = now;  ///< When our member table's digest last changed.
   /// Shortly after our process was paused, the packets that we read may have waited in the socket
   /// throughout the pause. Until this time we therefore treat them as possibly out of date.
   base::time_point stale_until = now;
@@ -167,8 +167,9 @@ struct shared_state {
 
   /// Writes our name, epoch and view digest into a packet.
   packet& fill_sender(packet& outgoing) const;
-  /// The version (incarnation) of member `id`'s record that our rings are built from. Our pings and
-  /// acks report it to that member. Returns 0 if our rings lack the member, or if `id` is no_row.
+  /// The oldest version (incarnation) of member `id`'s record that our rings are built from. Our
+  /// pings and acks report it to that member. Returns 0 if our rings lack the member, if it is not
+  /// alive, or if `id` is no_row.
   std::uint64_t ring_incarnation_of(row_id id) const;
   /// The bytes that our `sender` header takes in every packet.
   std::size_t sender_size() const { return size_bound(sender{.name = std::string(self->name())}); }

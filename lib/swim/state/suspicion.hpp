@@ -34,7 +34,7 @@ struct accuser {
   std::string name;
   std::uint64_t epoch = 0;
   bool refused = false;      ///< The suspect's port was closed.
-  bool unreachable = false;  ///< The suspect's host did not accept a TCP connection.
+  bool unreachable = false;  ///< The suspect's host did not react to a TCP connection at all.
 
   /// Names this accuser in an update.
   void write_to(update& item) const {

@@ -28,9 +28,9 @@ inline constexpr std::size_t query_payload_max = 65507;
 struct sender {
   std::string name;
   std::uint64_t epoch = 0;
-  /// The version (incarnation) of the receiver's own record that the sender has built its rings
-  /// from. It tells the receiver whether its last change has taken effect there. Set only in pings
-  /// and acks; 0 if the sender's rings lack the receiver.
+  /// The sender's rings are built from this version (incarnation) of the receiver's own record, or
+  /// from a later one. It tells the receiver whether its last change has taken effect there. It is
+  /// set only in pings and acks, and is 0 if the sender's rings lack the receiver.
   std::uint64_t ring_incarnation = 0;
   std::uint64_t placement = 0;    ///< A hash of the rule that maps keys to members.
   std::uint64_t view_digest = 0;  ///< A hash of the present members in the sender's view.

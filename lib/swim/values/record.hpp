@@ -218,7 +218,8 @@ inline constexpr std::uint64_t generation_window = std::uint64_t{1} << 24;
 
 /// The highest generation (the high bits of an epoch) that we accept for a member. `known` is the
 /// epoch that we have for it, or 0. The limit is much higher for a member list that we have fetched
-/// ourselves (`is_fetched`), so that a newcomer can learn of members with any valid generation.
+/// ourselves (`is_fetched`). Otherwise a newcomer could never learn of a member whose generation a
+/// forger had once pushed up.
 constexpr std::uint64_t highest_generation(std::uint64_t known, bool is_fetched) noexcept {
   return is_fetched ? std::uint64_t{1} << 31 : generation_of(known) + generation_window;
 }

@@ -79,8 +79,9 @@ datagram_handshake::verdict datagram_handshake::receive(const swim::packet& deco
     return {.deliver = has_content, .reply = {0, challenge}};
 
   // The sender is unverified, so drop its packet and send it a challenge. But send no challenge if
-  // the packet has a wrong echo and no request. Otherwise two members could answer each other's
-  // wrong echoes with new challenges for ever.
+  // the packet has a wrong echo and no request, or two members could answer each other's wrong
+  // echoes for ever. A request is safe to challenge, because its sender repeats it at most once.
+  // Its wrong echo may be honest: it may answer a challenge that we sent before a restart.
   const bool may_challenge = echo == 0 || is_request(decoded.body);
   const auto our_challenge =
       may_challenge ? challenger_.challenge_for(sender.name, sender.epoch, from, period_of(now))

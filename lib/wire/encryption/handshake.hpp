@@ -67,8 +67,8 @@ class datagram_handshake {
                                 base::time_point now);
 
  private:
-  template <class Value>
   /// A value that we remember about a peer for a short time.
+  template <class Value>
   struct recent_entry {
     endpoint peer;
     base::time_point expires;
@@ -138,7 +138,7 @@ class stream_handshake {
   static handshake_numbers key_mismatch() { return {0, challenger::random_for_stream()}; }
 
  private:
-  // Decides what to do with a frame that arrives before we have sent our own challenge.
+  /// Decides what to do with a frame that arrives before we have sent our own challenge.
   step before_challenge(const receipt& frame, bool we_encrypt);
   /// Decides what to do with a frame that arrives after we have sent our own challenge.
   step after_challenge(const receipt& frame);

@@ -105,7 +105,8 @@ class replay_guard {
   static_assert(sizeof(sender_entry) <= 56, "every member has one entry for each peer");
 
   slot find(std::uint64_t id) const;
-  /// Adds an entry for the sender, evicting the least recently heard one if the table is full.
+  /// Adds an entry for the sender. If the table is full, evicts the least recently heard unverified
+  /// sender, and a verified one only if there is no other.
   slot add(std::uint64_t id);
   // link() inserts a sender into its LRU list as the newest entry, and unlink() removes it.
   void link(slot which);
