@@ -42,7 +42,7 @@ class limited_log {
 
  private:
   struct kind_state {
-    time_point quiet_until = time_point::min();
+    time_point quiet_until = time_point::min();  ///< Lines of this kind are left out until then.
     std::uint64_t suppressed = 0;  ///< Lines that were left out since the last written one.
   };
 

@@ -64,7 +64,7 @@ class components {
   /// A pending call of await_hand_over().
   struct wait {
     base::time_point deadline;
-    outcome result;
+    outcome result;  ///< The result to pass to `then`.
     std::function<void(outcome)> then;
   };
 
@@ -73,7 +73,7 @@ class components {
   mutable std::condition_variable call_ended_;
   /// The attached components. The mutex guards both this vector and the fields of its entries.
   std::vector<std::shared_ptr<entry>> entries_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<wait> waits_;
+  std::vector<wait> waits_;  ///< The pending calls of await_hand_over().
 };
 
 }  // namespace lifering::cluster_detail

@@ -68,6 +68,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The completion handler of an asynchronous call, such as join() or leave().
   using operation = async_detail::completion<outcome>;
   using task = std::function<void(engine&)>;
+  /// A test of the member list, for await_members().
   using members_condition = std::function<bool(const record_list&)>;
   /// The function that begins an operation on the strand. It gets the operation's id, with which
   /// finish() must eventually be called.
@@ -134,11 +135,11 @@ class engine : public std::enable_shared_from_this<engine> {
 
   /// The state of the protocol as other threads see it.
   struct published_state {
-    swim::record_ptr self;
+    swim::record_ptr self;  ///< The data that this member gossips about itself.
     /// The present members. This list can be newer than cluster::members(), which changes only once
     /// the matching ring has been built.
     present_members::list members;
-    endpoint local_address;
+    endpoint local_address;  ///< The address that our sockets are bound to.
     /// The largest payloads, in bytes, of a datagram to one member, a broadcast and a query.
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
@@ -154,10 +155,11 @@ class engine : public std::enable_shared_from_this<engine> {
   // identifies the pending operation (see begin()) that receives the function's result.
 
   void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
+  /// Implements cluster::serve_when_joined(): the member begins to serve once its join has ended.
   void serve_when_joined(swim::command_id id);
   void leave(swim::command_id id, base::duration timeout);
-  /// Waits until all peers have confirmed that they have the same rings as we do, or that they know
-  /// this member's latest change. `wanted` selects which of the two.
+  /// Completes the operation once all peers have confirmed that they have the same rings as we do,
+  /// or that they know this member's latest change. `wanted` selects which of the two.
   void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
   /// Declares that the failed member `name` won't return.
   void forget(swim::command_id id, const std::string& name);
@@ -178,6 +180,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// Calls `done` once our own rings show the change, or with an error if a limit would be
   /// exceeded.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
+  /// Records the application's latest report of whether it is healthy.
   void report_health(bool good) { role_.report_health(good, steady_now()); }
 
   /// Completes an operation once all changes so far are published, so that its caller sees their
@@ -214,6 +217,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void close();
   /// Sends the end_event, which says that the member has left or stopped, to the application.
   void publish_end(end_event ended) LIFERING_REQUIRES(mutex_);
+  /// Runs a task and commits its changes, unless the engine has stopped. Call it on the strand.
   void run_task(const task& work);
   /// Sets the timer to run `work` on the strand at `when`.
   void schedule(net::io::timer& timer, base::time_point when, task work);
@@ -247,6 +251,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void on_query(const swim::query_received& query);
   /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
   void tick();
+  /// Updates the copy of the counters and gauges that other threads read for the metrics.
   void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
 
   // Runs after every task, and publishes what the task has changed, using the functions below.
@@ -279,16 +284,18 @@ class engine : public std::enable_shared_from_this<engine> {
   std::shared_ptr<cluster_detail::dispatcher> dispatcher_;
   /// The thread that runs the completion callbacks of asynchronous calls.
   std::shared_ptr<base::callback_thread> callbacks_;
-  std::atomic<std::uint64_t> next_id_{1};
+  std::atomic<std::uint64_t> next_id_{1};  ///< The id for the next operation or protocol command.
   log_queue log_queue_;
-  cluster_detail::components components_;
+  cluster_detail::components components_;  ///< The attached components, such as the cache.
   /// Copies of the protocol's state that any thread may read.
   observations observed_{options_};
+  /// Carries a request to leave from a signal handler to the protocol's thread.
   leave_trigger leave_trigger_;
 
   mutable base::mutex mutex_;
   std::condition_variable lifecycle_changed_;
   lifecycle lifecycle_ LIFERING_GUARDED_BY(mutex_) = lifecycle::created;
+  /// The thread that is inside start(), if any.
   std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
   /// Keeps the HTTP control server running. Its type is erased, and it is null if there is none.
   std::shared_ptr<void> control_server_ LIFERING_GUARDED_BY(mutex_);
@@ -314,10 +321,10 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point wake_due = base::never;
   };
   std::optional<timers> timers_;
-  /// Waits for the eventfd of `leave_trigger_` to become readable. It doesn't own that descriptor.
+  /// Tells us when the eventfd of `leave_trigger_` is readable. It doesn't own that descriptor.
   std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
-  own_pins pins_{*this};
+  own_pins pins_{*this};  ///< The keys that are assigned to this member by hand.
   present_members members_;
   /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
@@ -351,7 +358,7 @@ class engine : public std::enable_shared_from_this<engine> {
     std::vector<swim::command_id> calls;      ///< The calls of leave() that wait for the result.
     base::time_point deadline = base::never;  ///< The earliest deadline of these calls.
     base::time_point hand_over_deadline = base::never;  ///< When the wait for components ends.
-    bool is_announced = false;
+    bool is_announced = false;  ///< Whether we have begun to tell the peers that we have left.
     /// The event for the application. Set once the leave has ended.
     std::optional<end_event> end;
   };
@@ -363,7 +370,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The connectivity (alone, joined, isolated or refused) in our latest connectivity_event. A new
   /// event is sent only when the value differs from this one.
   lifering::connectivity collected_connectivity_ = connectivity::alone;
-  std::optional<readiness> reported_readiness_;
+  std::optional<readiness> reported_readiness_;  ///< The readiness in our latest readiness_event.
 };
 
 }  // namespace lifering::cluster_detail

@@ -39,7 +39,7 @@ class leave_trigger {
 
  private:
   const base::descriptor event_{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
-  std::atomic<int> timeout_ms_{INT_MAX};
+  std::atomic<int> timeout_ms_{INT_MAX};  ///< The shortest timeout of all requests to leave.
 };
 
 }  // namespace lifering::cluster_detail

@@ -35,6 +35,7 @@ std::size_t datagram_needed(const options& config, swim::record_fields record) {
          envelope_max + encryption;
 }
 
+/// Validates the keys and ring segments that are explicitly assigned to this member (its claims).
 std::optional<problem> check_own_claims(const options& config, const swim::record_fields& record) {
   for (const auto& [ring, claims] : record.claims) {
     auto found =

@@ -213,6 +213,7 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   return finding{"not_joined", side, target + " runs, but " + reason + " run " + remedy + '.'};
 }
 
+/// Explains why a serving member nevertheless owns no keys on the ring.
 std::string reason_for_no_keys(const member& serving, const std::string& ring) {
   if (serving.weight.owns_nothing()) return "its weight is 0";
   if (!serving.takes_keys(ring)) return "it is not on the ring " + base::quoted(ring);

@@ -39,12 +39,12 @@ reachability reachability_of(const inspection& inspected);
 /// network tests that we have asked other members to make, which tell a fault of our host from a
 /// fault of the target's host.
 struct process_evidence {
-  member self{};
+  member self{};  ///< The member that makes the diagnosis.
   /// Whether this member has joined other members. If so, its settings match the cluster's, and a
   /// mismatch is the target's fault.
   bool is_joined = false;
 
-  endpoint address{};
+  endpoint address{};  ///< The address of the process that is being diagnosed.
   /// The member that our member list has at `address`. It may have failed or left.
   std::optional<member> listed_member{};
   /// The result of asking over UDP and TCP which process listens at `address`.

@@ -69,6 +69,7 @@ class event_history {
   mutable std::condition_variable recorded_;
   /// The text of each event, by its number.
   std::multimap<std::uint64_t, std::string> events_ LIFERING_GUARDED_BY(mutex_);
+  /// The time of each member's latest change and the hashes of its fields, by its name.
   std::map<std::string, member_record> members_ LIFERING_GUARDED_BY(mutex_);
   /// Declared last, so that its listener runs only while the other fields exist.
   const subscription subscription_;

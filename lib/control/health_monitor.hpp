@@ -53,6 +53,7 @@ class health_monitor {
 
   /// Chooses which members to ask when not all are asked. The member `suspect` is always included.
   member_names choose_sample(const survey& previous, const std::string& suspect);
+  /// Looks for two members between which UDP or TCP is blocked, as by a firewall.
   std::optional<blocked_path> find_blocked_path(const survey& results, const member_names& sample,
                                                 std::vector<blocked_path> suspects);
   /// Takes a survey on the background thread, and sets the earliest time for the next one.
@@ -60,7 +61,7 @@ class health_monitor {
 
   cluster& cluster_;
   base::mutex mutex_;
-  std::condition_variable refreshed_;
+  std::condition_variable refreshed_;  ///< Notified when a background survey has ended.
   std::shared_ptr<const survey> latest_survey_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<survey>();
   /// Samples go through the members in round-robin order. The next one starts after this name.

@@ -74,6 +74,7 @@ class peer_service : part {
   /// sorted member list, because that test has succeeded recently. The value is in a shared_ptr
   /// because the callback that sets it may outlive this object.
   const std::shared_ptr<atomic_time> skip_path_test_until_ = std::make_shared<atomic_time>();
+  /// Our registrations for the queries of other members.
   std::vector<lifering::listener> listeners_;
 };
 

@@ -38,7 +38,7 @@ struct context {
   peer_service peers{cluster};
   /// Encodes the ring tables that clients download from /ring/table.
   table_feed tables{cluster};
-  health_monitor health{cluster};
+  health_monitor health{cluster};  ///< Surveys the members, and judges the cluster's health.
 
   base::mutex full_ring_mutex;
   /// The ring that would result if all members were serving. It is kept between requests, since
@@ -48,8 +48,9 @@ struct context {
   // The thread pool for the asynchronous overload of handler::operator(), which takes a callback.
   // The pool is started by the first such call.
   std::once_flag workers_started;
+  /// Set by the handler's destructor; asynchronous requests are then refused.
   std::atomic<bool> is_closing{false};
-  std::atomic<int> busy_workers{0};
+  std::atomic<int> busy_workers{0};  ///< How many requests are running on `workers`.
   std::optional<base::thread_pool> workers;
 };
 
@@ -109,10 +110,13 @@ response get_table(context& shared, const request& asked);
 /// GET /: the HTML status page.
 response get_page(context& shared, const request& asked);
 response get_members(context& shared, const request& asked);
+/// GET /ring: each member's share of the keys on a ring.
 response get_ring(context& shared, const request& asked);
 /// GET /overview: the members, their shares and the cluster's health, for the status page.
 response get_overview(context& shared, const request& asked);
+/// GET /owner: the members that own a given key.
 response get_owner(context& shared, const request& asked);
+/// GET /events: the recent events of the cluster, as server-sent events.
 response get_events(context& shared, const request& asked);
 response get_metrics(context& shared, const request& asked);
 /// GET /services: the metrics of this member's components, such as the cache, as JSON.
@@ -131,10 +135,13 @@ response post_forget(context& shared, const request& asked);
 response post_log(context& shared, const request& asked);
 
 // pins.cpp
+/// GET /pins: lists the keys that are assigned to a member by hand (pinned).
 response get_pins(context& shared, const request& asked);
 /// GET /held: lists the keys that this member holds by a lease.
 response get_held(context& shared, const request& asked);
+/// POST /pin: assigns a key to a member by hand.
 response post_pin(context& shared, const request& asked);
+/// POST /unpin: undoes the assignment of a key by POST /pin.
 response post_unpin(context& shared, const request& asked);
 /// POST /dedicate: lets a member take only the keys that are pinned to it.
 response post_dedicate(context& shared, const request& asked);
@@ -142,6 +149,7 @@ response post_dedicate(context& shared, const request& asked);
 response post_balancer_command(context& shared, const request& asked);
 
 // status.cpp, keys.cpp and why.cpp: routes that ask other members.
+/// GET /status: asks all members about their health, and reports the cluster's faults.
 response get_status(context& shared, const request& asked);
 /// GET /confirmed: waits until all members have applied the named member's latest change.
 response get_confirmed(context& shared, const request& asked);

@@ -45,7 +45,7 @@ struct survey_answer {
 struct blocked_path {
   std::string from;
   std::string to;
-  std::string protocol{};
+  std::string protocol{};  ///< "UDP", "TCP" or "all traffic".
 };
 
 /// The results of one survey.

@@ -19,6 +19,7 @@ namespace {
 constexpr unsigned flag_minority = 1;
 /// A bit in the table's header: the body is a delta from the client's table, not a whole table.
 constexpr unsigned flag_delta = 2;
+/// The most members in a table, whose format stores a member's number in 16 bits.
 constexpr std::size_t table_members_max = 0xffff;
 
 /// The tables of at most this many service rings are cached at once. Each takes 1.3 MB with the

@@ -18,7 +18,7 @@ namespace lifering::control {
 
 /// The parameters of GET /ring/table.
 struct table_request {
-  std::string ring{};
+  std::string ring{};  ///< The name of the ring whose table is wanted.
   /// The tag (a hash, like an ETag) of the table that the client already has, or 0.
   std::uint64_t after = 0;
   bool accepts_delta = false;  ///< Whether the client accepts a delta instead of a whole table.
@@ -33,7 +33,7 @@ struct encoded_table {
   const response* response_to(const table_request& asked) const;
 
   std::uint64_t tag = 0;  ///< Identifies the table. 0 if `whole` is an error response.
-  response whole{};
+  response whole{};       ///< The response with the complete table.
   /// Identifies the table before this one, to which `delta` applies.
   std::uint64_t previous_tag = 0;
   /// The delta from the table with `previous_tag`. Its body is empty if the whole table is shorter.
@@ -49,6 +49,7 @@ struct cached_table {
   member_list members{};
   /// Whether we may be on the smaller side of a network partition. The table tells clients so.
   bool minority = false;
+  /// When a client last asked for this table. Idle tables are evicted from the cache.
   std::chrono::steady_clock::time_point requested_at{};
   std::chrono::steady_clock::time_point checked_at{};  ///< When `minority` was last computed.
   /// For each segment, the position of its owner among the ring's nodes, from 1. 0 means no owner.

@@ -64,6 +64,7 @@ std::map<member_state, member_names> absent_by_state(const cluster& local, const
   return absent;
 }
 
+/// Records a fault, and marks `members` as unhealthy. The first fault also becomes the headline.
 void add_fault(verdict& health, const char* cause, member_names members, const std::string& phrase,
                const std::string& detail = {}) {
   if (health.faults.empty()) health.headline = phrase + '.';

@@ -34,6 +34,7 @@ struct counters {
   base::counter dropped_too_large = base::dropped("too_large");
   /// Input from the application's transport that was dropped because our queue for it was full.
   base::counter dropped_no_room = base::dropped("no_room");
+  /// Traffic that was dropped because the peer's address is not in `options::allow`.
   base::counter dropped_not_allowed = base::dropped("not_allowed");
   base::counter dropped_not_encrypted = base::dropped("not_encrypted");
   base::counter dropped_cannot_decrypt = base::dropped("cannot_decrypt");

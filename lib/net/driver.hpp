@@ -176,6 +176,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   // Streams.
   void stream_opened(swim::stream_id id) override;
   void stream_accepted(swim::stream_id id, const endpoint& from) override;
+  /// The size limit for the next frame from this peer; it is small until the peer is trusted.
   std::size_t frame_max(stream& peer_stream) override;
   void frame_received(stream& from, wire::bytes_view frame) override;
   void frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) override;
@@ -185,6 +186,7 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   void carry_out(const swim::open_stream& effect);
   void carry_out(const swim::send_frame& effect);
   void carry_out(const swim::close_stream& effect);
+  /// Sends a frame that carries only the challenge or echo of the encryption handshake.
   void send_handshake(stream& to, const wire::handshake_numbers& numbers);
   void send_frame(stream& to, const swim::packet& frame, const wire::handshake_numbers& numbers);
 
@@ -216,13 +218,13 @@ class driver final : public std::enable_shared_from_this<driver>, datagram_handl
   /// Inputs for the protocol that arose while it was handling another input.
   std::vector<swim::any_input> deferred_;
 
-  io::timer timer_;
+  io::timer timer_;  ///< Fires at the protocol's next deadline.
   base::time_point timer_deadline_ = base::never;
 
   /// The sockets, or the application's transport.
   std::unique_ptr<carrier> carrier_;
   std::optional<stream_set> streams_;
-  std::optional<resolver> resolver_;
+  std::optional<resolver> resolver_;  ///< Looks up the addresses of seeds in DNS.
   /// Chooses the address that we advertise to other members.
   std::optional<own_address> own_address_;
   // Seeds whose lookup has failed. We log that only once, until the lookup succeeds again.

@@ -56,7 +56,7 @@ class pending_operations {
   std::weak_ptr<void> owner_;
   /// A strong reference to the owner, which is set only while operations are pending.
   std::shared_ptr<void> owner_kept_alive_;
-  std::size_t count_ = 0;
+  std::size_t count_ = 0;  ///< How many operations are pending.
   std::vector<std::function<void()>> idle_callbacks_;
 };
 

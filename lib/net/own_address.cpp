@@ -17,6 +17,7 @@
 namespace lifering::net {
 namespace {
 
+/// How often we check whether our advertised address is still right.
 constexpr std::chrono::seconds refresh_interval{1};
 
 /// When we choose our advertised address, we ask the routing table for a route to at most this many

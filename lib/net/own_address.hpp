@@ -67,15 +67,16 @@ class own_address {
   /// Advertises the address of the default route or of the first interface, as a last resort.
   void guess();
 
+  /// Whether our socket is bound to an IPv4 address, and so can't use IPv6.
   const bool is_v4_only_;
-  endpoint address_;
+  endpoint address_;  ///< The address that we advertise.
   chosen_by chosen_by_ = chosen_by::fixed;
   std::string_view origin_;  ///< Where the address comes from, for the log.
   // The destination whose route gave us the address, if `chosen_by_` is `route`.
   endpoint route_destination_;
   std::optional<endpoint> seed_;         ///< The seed address that remember_seed() has stored.
   base::time_point next_seed_change_{};  ///< Until then, remember_seed() keeps `seed_`.
-  base::time_point next_refresh_{};
+  base::time_point next_refresh_{};      ///< When refresh() checks the address again.
 };
 
 }  // namespace lifering::net

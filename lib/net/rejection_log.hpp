@@ -9,6 +9,7 @@
 
 namespace lifering::net {
 
+/// The latest senders that we have rejected because their configuration differs from ours.
 class rejection_log {
  public:
   static constexpr std::size_t entries_max = 32;

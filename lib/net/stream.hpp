@@ -113,7 +113,7 @@ class stream final : public connection_user, public std::enable_shared_from_this
   wire::stream_handshake handshake_{!swim::is_accepted(id_)};
   // Packets that wait for the end of the handshake; see hold().
   std::vector<swim::packet> held_;
-  std::size_t held_bytes_ = 0;
+  std::size_t held_bytes_ = 0;  ///< The size of the packets in `held_`.
   /// Whether close() was called while packets were waiting in `held_`. The close is then postponed
   /// until send_held() has sent them.
   bool closes_after_held_ = false;

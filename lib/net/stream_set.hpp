@@ -96,13 +96,13 @@ class stream_set {
   /// Counts the streams' asynchronous operations, to keep our owner alive until they have ended.
   pending_operations& pending_;
   stream_handler& handler_;
-  counters& count_;
+  counters& count_;  ///< The network statistics, for the metrics.
   std::map<swim::stream_id, std::shared_ptr<stream>> streams_;
   /// How many of the open streams are incoming ones.
   std::size_t accepted_count_ = 0;
   std::map<endpoint, std::size_t> accepted_from_;  // The open incoming streams of each host.
-  std::size_t queued_ = 0;
-  std::uint64_t last_accepted_id_ = 0;
+  std::size_t queued_ = 0;              ///< The bytes that all streams have queued for sending.
+  std::uint64_t last_accepted_id_ = 0;  ///< Numbers the incoming streams, to give each an id.
 };
 
 }  // namespace lifering::net

@@ -20,6 +20,7 @@ namespace {
 // We handle at most this many incoming datagrams and connections in one iteration of the event
 // loop, so that a flood can't delay timers and open streams.
 constexpr std::size_t arrival_batch_size = 64;
+/// The most bytes of datagrams from the application's transport that may wait to be handled.
 constexpr std::size_t inbox_bytes_max = std::size_t{4} << 20;
 constexpr std::size_t inbox_streams_max = 128;  // Like the backlog of a listening socket.
 

@@ -134,6 +134,7 @@ class codec {
   std::string cluster_id_;
   std::shared_ptr<const keyring> keys_;
   replay_guard replay_guard_{senders_max};
+  /// How many packets we have encrypted. This count is also each packet's sequence number.
   std::uint64_t packets_encrypted_ = 0;
   receipt receipt_;  ///< The security properties of the last decoded packet.
   /// The vouchers of the last decoded packet: for each member record in it, the latest sequence

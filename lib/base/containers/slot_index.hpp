@@ -19,6 +19,7 @@ namespace lifering::base {
 /// Not thread-safe.
 class slot_index {
  public:
+  /// Stands for "no slot": an empty bucket, or an element that find() has not found.
   static constexpr std::uint32_t none = ~std::uint32_t{0};
 
   /// Every slot (array position) must be less than this, so that it fits into 24 bits.

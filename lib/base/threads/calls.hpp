@@ -132,6 +132,7 @@ class call_in_progress final : public async_detail::completion<Result>,
   Result answer_ LIFERING_GUARDED_BY(mutex_);
   /// The application's callback, while it waits for the answer.
   std::shared_ptr<async_detail::kept_function<Result>> function_ LIFERING_GUARDED_BY(mutex_);
+  /// The function that cancels the operation.
   std::function<void()> cancel_ LIFERING_GUARDED_BY(mutex_);
   bool has_ended_ LIFERING_GUARDED_BY(mutex_) = false;
 };

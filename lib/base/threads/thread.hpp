@@ -56,7 +56,7 @@ class scoped_signal_mask {
   scoped_signal_mask& operator=(const scoped_signal_mask&) = delete;
 
  private:
-  const signal_mask before_;
+  const signal_mask before_;  ///< The mask that the destructor restores.
 };
 
 /// Keeps the calling thread from raising SIGPIPE while this object exists. Use it on threads that
@@ -80,7 +80,7 @@ class sigpipe_suppressed {
 
  private:
   sigset_t sigpipe_{};
-  sigset_t before_{};
+  sigset_t before_{};  ///< The thread's signal mask before we blocked SIGPIPE.
 };
 
 /// Starts a thread that calls `work()` with that mask, and shows the first 15 bytes of `name` in

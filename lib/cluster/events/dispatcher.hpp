@@ -90,6 +90,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Counts and logs an exception that the application threw.
   void report_exception(std::exception_ptr thrown);
 
+  /// The statistics of the delivery of events and messages, for the metrics.
   struct counts {
     /// Events that are waiting for delivery.
     std::size_t queued = 0;
@@ -133,13 +134,15 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// Whether a message with a payload of that size has a listener and room in the queue.
   bool fits(std::size_t payload) LIFERING_REQUIRES(mutex_);
   bool is_end_event_undelivered() LIFERING_REQUIRES(mutex_);
+  /// Whether a listener is running at this moment on another thread than the caller's.
   bool is_listener_on_other_thread() const noexcept LIFERING_REQUIRES(mutex_);
 
   const asio::strand<asio::any_io_executor> strand_;
   const std::function<void(const std::string&)> on_exception_;
-  const std::size_t message_bytes_max_;
+  const std::size_t message_bytes_max_;  ///< The size limit of all queued messages together.
 
   mutable base::mutex mutex_;
+  /// Notified when a listener returns, when a round of deliveries ends, and by close().
   std::condition_variable state_changed_;
   std::tuple<listeners<event>, listeners<ring_event>, listeners<message>, listeners<incoming_query>>
       listeners_ LIFERING_GUARDED_BY(mutex_);
@@ -160,7 +163,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   std::thread::id calling_thread_ LIFERING_GUARDED_BY(mutex_);
   /// The listener that `calling_thread_` is running.
   listener_id called_listener_ LIFERING_GUARDED_BY(mutex_){};
-  counts counts_ LIFERING_GUARDED_BY(mutex_);
+  counts counts_ LIFERING_GUARDED_BY(mutex_);  ///< The statistics of deliveries, for the metrics.
 };
 
 }  // namespace lifering::cluster_detail

@@ -15,6 +15,7 @@
 
 namespace lifering::cluster_detail {
 
+/// A queued event about one member, with the member's data before and after the change.
 struct member_change {
   event_kind kind{};
   std::chrono::system_clock::time_point time;
@@ -48,6 +49,7 @@ using own_event = std::variant<connectivity_event, readiness_event, end_event>;
 /// events of service rings get no number, because most listeners don't see them. Not thread-safe.
 class event_queue {
  public:
+  /// How many events the queue holds before it begins to merge them.
   static constexpr std::size_t default_events_max = 4096;
   /// Each ring event holds a whole ring. Once the queued ones take this much memory, new ring
   /// events are merged with them. It is enough for about 120 rings of the default size.
@@ -82,9 +84,11 @@ class event_queue {
   using merge_key = std::tuple<std::size_t, event_kind, std::string_view>;
   static merge_key key_of(const entry& value);
 
+  /// Removes and returns the last queued event that `newer` can be merged with, if there is one.
   template <class Event>
   std::optional<Event> take_last_mergeable(const Event& newer);
   void insert(position before, entry value);
+  /// Removes the event at that position from the queue, and returns it.
   entry take(position at);
 
   std::size_t events_max_;
@@ -97,7 +101,7 @@ class event_queue {
   std::size_t ring_bytes_ = 0;
   /// The sequence number of the last event that pop() has numbered.
   std::uint64_t last_number_ = 0;
-  std::uint64_t merged_ = 0;
+  std::uint64_t merged_ = 0;  ///< How many events were merged into others or disappeared.
 };
 
 }  // namespace lifering::cluster_detail

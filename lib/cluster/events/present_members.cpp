@@ -8,6 +8,7 @@
 namespace lifering::cluster_detail {
 namespace {
 
+/// Whether the member belongs in the hash ring, because it is present and serving.
 bool in_ring(const swim::record* subject) noexcept {
   return subject != nullptr && subject->present() && subject->phase == member_phase::serving;
 }

@@ -41,10 +41,12 @@ class present_members {
   std::uint64_t services_digest() const noexcept { return services_digest_; }
 
  private:
+  /// The member list that publish() has returned last.
   list published_ = std::make_shared<const record_list>();
   std::shared_ptr<record_list> draft_;  ///< The next list; null until something changes.
+  /// The changes that require a ring rebuild; see take_ring_changes().
   std::size_t ring_changes_ = 0;
-  std::uint64_t services_digest_ = 0;
+  std::uint64_t services_digest_ = 0;  ///< A hash of which members offer which services.
 };
 
 /// The member of that name, or null.

@@ -48,6 +48,7 @@ class published_ring {
   void set_members(const present_members::list& members);
 
  private:
+  /// One version of the ring, with the member list that belongs to it.
   struct state {
     state(std::shared_ptr<const ring_detail::snapshot> built, present_members::list present);
     ~state();
@@ -61,8 +62,9 @@ class published_ring {
     mutable std::vector<std::atomic<const member*>> decoded;
   };
 
-  const std::string service_;
+  const std::string service_;  ///< The name of the ring's service; empty for the cluster ring.
   const placement_options placement_;
+  /// The current ring and member list, which any thread can read without a lock.
   ring_detail::publication<state> published_;
 };
 

@@ -21,6 +21,7 @@ void append(auto& to, auto& from) {
   std::move(from.begin(), from.end(), std::back_inserter(to));
 }
 
+/// Adds the changes in `later` to `earlier`, so that both are published together.
 void merge_batches(batch& earlier, batch later) {
   earlier.members = std::move(later.members);
   earlier.services_digest = later.services_digest;
@@ -33,7 +34,7 @@ void merge_batches(batch& earlier, batch later) {
 
 }  // namespace
 
-// --- Readers ---
+// --- Reading the published rings and members, from any thread ---
 
 present_members::list publisher::records() const {
   const base::unique_lock lock(mutex_);
@@ -69,7 +70,7 @@ publisher::counts publisher::count() const {
   return counts_;
 }
 
-// --- The writer ---
+// --- Publishing, on the protocol's strand ---
 
 void publisher::bind(environment dependencies) {
   LIFERING_CHECK(!environment_);

@@ -71,7 +71,9 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// cause the service's ring to be kept up to date from now on, so each call may have to build it.
   std::shared_ptr<const published_ring> ring_of(std::string_view service) const;
 
+  /// The publisher's statistics, for the metrics.
   struct counts {
+    /// How often a set of changes was made visible to the application.
     std::uint64_t publications = 0;
     std::uint64_t long_builds = 0;  ///< Builds on the ring builder's thread.
     /// How many sets of changes were not published at once, but held back to share a ring build.
@@ -114,7 +116,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Returns null for an unknown member. Implements swim::config::record_in_rings.
   swim::record_ptr record_in_rings(std::string_view name) const;
 
-  /// Publishes the pending batch if its time has come.
+  /// Publishes the changes that were held back to share a ring build, if that delay is over.
   void advance();
 
   /// Call this before a join. It delays publication briefly, so that all the members that the join
@@ -134,6 +136,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   bool hand_to_builder();
   /// Publishes the pending changes. Runs on the thread of ring_builder.
   static void build_pending(std::shared_ptr<publisher> self);
+  /// Makes a set of changes visible to the application's threads, and queues its events.
   void publish(batch& next);
   /// Rebuilds and publishes the rings that `next` affects. Returns an event for each changed ring.
   std::vector<ring_event> publish_rings(batch& next);
@@ -142,13 +145,15 @@ class publisher : public std::enable_shared_from_this<publisher> {
 
   /// For how long after a ring build further changes are collected for the next one.
   base::duration gather_ = extension::ring_gather();
-  published_ring ring_;
+  published_ring ring_;  ///< The cluster ring, as opposed to the rings of named services.
   mutable service_rings service_rings_;
   std::optional<environment> environment_;
   std::atomic<lifering::connectivity> connectivity_{connectivity::alone};
 
   mutable base::mutex mutex_;
+  /// Notified when the thread of ring_builder has finished a ring build; close() waits for it.
   std::condition_variable build_ended_;
+  /// The published member list, in the protocol's compact form.
   present_members::list records_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<const record_list>();
   /// `records_` decoded as a member_list. It is created by the first call of members().
@@ -160,7 +165,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// The member list for which the thread of ring_builder is now building rings, or null.
   present_members::list building_ LIFERING_GUARDED_BY(mutex_);
   std::atomic<bool> is_closed_{false};
-  counts counts_ LIFERING_GUARDED_BY(mutex_);
+  counts counts_ LIFERING_GUARDED_BY(mutex_);  ///< The statistics, for the metrics.
 
   // Used on the strand only.
   /// True from hand_to_builder() until finish_publication() is called for that build.
@@ -169,7 +174,8 @@ class publisher : public std::enable_shared_from_this<publisher> {
   std::uint64_t submitted_services_digest_ = 0;
   /// That hash as of the last publication. When it changes, the services' rings must be rebuilt.
   std::uint64_t published_services_digest_ = 0;
-  base::time_point build_began_{};
+  base::time_point build_began_{};  ///< When the latest ring build began.
+  /// When a change that affects the ring was last submitted.
   base::time_point last_ring_change_{};
   /// The earliest and the latest time at which the collected changes may be published.
   base::time_point earliest_due_{};

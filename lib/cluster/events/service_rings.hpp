@@ -22,6 +22,7 @@ namespace lifering::cluster_detail {
 /// announce.
 class service_rings {
  public:
+  /// The most service rings that are kept up to date.
   static constexpr std::size_t rings_max = 64;
 
   /// `placement` is used for every ring whose members don't ask for a number of segments.

@@ -44,8 +44,9 @@ class peers_file {
   const base::logger log_;
   /// The addresses that were last written to the file.
   std::vector<endpoint> written_;
+  /// Whether the previous save() began a write. If so, the next one doesn't, to spare the disk.
   bool wrote_in_last_call_ = false;
-  bool has_logged_error_ = false;
+  bool has_logged_error_ = false;  ///< A failure to write the file is logged only once.
   std::atomic<bool> is_writing_{false};
   /// The errno of a failed write, which the next save() handles, or 0.
   std::atomic<int> error_{0};

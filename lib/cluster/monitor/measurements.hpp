@@ -12,6 +12,7 @@
 
 namespace lifering::cluster_detail {
 
+/// The values of all counters and gauges of a member at one moment.
 struct measurements {
   swim::stats protocol;
   swim::gauges protocol_gauges;
@@ -34,7 +35,7 @@ struct measurements {
   /// How often peers have declared this member failed.
   std::uint64_t times_declared_failed = 0;
   std::uint64_t log_lines_dropped = 0;
-  bool unhealthy = false;
+  bool unhealthy = false;  ///< Whether the application's health reports have made us unhealthy.
   lifering::connectivity connectivity{};
 };
 

@@ -67,6 +67,7 @@ void add_gauges(const measurements& now, metric_table& out) {
   out.gauge("unhealthy", "1 while the application is unhealthy.", now.unhealthy);
 }
 
+/// Adds the metrics that describe the hash ring.
 void add_ring(const ring_table& ring, const ring_agreement& agreement, metric_table& out) {
   out.gauge("ring_nodes", "Nodes in the ring.", ring.size());
   out.gauge("ring_points", "Points or segments of the ring.", ring.points());

@@ -31,8 +31,10 @@ class observations {
   /// Refreshes all copies. Call it again at next_deadline().
   void advance(net::driver& driver, bool is_unhealthy, base::time_point now);
   base::time_point next_deadline() const noexcept { return due_; }
+  /// Ends the periodic refreshes.
   void stop() { due_ = base::never; }
 
+  /// Copies the counters and gauges of the protocol and the network, for the metrics.
   void refresh_measurements(net::driver& driver, bool is_unhealthy);
   /// Copies the list of the members that have failed or left.
   void refresh_tombstones(const swim::protocol& protocol);
@@ -86,7 +88,7 @@ class observations {
   /// Whether this member used to own keys, and has been gone for less than `missing_time`.
   bool is_missing(const swim::view_row& unreplaced) const;
 
-  const std::string name_;
+  const std::string name_;  ///< This member's name.
   /// For how long a member that has failed or left counts as missing.
   const base::duration missing_time_;
   /// The rings whose checksum the protocol now sends to peers.
@@ -97,6 +99,7 @@ class observations {
 
   mutable base::mutex mutex_;
   measurements measurements_ LIFERING_GUARDED_BY(mutex_);
+  /// The members that have failed or left.
   std::vector<swim::view_row> tombstones_ LIFERING_GUARDED_BY(mutex_);
   /// The failed and left members that no new member has replaced.
   std::vector<swim::view_row> unreplaced_ LIFERING_GUARDED_BY(mutex_);

@@ -27,10 +27,13 @@ class status_log {
 
   /// Logs that a present member has restarted or has changed its phase.
   void member_updated(const swim::record& before, const swim::record& after) const;
+  /// Logs the result of a join.
   void join_ended(const outcome& result, bool has_seeds, bool serves_alone);
   /// Logs that this member has left the cluster, and what it failed to hand over.
   void left(const outcome& result) const;
+  /// Logs that we have refused to let another process join. The line is rate-limited.
   void join_refused(const swim::join_refused& refusal, base::time_point now);
+  /// Logs an exception that the application's code has thrown. The line is rate-limited.
   void callback_threw(const std::string& what, base::time_point now);
 
   // The engine calls the next two functions once a second, and they log faults that persist. `self`

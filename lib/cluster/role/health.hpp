@@ -41,7 +41,7 @@ class health_rule {
   base::duration bad_for_;
   /// For how long the reports must be good before the member is healthy again.
   base::duration good_for_;
-  bool reported_good_ = true;
+  bool reported_good_ = true;  ///< Whether the application's latest health report was good.
   /// When the reports last switched between good and bad.
   base::time_point reported_since_{};
   bool unhealthy_ = false;

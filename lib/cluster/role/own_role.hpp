@@ -108,12 +108,14 @@ class own_role {
   /// The phase and weight that follow from the current inputs. advance() copies them to `current_`.
   role wanted() const;
 
-  const std::string name_;
+  const std::string name_;  ///< This member's name.
+  /// Whether this member may own keys before it has joined a cluster.
   const bool may_serve_alone_;
-  health_rule health_;
-  warm_up_rule warm_up_;
-  role requested_;
+  health_rule health_;    ///< Decides from the application's reports whether we are unhealthy.
+  warm_up_rule warm_up_;  ///< Raises our weight gradually after we begin to serve.
+  role requested_;        ///< The phase and weight that the application has asked for.
   bool has_joined_ = false;
+  /// Whether the join of `options::seeds` has begun, or there are no seeds to join.
   bool has_asked_seeds_ = false;
   /// The new value for `may_bootstrap_`. confirm_bootstrap() applies it once the members that the
   /// join has found are visible to the components.
@@ -124,8 +126,9 @@ class own_role {
   std::atomic<bool> is_leaving_{false};
   /// Whether a component that sees no peers may create the state of a new cluster.
   std::atomic<bool> may_bootstrap_{false};
+  /// Whether our weight is still reduced by the slow start.
   std::atomic<bool> is_warming_up_{false};
-  std::atomic<bool> awaits_seeds_{false};
+  std::atomic<bool> awaits_seeds_{false};  ///< Whether the first join still lacks a seed's answer.
   /// The `errc` with which the seeds are refusing this member's join, or 0.
   std::atomic<int> refusal_{0};
 

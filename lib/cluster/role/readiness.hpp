@@ -27,6 +27,7 @@ struct readiness_inputs {
   /// The error with which the seeds are refusing this member's join, if they are.
   std::error_code refusal{};
   bool has_recently_failed_peers = false;
+  /// The attached components, such as the cache, that can't serve requests at present.
   member_names unavailable_components{};
   /// Whether a component holds keys by a lease, so that the member may serve without peers.
   bool holds_lease = false;

@@ -37,12 +37,13 @@ class warm_up_rule {
   }
 
  private:
+  /// In how many steps the weight reaches its full value.
   static constexpr std::int64_t steps = 10;
 
-  const base::duration step_time_;
+  const base::duration step_time_;  ///< The time between two increases of the weight.
   /// When the member began to serve, or `never` while it isn't serving.
   base::time_point began_ = base::never;
-  std::int64_t step_ = steps;
+  std::int64_t step_ = steps;  ///< The member now has `step_ / steps` of its full weight.
 };
 
 }  // namespace lifering::cluster_detail

@@ -23,7 +23,7 @@ class engine;
 /// An edit of this member's claims on one ring: the keys and segments that are explicitly assigned
 /// to it.
 struct claim_change {
-  std::string ring;
+  std::string ring;  ///< The name of the ring; empty for the cluster ring.
   std::function<void(ring_claims&)> edit;
 };
 

@@ -30,6 +30,7 @@ class pins_file {
   void save(const swim::record& self, std::function<void()> done);
 
  private:
+  /// The text of the file: the header line, followed by the encoded pins.
   std::string content_for(std::string_view encoded_claims) const;
 
   const options& options_;

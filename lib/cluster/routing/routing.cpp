@@ -20,6 +20,7 @@ result<> require_slots(const ring_table& ring) {
                                        "; only slots supports pins, claims and dedicated members"};
 }
 
+/// Lists all keys that are pinned to a member on the ring of that service.
 std::vector<pin_status> pins_on(const engine& impl, const std::string& service) {
   std::vector<pin_status> all;
   const member_list members = impl.publisher().members();

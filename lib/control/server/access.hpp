@@ -74,9 +74,9 @@ class access_control {
   decision authenticate(const request& asked, const caller& client, base::time_point now);
 
   const options& settings_;
-  const base::allow_list allowed_;
+  const base::allow_list allowed_;  ///< The networks from which clients may connect.
   base::limited_log<log_line_kind> log_;
-  std::uint64_t wrong_bearer_tokens_ = 0;
+  std::uint64_t wrong_bearer_tokens_ = 0;  ///< How many requests have had a wrong bearer token.
   /// When the latest response to a wrong bearer token is to be sent. This may be in the future.
   base::time_point last_refusal_at_{};
 

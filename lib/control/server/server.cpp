@@ -66,6 +66,7 @@ constexpr std::chrono::seconds download_time_max{10};
 
 constexpr std::size_t header_bytes_max = 32 << 10;
 constexpr std::size_t body_bytes_max = 16 << 10;
+/// An HTTP connection is closed after it has been idle for this long.
 constexpr unsigned idle_seconds_max = 30;
 
 /// An idle stream of /events is sent an empty comment this often. That keeps proxies from closing
@@ -91,7 +92,7 @@ struct connection {
     streaming,
     /// A long poll of /ring/table that waits for the ring to change.
     awaiting_table,
-    downloading,  ///< Is being sent `table`.
+    downloading,  ///< We are sending the ring table to this client.
     closing,
   };
 
@@ -127,7 +128,7 @@ struct connection {
   stage state = stage::idle;
   bool suspended = false;
   std::chrono::steady_clock::time_point last_active = std::chrono::steady_clock::now();
-  request asked;
+  request asked;  ///< The HTTP request that is being handled.
   /// Whether the request is allowed, and until when its response must be delayed.
   access_control::decision access;
   response answer;

@@ -148,6 +148,8 @@ class name_lookup::state : public std::enable_shared_from_this<state> {
   /// The hosts that SRV records have named. The value is empty while a host's query is running, and
   /// then holds the answer until a lookup has used it.
   std::map<srv_target, std::optional<lookup_result>> hosts_ LIFERING_GUARDED_BY(mutex_);
+  /// Where the next lookup continues in the lists of hosts and of addresses, if they are too long
+  /// to be used whole; see select_round_robin().
   std::size_t round_robin_host_ LIFERING_GUARDED_BY(mutex_) = 0;
   std::size_t round_robin_address_ LIFERING_GUARDED_BY(mutex_) = 0;
 };

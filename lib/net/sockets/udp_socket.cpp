@@ -64,6 +64,7 @@ struct receive_buffers {
                                   base::page_allocation::on_demand};
 };
 
+/// Enlarges the socket's send or receive buffer, and returns the size that the system has granted.
 template <class Option>
 int enlarge_buffer(io::udp_socket& socket) {
   std::error_code ignored;

@@ -43,7 +43,7 @@ class udp_socket final : public datagram_port {
   struct outbox {
     struct datagram {
       endpoint to;
-      std::size_t offset;
+      std::size_t offset;  ///< Where the datagram's content begins in `bytes`.
       std::size_t size;
     };
     std::vector<std::uint8_t> bytes;
@@ -55,6 +55,7 @@ class udp_socket final : public datagram_port {
 
   /// Waits asynchronously until the socket is readable or writable, and then receives or flushes.
   void wait(io::udp_socket::wait_type direction);
+  /// Sends the next few queued datagrams with one system call.
   std::error_code send_batch(outbox& from);
   /// Reads and reports the ICMP errors in the socket's error queue. Returns whether there were any.
   bool read_error_queue();

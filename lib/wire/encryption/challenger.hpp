@@ -34,7 +34,7 @@ class challenger {
   static bool is_for_stream(std::uint64_t number) noexcept { return number % 2 == 1; }
 
  private:
-  std::array<std::uint8_t, 32> secret_{};
+  std::array<std::uint8_t, 32> secret_{};  ///< The key of the hash that makes the challenges.
 };
 
 }  // namespace lifering::wire

@@ -19,7 +19,7 @@ constexpr std::chrono::seconds echo_lifetime{2};
 // request and sends a challenge, and we then resend the copy. After this time, the protocol's own
 // retry takes over.
 constexpr std::chrono::seconds request_lifetime{1};
-/// How many challenges, and how many requests, are remembered.
+/// How many received challenges, and how many sent requests, we keep in case we must resend them.
 constexpr std::size_t recent_max = 32;
 
 /// The number of the time period that a challenge made at `time` belongs to.

@@ -26,7 +26,7 @@ class replay_window {
   /// Records a number; false if it was seen before or is older than the window.
   bool accept(std::uint64_t number) noexcept;
 
-  /// Marks all numbers up to this one as seen.
+  /// Marks all sequence numbers up to this one as received, so that they are refused as replays.
   void begin_after(std::uint64_t number) noexcept;
 
   std::uint64_t highest() const noexcept { return highest_; }
@@ -41,10 +41,10 @@ class replay_window {
   /// Frees a place in `recent_` by raising floor() to the smallest number in it.
   void forget_smallest() noexcept;
 
-  std::uint64_t highest_ = 0;
+  std::uint64_t highest_ = 0;  ///< The highest sequence number that we have received.
   // The sequence numbers above floor() that we have received, as their low 16 bits.
   std::array<std::uint16_t, recent_max> recent_{};
-  std::uint16_t window_size_ = 0;  ///< `highest_` minus floor().
+  std::uint16_t window_size_ = 0;  ///< How far below `highest_` a number is still accepted.
   std::uint8_t count_ = 0;         // How many entries of `recent_` are in use.
 };
 
@@ -98,8 +98,8 @@ class replay_guard {
     /// The sequence numbers received from this sender. [[no_unique_address]] saves memory, by
     /// letting the next fields use the window's tail padding.
     [[no_unique_address]] replay_window window;
-    bool verified = false;
-    slot newer = none;  ///< The neighbours in `verified_` or `unverified_`.
+    bool verified = false;  ///< Whether the sender has passed the handshake, or was vouched for.
+    slot newer = none;      ///< The neighbours in `verified_` or `unverified_`.
     slot older = none;
   };
   static_assert(sizeof(sender_entry) <= 56, "every member has one entry for each peer");
@@ -118,8 +118,8 @@ class replay_guard {
   std::deque<sender_entry> senders_;
   /// Finds a sender's position in `senders_` by its id.
   base::slot_index index_;
-  lru_list verified_;
-  lru_list unverified_;
+  lru_list verified_;    ///< The senders that have passed the handshake, or were vouched for.
+  lru_list unverified_;  ///< All other senders, which are evicted first.
 };
 
 }  // namespace lifering::wire
