@@ -101,6 +101,8 @@ class follower {
   /// We also hold this mutex while changing the atomic `confirmed_at`, so that a thread that waits
   /// on `confirmed` can't miss the wake-up.
   base::mutex mutex;
+  /// Notified when a member sends or confirms the table, when a call begins to wait for a table,
+  /// and when the client is being destroyed.
   std::condition_variable confirmed;
   result<> last_error LIFERING_GUARDED_BY(mutex);
   /// The thread that runs the application's callbacks. If a callback throws, we rethrow and so end
@@ -109,6 +111,7 @@ class follower {
       [](const std::exception_ptr& thrown) { std::rethrow_exception(thrown); });
 
  private:
+  /// The outcome of one request to a member for its ring table.
   struct poll_result {
     std::shared_ptr<const table> sent_table{};  ///< The member's table, or null after an error.
     bool has_http_status = false;               ///< Whether the server has sent an HTTP status.

@@ -20,6 +20,7 @@ std::uint64_t envoy_hash(envoy_ring::hashes hash, std::string_view text) noexcep
   return hash == envoy_ring::hashes::murmur2 ? murmur2_64(text, envoy_seed) : xxhash64(text, 0);
 }
 
+/// The largest value that Envoy accepts for the minimum or maximum number of points in its ring.
 constexpr std::uint64_t ring_size_max = 8'388'608;
 
 /// ceil() without libm, for values that fit in an integer.

@@ -117,7 +117,7 @@ class option_writer {
     if (!items.empty()) write(name, text);
   }
 
-  std::vector<std::string> entries_;
+  std::vector<std::string> entries_;  ///< One "option=value" for each option written so far.
 };
 
 /// The visitor that checks that each value is within its range. The first problem is kept in

@@ -123,7 +123,7 @@ class system_rule : public compat_rule {
   }
 
   System options_;
-  std::string text_;
+  std::string text_;  ///< The options in their canonical text form, "NAME:option=value,...".
 };
 
 /// Wraps a rule in placement options.

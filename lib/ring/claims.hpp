@@ -50,6 +50,7 @@ class claim_list {
   std::size_t bytes() const noexcept;
 
  private:
+  /// The nodes that have pinned or claimed a segment, grouped by segment.
   std::vector<const ring_node*> claimants_;
   std::vector<claimed_segment> segments_;  ///< Sorted. Their spans point into `claimants_`.
 };

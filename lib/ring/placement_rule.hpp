@@ -47,6 +47,7 @@ class owner_table {
   /// be longer than the number of nodes that can own keys. Allocates only if `list` is longer than
   /// `short_list_max`.
   virtual void preference_list(std::uint32_t hash, std::span<node_number> list) const = 0;
+  /// The longest preference list that can be computed without allocating memory.
   static constexpr std::size_t short_list_max = 16;
 
   /// If the placement has its own rule for bounded loads (as HAProxy does), returns the load at
@@ -80,6 +81,7 @@ struct node_changes {
   std::vector<node_number> added;
 };
 
+/// The result of placement_rule::build().
 struct built_table {
   std::shared_ptr<const owner_table> table;
   std::uint64_t moved = 0;  ///< How many hashes have another owner than in the previous table.
@@ -147,7 +149,7 @@ class key_hasher {
   }
 
  private:
-  hash_function hash_one_;
+  hash_function hash_one_;         ///< Hashes a single key.
   crc32_many_function hash_many_;  ///< Null if the options have a custom hash function.
 };
 

@@ -105,8 +105,8 @@ class inverse_permutation {
   }
 
  private:
-  permutation forward_;
-  std::array<std::uint32_t, 3> inverses_{};
+  permutation forward_;                      ///< The permutation that this one undoes.
+  std::array<std::uint32_t, 3> inverses_{};  ///< The inverses of its multipliers, modulo 2^32.
 };
 
 /// Logarithms are fixed-point numbers with this many bits after the binary point.

@@ -246,14 +246,14 @@ class segment_table : public owner_table {
     return count << shift_;
   }
 
-  unsigned shift_;  ///< A hash shifted right by this many bits is its segment.
-  base::pages<Number> owners_;
-  rendezvous scores_;
+  unsigned shift_;                 ///< A hash shifted right by this many bits is its segment.
+  base::pages<Number> owners_;     ///< For each segment, the number of the node that owns it.
+  rendezvous scores_;              ///< Computes each node's score for a segment.
   std::uint64_t worst_score_ = 0;  ///< No owner's score for its segment is above this bound.
   /// The smallest total weight of the nodes since the last full build. Once the total has grown
   /// well beyond this, is_small_change() asks for a full build, which speeds up later changes.
   std::uint64_t least_weight_sum_ = scores_.weights();
-  std::uint64_t moved_ = 0;
+  std::uint64_t moved_ = 0;  ///< How many hashes have another owner than in the previous table.
 };
 
 class slots_placement final : public placement_rule {

@@ -36,6 +36,7 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
     return {state, hazard};
   }
 
+  /// The segments that a pin or the balancer has assigned to certain nodes.
   const claim_list& claims() const noexcept { return claims_; }
 
   /// The nodes to which this hash's segment is explicitly assigned (by a pin or by the balancer),
@@ -81,8 +82,11 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
 
   /// How many hashes have another owner than in the snapshot from which this one was made.
   std::uint64_t moved() const noexcept { return moved_; }
+  /// A checksum of the placement and the nodes, by which members see whether their rings are equal.
   std::uint64_t fingerprint() const noexcept { return fingerprint_; }
+  /// The number of changes of the ring that have led to this snapshot.
   std::uint64_t version() const noexcept { return version_; }
+  /// The memory that this snapshot occupies.
   std::size_t bytes() const noexcept;
 
  private:
@@ -102,13 +106,13 @@ class snapshot : public std::enable_shared_from_this<snapshot> {
   std::vector<ring_node> nodes_;  ///< Sorted by name, as unsigned bytes.
   /// The placement's table, without pins and claims. It is `table_` itself if there are none.
   std::shared_ptr<const owner_table> placement_table_;
-  claim_list claims_;
+  claim_list claims_;  ///< The segments that a pin or the balancer has assigned to certain nodes.
   // Whether every node of positive weight has opted out of the normal placement, and whether every
   // one is `dedicated` (serves only keys pinned to it). is_placed() then ignores the opt-out.
   bool all_take_only_overrides_ = true;
   bool all_dedicated_ = true;
-  std::uint64_t version_;
-  std::uint64_t fingerprint_ = 0;
+  std::uint64_t version_;            ///< Grows by one with each change of the ring.
+  std::uint64_t fingerprint_ = 0;    ///< A checksum of the placement and the nodes.
   std::uint64_t moved_ = 0;          ///< How many hashes have changed their owner.
   std::size_t candidate_count_ = 0;  ///< The number of nodes to which the placement gives keys.
   /// The sum of those nodes' weights, in thousandths.

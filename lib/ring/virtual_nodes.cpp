@@ -9,8 +9,10 @@
 namespace lifering::ring_detail {
 namespace {
 
+/// The default and the limit for the number of points (virtual nodes) of a node of weight 1.
 constexpr std::uint32_t vnodes_default = 150;
 constexpr std::uint32_t vnodes_max = 65536;
+/// The size limit for the option `label`: the pattern of the strings hashed to get a node's points.
 constexpr std::size_t label_bytes_max = 255;
 constexpr std::string_view node_placeholder = "{node}";
 constexpr std::string_view index_placeholder = "{i}";

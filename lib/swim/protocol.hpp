@@ -224,7 +224,7 @@ class protocol {
   querier querier_{shared_, streams_};
   inspector inspector_{shared_, streams_, joiner_};
 
-  base::time_point next_deadline_;
+  base::time_point next_deadline_;  ///< When advance() must next be called.
   /// Failed sends before this time don't worsen our local health again.
   base::time_point ignore_send_failures_until_{};
 

@@ -88,6 +88,7 @@ void run_concurrently(const store_client& first,
     each.get();
 }
 
+/// Checks that get() and list() return what another client has last written.
 void check_reading(const store_client& client) {
   expect(client.list().empty() && client.get({"a"}).empty(), "a new group has records");
   const lease_record a = client.put({"a", "", "first"});
@@ -240,6 +241,7 @@ std::string late_calls(const store_client& client, const lease_record& stale,
   return late;
 }
 
+/// Checks that every call returns by its timeout, even while the store's server is frozen.
 void check_timeouts(const store_client& client, const freezer& freeze) {
   // The calls under test use an outdated version, so that they change nothing even if the server
   // carries them out after their timeout.

@@ -12,6 +12,7 @@ namespace lifering::testing {
 /// fail while its `parent`, the connection from which connect() created it, is stopped.
 struct memory_lease_store::connection {
   using group = std::map<std::string, lease_record>;
+  /// The contents of the store, which all connections share.
   struct records {
     base::mutex mutex;
     std::map<std::string, group> groups LIFERING_GUARDED_BY(mutex);

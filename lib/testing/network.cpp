@@ -57,6 +57,7 @@ class pipe {
 };
 
 struct network::state {
+  /// One address, with its port, in the simulated network.
   struct host {
     std::shared_ptr<transport::listener> listener;  ///< Null while no member runs here.
     /// The side of a simulated partition. Two hosts reach each other if they are on the same side.
@@ -117,10 +118,12 @@ struct network::state {
   base::mutex mutex;  ///< Never held during a call into a member.
   std::map<std::string, endpoint> addresses LIFERING_GUARDED_BY(mutex);  ///< By the member's name.
   std::map<endpoint, host> hosts LIFERING_GUARDED_BY(mutex);
+  /// The pipes that have lost bytes to a partition, and whose readers have not been told yet.
   std::vector<std::weak_ptr<pipe>> broken LIFERING_GUARDED_BY(mutex);
+  /// The number that the latest partition gave to one of its sides; see host::side.
   std::size_t last_side LIFERING_GUARDED_BY(mutex) = 0;
   std::uint16_t ports_used LIFERING_GUARDED_BY(mutex) = 0;
-  double loss LIFERING_GUARDED_BY(mutex) = 0;
+  double loss LIFERING_GUARDED_BY(mutex) = 0;  ///< The probability that a datagram is lost.
   std::minstd_rand random LIFERING_GUARDED_BY(mutex);
 };
 

@@ -89,6 +89,7 @@ LIFERING_TARGET_FOLD LIFERING_INLINE __m128i load(const char* bytes) {
   return _mm_loadu_si128(reinterpret_cast<const __m128i*>(bytes));
 }
 
+// Shifts the bytes of a register, using the mask at `offset` in `shift_masks`.
 LIFERING_TARGET_FOLD LIFERING_INLINE __m128i shift_bytes(__m128i value, std::size_t offset) {
   return _mm_shuffle_epi8(value, load(shift_masks.data() + offset));
 }
@@ -221,6 +222,7 @@ LIFERING_TARGET_FOLD std::uint32_t clmul_crc_of_key(std::string_view key) {
                           : crc_of(0, key.data(), key.size());
 }
 
+// Whether the processor has carry-less multiplication and the other instructions used here.
 bool has_clmul() noexcept {
   __builtin_cpu_init();
   return __builtin_cpu_supports("pclmul") && __builtin_cpu_supports("ssse3") &&

@@ -23,6 +23,7 @@
 
 namespace lifering::swim {
 
+/// Tracks which peers have our current record in their rings, and which have the same rings as we.
 class agreement_tracker {
  public:
   explicit agreement_tracker(shared_state& shared) noexcept : shared_(shared) {}
@@ -40,6 +41,7 @@ class agreement_tracker {
 
   /// Starts a command that completes once all peers have confirmed our record or our rings.
   void wait(const agree_command& command);
+  /// Ends the pending command with this id, which completes with errc::canceled.
   void cancel(command_id target);
   void stop();
 
@@ -55,6 +57,7 @@ class agreement_tracker {
   base::time_point next_deadline() const noexcept;
 
  private:
+  /// A pending agree_command, which completes once all peers have given the confirmation `wanted`.
   struct waiter {
     command_id id;
     base::time_point deadline;
@@ -62,9 +65,11 @@ class agreement_tracker {
     std::uint64_t incarnation;  ///< The incarnation of our record when the command began to wait.
   };
 
+  /// Whether the rings of peer `id` equal ours, judging by the checksum in its last packet.
   peer_agreement agreement_of(row_id id) const noexcept;
   /// Whether peer `id` has confirmed what this command waits for.
   bool has_confirmed(row_id id, const waiter& waiting) const noexcept;
+  /// Whether we still lack a confirmation from peer `id`, which an extra ping could fetch.
   bool needs_ping(row_id id) const noexcept;
   /// Forgets what peers have confirmed if our epoch has changed. They confirm version numbers
   /// (incarnations) of our record, and those start at 1 again in each epoch.
@@ -75,18 +80,19 @@ class agreement_tracker {
   /// Pings up to `limit` peers that have not yet confirmed our record or our rings. Returns how
   /// many it has pinged.
   std::size_t ping_unconfirmed(std::size_t limit);
+  /// Ends the pending commands that the predicate selects, and reports `error` for them.
   template <class Predicate>
   void complete_if(std::error_code error, Predicate should_complete);
 
   shared_state& shared_;
-  std::vector<waiter> waiters_;
+  std::vector<waiter> waiters_;  ///< The commands that still lack confirmations from peers.
   /// For each peer, indexed by row_id: the highest incarnation (version) of our own record that the
   /// peer's rings are known to contain. It is valid only for our epoch `epoch_`.
   std::vector<std::uint64_t> confirmed_;
-  std::uint64_t epoch_ = 0;
-  base::time_point ring_changed_ = shared_.now;
+  std::uint64_t epoch_ = 0;  ///< Our own epoch when the entries of `confirmed_` were collected.
+  base::time_point ring_changed_ = shared_.now;  ///< When the checksum of our rings last changed.
   base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
-  base::time_point last_round_{};
+  base::time_point last_round_{};     ///< When we last sent a round of extra pings.
   std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
   /// How many more pings we may send to unconfirmed peers while no command waits. There is a limit
   /// because a peer may never answer.

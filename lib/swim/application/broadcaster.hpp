@@ -12,6 +12,7 @@
 
 namespace lifering::swim {
 
+/// Sends the application's broadcasts, delivers those of other members, and fetches missed ones.
 class broadcaster {
  public:
   broadcaster(shared_state& shared, local_member& local) : shared_(shared), local_(local) {}
@@ -41,6 +42,7 @@ class broadcaster {
     /// The hash of the broadcasting member's name. It shows when the row_id has been reused for
     /// another member, so that this state must be reset.
     std::uint64_t name_hash = 0;
+    /// The broadcasting member's epoch, to which the numbers below belong.
     std::uint64_t epoch = 0;
     std::uint64_t delivered = 0;  ///< All sequence numbers up to this one were delivered.
     /// Bit i is set if number `delivered` + 1 + i was delivered too.

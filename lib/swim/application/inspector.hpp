@@ -16,6 +16,7 @@
 
 namespace lifering::swim {
 
+/// Asks an address over UDP and TCP who listens there, and answers such requests of others.
 class inspector {
  public:
   inspector(shared_state& shared, stream_handler& streams, const joiner& joins)
@@ -33,6 +34,7 @@ class inspector {
   base::time_point next_deadline() const noexcept;
   void stop();
 
+  /// The most inspections that may be under way at once.
   static constexpr std::size_t inspections_max = 16;
 
  private:
@@ -42,7 +44,7 @@ class inspector {
     endpoint address;
     inspection found{};           ///< The results so far.
     base::time_point next_try{};  ///< When the next datagram is due; `never` once UDP has a result.
-    unsigned tries = 0;
+    unsigned tries = 0;           ///< How many requests we have sent by UDP.
     bool stream_is_open = false;
     /// We have opened the second stream, which asks whether our datagrams arrived.
     bool asked_again = false;

@@ -20,6 +20,7 @@
 
 namespace lifering::swim {
 
+/// Sends the application's queries to other members, and answers the queries of peers.
 class querier {
  public:
   querier(shared_state& shared, stream_handler& streams) : shared_(shared), streams_(streams) {}
@@ -30,11 +31,13 @@ class querier {
   // Asking.
   void ask(const query_command& command);
   void on_reply(const std::string& from, const query_reply& reply);
+  /// Ends our pending query with this id, which completes with errc::canceled.
   void cancel(command_id target);
 
   // Answering. `stream` is the one that the request came on.
   void on_request(row_id peer, const endpoint& source, const query_request& request,
                   std::optional<stream_id> stream = {});
+  /// Sends our application's answer to the peer that asked.
   void answer(const answer_command& command);
 
   /// Repeats our queries to members that have not answered, and ends queries at their deadline.
@@ -53,29 +56,31 @@ class querier {
  private:
   /// The retry state for one member that has not answered a query yet.
   struct target_state {
-    unsigned tries = 0;
-    base::time_point next_try{};
+    unsigned tries = 0;           ///< How often we have sent the query to this member.
+    base::time_point next_try{};  ///< When we may send the query to this member again.
     unsigned stream_after = tries_before_stream;  ///< After this many tries we also ask over TCP.
   };
 
+  /// A query of our own application that is still collecting answers.
   struct pending_query {
     command_id id;
     query_request request;
     base::time_point deadline;
-    base::time_point next_round{};
+    base::time_point next_round{};  ///< When we next send the query to members that are silent.
     /// The members that have not answered yet, by name.
     std::map<std::string, target_state> waiting{};
     /// The next round of requests continues with the member after this name.
     std::string last_asked{};
-    query_result result{};
+    query_result result{};  ///< The answers that have arrived so far.
   };
 
+  /// A peer's query to us. It is kept after the answer, in case the peer repeats it.
   struct received_query {
     std::uint64_t ticket;  ///< Identifies the query in the application's answer_command.
     record_ptr asker;
-    std::uint64_t sequence;
-    std::optional<stream_id> stream;
-    std::optional<query_reply> reply{};
+    std::uint64_t sequence;  ///< The asker's number for the query, which our reply repeats.
+    std::optional<stream_id> stream;     ///< The TCP connection that the query came on, if any.
+    std::optional<query_reply> reply{};  ///< Empty until our application has answered.
   };
 
   /// Whether this query must travel over TCP, because a forged datagram could do harm.
@@ -86,6 +91,7 @@ class querier {
   /// Sends the application's answer to the address in the asker's record. The request's source
   /// address could be forged, and an attacker could then flood a third party with large answers.
   void send_reply(received_query& query);
+  /// Ends those of our pending queries that the predicate selects, and reports `error` for them.
   template <class Predicate>
   void complete_if(std::error_code error, Predicate should_complete);
 
@@ -93,7 +99,7 @@ class querier {
   stream_handler& streams_;
   std::list<pending_query> own_queries_;
   std::list<received_query> received_;  ///< The queries that peers have sent us, oldest first.
-  std::size_t open_streams_ = 0;
+  std::size_t open_streams_ = 0;        ///< How many TCP connections our own queries have open.
 
   /// The most members asked in one round. Their answers must fit into a socket's default
   /// receive buffer.

@@ -124,7 +124,7 @@ struct candidate {
   step stage = step::pinging;
   std::uint64_t sequence = 0;  ///< The sequence number of our pings to the candidate.
   base::time_point next_try{};
-  unsigned tries = 0;
+  unsigned tries = 0;  ///< How often we have tried to ping the candidate.
   /// How many more pings we may send to the candidate. The limit keeps a forged datagram from
   /// making us flood a third party. At 0, the retry timer keeps running but sends nothing.
   unsigned pings_allowed = ~0u;
@@ -133,6 +133,7 @@ struct candidate {
   unsigned closed_ports = 0;  ///< Pings that were answered by "port unreachable".
   swim::refusal refusal{};    ///< Why the candidate was refused.
 
+  /// Whether the candidate is still being checked, and so is neither admitted nor refused.
   bool pending() const noexcept {
     return stage == step::pinging || stage == step::probing_incumbent;
   }
@@ -239,6 +240,8 @@ class admission {
   /// Looks the sender up in the member table to find its rights. `has_key` says that the packet was
   /// encrypted with the cluster's key.
   judged_sender judge(const sender& from, bool has_key) const noexcept;
+  /// The part that both public receive() functions share: judges the sender and applies its
+  /// updates.
   judged_sender receive(const packet& content, bool has_key, bool is_reply, const endpoint& source);
   /// Returns true if a received record may go into the member table at once. If its address has to
   /// be verified first, this starts pinging the address and returns false.
@@ -287,7 +290,7 @@ class admission {
   local_member& local_;
   failure_detector& detector_;
   stream_pinger ping_by_stream_;
-  std::vector<candidate> candidates_;
+  std::vector<candidate> candidates_;  ///< The processes that we check before they become members.
   /// The sources of the latest datagrams that we could not decrypt, each with the time of its last
   /// one.
   std::vector<std::pair<endpoint, base::time_point>> undecryptable_;
@@ -299,6 +302,7 @@ class admission {
   /// A candidate was admitted or refused since the last collect_decisions().
   bool has_decided_ = false;
 
+  /// The most processes that we check at once before admitting them as members.
   static constexpr std::size_t candidates_max = 1024;
   /// A member that an unknown sender tells us of becomes a candidate only while there are fewer
   /// candidates than this. Otherwise invented members could crowd out real ones.

@@ -123,8 +123,8 @@ class anti_entropy {
   unsigned tries_ = 0;  ///< How many view_compare messages we have sent to `awaited_peer_`.
   /// The end of the period for which `rows_scanned_` and `answers_given_` count our work for peers.
   base::time_point quota_period_end_{};
-  std::size_t rows_scanned_ = 0;
-  unsigned answers_given_ = 0;
+  std::size_t rows_scanned_ = 0;  ///< Member table rows scanned for peers in this period.
+  unsigned answers_given_ = 0;    ///< Requests of peers that we have answered in this period.
   /// How many comparisons we have started since our member list last changed. They seem not to
   /// help, so every fourth time we exchange the whole lists over TCP instead.
   unsigned compares_without_change_ = 0;

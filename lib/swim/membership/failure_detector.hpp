@@ -79,6 +79,7 @@ class failure_detector {
   std::size_t suspicions() const noexcept { return suspicions_.size(); }
 
  private:
+  /// The running suspicion of member `id`, or null.
   suspicion* find(row_id id) noexcept;
   /// Starts a suspicion of this member, or adds an accuser to the one that is running.
   suspicion& suspect(row_id id, std::uint64_t incarnation, const accuser& accused_by);
@@ -116,7 +117,7 @@ class failure_detector {
   std::vector<suspicion> suspicions_;  ///< One per suspect row; few enough for linear search.
   /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
-  base::time_point quota_period_end_{};
+  base::time_point quota_period_end_{};  ///< When the counts in `accusations_` are reset.
   /// Counts the pauses of our process since we last heard a peer. Only the first few restart the
   /// timer that detects isolation, so that a process that keeps pausing still notices it.
   postponements stalls_since_heard_;

@@ -46,8 +46,8 @@ struct join_attempt {
   std::vector<endpoint> busy;
   /// Lists an address once for each time that it has refused a TCP connection.
   std::vector<endpoint> refused_streams;
-  base::time_point retry_at{};
-  unsigned retries = 0;
+  base::time_point retry_at{};  ///< When we next connect to the addresses in `busy`.
+  unsigned retries = 0;  ///< How often `retry_at` was set; the pause before it grows with this.
   std::vector<std::string> resolving;  ///< Seeds whose addresses are not known yet.
   /// The addresses of the seeds that the application gave, without those that lead to ourselves.
   std::vector<endpoint> configured;
@@ -131,8 +131,12 @@ class joiner {
  private:
   void begin_join(std::optional<command_id> id, std::vector<std::string> seeds,
                   base::duration timeout);
+  /// Starts to resolve the names of the pending join's seeds into addresses.
   void look_up_seeds();
+  /// Connects to seed addresses that the pending join has not tried, up to `parallel_tries` at
+  /// once.
   void try_more_addresses();
+  /// Runs the retries and the timeout of the pending join.
   void advance_join();
   /// Called when a join has no address left to try, or no time. If every seed has led to ourselves,
   /// the join succeeds: we are the first member of a new cluster.
@@ -145,10 +149,13 @@ class joiner {
   /// tries TCP again later. Returns false if the address has refused too often and should be given
   /// up.
   bool fall_back_to_datagrams(const endpoint& address);
+  /// Connects to this seed address over TCP and asks to join.
   void try_address(const endpoint& address);
+  /// Handles the result of the pending join's exchange of member lists with this seed address.
   void on_exchange_ended(const endpoint& address, const stream_outcome& outcome);
   /// Sends our record by datagram to the addresses that have not answered yet.
   void introduce_by_datagram();
+  /// Stores in `reports_` why this seed has failed, or removes its entry if `why` is empty.
   void report_seed(const std::string& seed, const std::string& why);
   /// Records the result of contacting this seed address, for diagnostics.
   void report_seed(const endpoint& address, const stream_outcome& outcome);
@@ -187,17 +194,17 @@ class joiner {
   local_member& local_;
   stream_handler& streams_;
   anti_entropy& anti_entropy_;
-  std::vector<std::string> seeds_;
-  std::optional<join_attempt> attempt_;
+  std::vector<std::string> seeds_;  ///< The seeds of all joins so far, which reconnects try again.
+  std::optional<join_attempt> attempt_;  ///< The join that is under way, if any.
   std::uint64_t joins_started_ = 0;
   /// The seed addresses of the application's latest join that have neither answered nor refused.
   std::vector<endpoint> silent_seeds_;
   /// Until this time we still expect an answer from `silent_seeds_`.
   base::time_point silent_seeds_until_{};
-  bool bootstrapped_ = false;
+  bool bootstrapped_ = false;  ///< We have joined or founded a cluster, and so may own keys.
   /// We have been part of a cluster with other members at some time since we started.
   bool has_been_member_ = false;
-  std::size_t next_seed_ = 0;
+  std::size_t next_seed_ = 0;  ///< Where in `seeds_` (modulo its size) the next reconnect starts.
   unsigned backoff_doublings_ = 0;  ///< How often the pause between reconnects has doubled.
   /// We are looking for other members, so reconnects are more frequent. It is set while some member
   /// is failed, and while we are alone, refused or not bootstrapped.
@@ -217,7 +224,7 @@ class joiner {
   /// do not delay the join.
   static constexpr std::size_t parallel_tries = 32;
   static constexpr std::size_t seeds_per_reconnect_max = 8;
-  static constexpr std::size_t reports_max = 16;
+  static constexpr std::size_t reports_max = 16;  ///< The most failed seeds that `reports_` lists.
   /// How often we try again at an address that may be a load balancer's before we conclude that no
   /// cluster runs behind it. If half of its backends are members, we miss them all less than once
   /// in a million times.

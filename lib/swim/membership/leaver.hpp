@@ -42,19 +42,21 @@ class leaver {
 
   bool is_leaving() const noexcept { return shared_.state == run_state::leaving; }
   std::uint32_t count_reachable_peers(bool with_suspects) const;
+  /// Sends one round of pings with our `left` update to peers that have not acknowledged it.
   void notify_peers();
+  /// Ends the leave, and completes the leave command with `error`.
   void finish(std::error_code error);
 
   shared_state& shared_;
   local_member& local_;
   stream_handler& streams_;
-  std::vector<leave_ping> pings_;
-  command_id command_{};  ///< The leave command that we complete at the end.
-  base::time_point deadline_{};
-  base::time_point next_try_{};
+  std::vector<leave_ping> pings_;  ///< All pings that have announced our leave so far.
+  command_id command_{};           ///< The leave command that we complete at the end.
+  base::time_point deadline_{};    ///< When the leave ends even without enough acks.
+  base::time_point next_try_{};    ///< When we next ping peers to announce our leave.
   std::uint32_t acks_received_ = 0;
-  std::uint32_t acks_needed_ = 0;
-  unsigned rounds_ = 0;  ///< How many rounds of pings we have sent.
+  std::uint32_t acks_needed_ = 0;  ///< How many peers must acknowledge our leave.
+  unsigned rounds_ = 0;            ///< How many rounds of pings we have sent.
 };
 
 }  // namespace lifering::swim

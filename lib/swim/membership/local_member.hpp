@@ -140,8 +140,8 @@ class local_member {
     record_ptr rival;
     std::uint64_t sequence = 0;  ///< The sequence number of our last ping to the rival.
     base::time_point next_ping{};
-    int pings_left = 0;
-    bool has_answered = false;
+    int pings_left = 0;         ///< How many more pings the rival gets before we take it for dead.
+    bool has_answered = false;  ///< The rival has answered one of our pings.
   } conflict_;
 
   /// How many pings a process with our name and a higher epoch gets before we take it for dead. At

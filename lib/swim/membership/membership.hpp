@@ -60,6 +60,7 @@ class membership {
   void report_change(row_id id, const record& before);
   /// Returns true if the table has room for another member. Otherwise counts a dropped update.
   bool check_member_limit() noexcept;
+  /// Handles the news that member `id` has left the cluster.
   void apply_left(row_id id, std::uint64_t incarnation);
   /// Merges a peer's row about a failed or left process that we have never known. `id` is the row
   /// of an earlier process with the same name, or no_row if the name is unknown too.
@@ -82,13 +83,14 @@ class membership {
   shared_state& shared_;
   local_member& local_;
   failure_detector& detector_;
-  record_handler on_record_;
+  record_handler on_record_;  ///< Called whenever a member's record is stored in the table.
   /// Reported failures and leaves that we are still checking, the oldest first.
   std::vector<pending_tombstone> unverified_;
   /// The join times of the latest members with a new name, in ascending order: index 0 for
   /// observers, and index 1 for members with a weight. unreplaced() uses them.
   std::array<std::vector<base::time_point>, 2> join_times_;
 
+  /// The most entries in each list of `join_times_`.
   static constexpr std::size_t join_times_max = 256;
 };
 

@@ -80,13 +80,13 @@ class prober {
     base::time_point next_round{};  ///< When indirect probes and TCP are next tried.
     base::time_point deadline{};
     base::time_point next_try{};  ///< When the direct ping is next repeated.
-    unsigned tries = 0;
+    unsigned tries = 0;           ///< How many direct pings we have sent.
     /// The next indirect prober to ask, as an index into member_table::others(). It starts at
     /// random.
     std::size_t next_via = 0;
     /// Indirect probers asked in the first round; we expect an ack or a nack from each.
     unsigned indirect_probers = 0;
-    unsigned nacks = 0;
+    unsigned nacks = 0;   ///< How many indirect probers have reported that the target is silent.
     unsigned rounds = 0;  ///< Times that indirect probes and TCP were tried.
     /// The target has answered over TCP, so it is alive. We go on pinging only to find out whether
     /// UDP is blocked.
@@ -115,16 +115,17 @@ class prober {
 
   /// An indirect probe that we make for another member.
   struct relay {
-    endpoint requester;
+    endpoint requester;  ///< The address of the member that has asked us to ping the target.
     ping_request request;
     bool not_a_member = false;  ///< We don't count the requester as a member; our ack will say so.
     std::uint64_t sequence = 0;
-    base::time_point retry_at{};
+    base::time_point retry_at{};  ///< When we ping the target a second time.
     /// When we tell the requester that the target has not answered (a nack).
     base::time_point nack_at{};
-    base::time_point expires{};
+    base::time_point expires{};  ///< When we stop waiting for the target's ack.
   };
 
+  /// Chooses the member that the next regular probe goes to.
   row_id next_target();
   /// The member that follows us when all members are ordered in a circle by their names' hashes.
   row_id successor();
@@ -169,6 +170,8 @@ class prober {
   /// answer's sender, which is needed to match the ack of a repeated direct ping.
   probe* find(std::uint64_t sequence, row_id peer = no_row) noexcept;
 
+  /// The steps of an indirect probe that we make for another member: we ping the target, and then
+  /// tell the requester that it is silent (nack) or has answered (ack).
   void send_ping(const relay& pending);
   void send_nack(relay& pending);
   void send_ack(const relay& pending);
@@ -182,7 +185,7 @@ class prober {
   failure_detector& detector_;
   admission& admission_;
   stream_handler& streams_;
-  std::vector<probe> probes_;
+  std::vector<probe> probes_;  ///< Our own probes that have not ended yet.
   /// The indirect probes that we make for other members. Only the first `relays_used_` are pending;
   /// the others are kept so that their strings can be reused without allocating.
   std::vector<relay> relays_;
@@ -196,10 +199,10 @@ class prober {
   row_id successor_ = no_row;           ///< The cached result of successor().
   std::uint64_t successor_digest_ = 0;  ///< The digest of the view in which `successor_` was found.
 
-  static constexpr std::size_t probes_max = 64;
+  static constexpr std::size_t probes_max = 64;  ///< The most probes of ours that run at once.
   /// The most indirect probes that we make for other members at once.
   static constexpr std::size_t relays_max = 512;
-  static constexpr std::size_t preferred_probers_max = 64;
+  static constexpr std::size_t preferred_probers_max = 64;  ///< The most entries in `preferred_`.
 };
 
 }  // namespace lifering::swim

@@ -100,13 +100,14 @@ class stream_handler {
     answered,   ///< We have answered with our view (accepted streams only).
   };
 
+  /// What we keep about one open TCP connection.
   struct stream_state {
     stream_id stream{};
     purpose kind{};
     endpoint peer{};  ///< The other end of the connection.
     completion done{};
     base::time_point opened{};
-    step stage{};
+    step stage{};  ///< How far an exchange of member lists on this stream has come.
     bool connected = false;
     /// On an accepted stream: the peer has just started, and no member has accepted its epoch yet.
     bool fresh = false;
@@ -118,6 +119,7 @@ class stream_handler {
   };
 
   stream_state* find(stream_id stream) noexcept;
+  /// The number of open streams with this purpose.
   std::size_t count(purpose kind) const noexcept;
   /// Opens a stream, or returns null if too many are open. It times out after `deadline` or after
   /// the option `stream_timeout`, whichever is shorter.

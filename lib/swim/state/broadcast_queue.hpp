@@ -14,7 +14,7 @@ class broadcast_queue {
  public:
   struct entry {
     broadcast content;
-    std::size_t bytes = 0;
+    std::size_t bytes = 0;  ///< An upper bound of the broadcast's encoded size.
     unsigned times_sent = 0;
     bool is_waiting = true;  ///< False once it has been gossiped often enough.
   };
@@ -41,14 +41,15 @@ class broadcast_queue {
 
   /// The most broadcasts that we keep for gossiping and resending.
   static constexpr std::size_t kept_max = 256;
+  /// The most bytes that all kept broadcasts may take together.
   static constexpr std::size_t bytes_max = std::size_t{256} * 1024;
 
  private:
   std::vector<entry> entries_;  ///< In order of arrival; few enough for linear search.
   std::vector<std::size_t> send_order_;
-  std::size_t bytes_ = 0;
-  std::size_t waiting_ = 0;  ///< How many entries are still being gossiped.
-  std::size_t never_sent_ = 0;
+  std::size_t bytes_ = 0;         ///< The total size of the broadcasts in `entries_`.
+  std::size_t waiting_ = 0;       ///< How many entries are still being gossiped.
+  std::size_t never_sent_ = 0;    ///< How many entries have not been sent to anybody yet.
   std::uint64_t generation_ = 0;  ///< Grows with each queued broadcast.
 };
 

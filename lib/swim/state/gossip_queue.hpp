@@ -68,10 +68,10 @@ class gossip_queue {
     record_ptr subject_record;
     std::uint64_t incarnation = 0;
     std::vector<accuser> accusers;
-    std::uint32_t accuser_count = 0;
-    std::uint32_t failures = 0;  ///< As update::failures.
-    std::uint32_t bytes = 0;
-    row_id subject = no_row;  ///< The member that the update is about.
+    std::uint32_t accuser_count = 0;  ///< For a failure: how many members have accused the subject.
+    std::uint32_t failures = 0;       ///< For a failure: how often the subject has failed recently.
+    std::uint32_t bytes = 0;          ///< An upper bound of the update's encoded size.
+    row_id subject = no_row;          ///< The member that the update is about.
     std::uint16_t times_sent = 0;
     update_kind kind{};
     std::uint8_t urgency = 0;  ///< The update's gossip_class as a number; 0 is the most urgent.
@@ -100,10 +100,11 @@ class gossip_queue {
   std::array<std::vector<list>, gossip_classes> lists_;
   list taken_;  ///< The entries of the packet that is being filled.
   list spare_;  ///< List nodes that are kept for reuse, so that queueing allocates nothing.
+  /// For each member, indexed by row_id: the queued update about it, if there is one.
   std::vector<std::optional<list::iterator>> by_row_;
   std::array<std::size_t, gossip_classes> counts_{};  ///< The number of entries per gossip_class.
   std::size_t size_ = 0;
-  std::size_t never_sent_ = 0;
+  std::size_t never_sent_ = 0;    ///< How many queued updates have not been sent to anybody yet.
   std::uint64_t generation_ = 0;  ///< Grows with each queued update or accuser.
   std::size_t update_size_max_;
   unsigned limit_ = 0;  ///< The retransmission limit in the last call of take().

@@ -24,7 +24,7 @@ class local_health {
   base::duration scale(base::duration value) const noexcept { return value * (score_ + 1); }
 
  private:
-  unsigned max_;
+  unsigned max_;  ///< The highest (worst) value of `score_`.
   unsigned score_ = 0;
 };
 

@@ -143,20 +143,20 @@ class member_table {
   /// of hashes, so it does not depend on order and can be updated in constant time.
   void update_totals(const row& value, bool add) noexcept;
 
-  std::deque<row> rows_;  ///< Not a vector, which wastes a quarter of its memory on average.
-  std::vector<row_id> free_;
-  base::slot_index index_;  ///< Finds a row by the hash of its name.
+  std::deque<row> rows_;      ///< Not a vector, which wastes a quarter of its memory on average.
+  std::vector<row_id> free_;  ///< The ids of erased rows, which new members reuse.
+  base::slot_index index_;    ///< Finds a row by the hash of its name.
   std::vector<row_id> probe_order_;
   std::size_t cursor_ = 0;  ///< The position in `probe_order_` of the next member to probe.
   struct tombstone {
     row_id id;
-    base::time_point since;
+    base::time_point since;  ///< When the member failed or left.
   };
   /// The tombstones, the oldest first. An entry whose member has since returned or changed is
   /// skipped when it is read.
   std::deque<tombstone> tombstones_;
-  std::size_t present_ = 0;
-  std::uint64_t digest_ = 0;
+  std::size_t present_ = 0;   ///< The number of alive and suspect members.
+  std::uint64_t digest_ = 0;  ///< The sum of the hashes of all alive and suspect members.
   /// The digest, split by the hash of the members' names; see bucket_digest().
   std::array<std::uint64_t, view_buckets_max> buckets_{};
 };

@@ -26,6 +26,7 @@ namespace lifering::swim {
 /// machine that runs many members. The protocol then prefers less work to quick repetition.
 inline constexpr std::size_t mass_join_size = 100;
 
+/// Detects that this process gets too little processor time, from timers that fire late.
 class overload {
  public:
   overload(base::time_point start, base::duration probe_interval) noexcept
@@ -73,6 +74,7 @@ class overload {
   base::time_point startup_ends_;
   /// Until this time optional work waits, because a timer has fired late.
   base::time_point late_until_ = base::time_point::min();
+  /// Until this time we count as overloaded, because a timer has fired late in a large cluster.
   base::time_point overloaded_until_ = base::time_point::min();
   /// Until this time we assume that members are still joining.
   base::time_point joins_until_ = base::time_point::min();

@@ -72,8 +72,8 @@ class congestion {
  private:
   std::uint32_t last_peer_ = 0;   ///< The peer whose ack was last late.
   base::time_point last_seen_{};  ///< When that late ack arrived.
-  base::duration round_trip_{};
-  base::time_point until_{};  ///< When we stop assuming congestion.
+  base::duration round_trip_{};   ///< The round trip to expect while the congestion lasts.
+  base::time_point until_{};      ///< When we stop assuming congestion.
 };
 
 }  // namespace lifering::swim

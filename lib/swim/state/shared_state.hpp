@@ -55,8 +55,8 @@ struct shared_state {
   /// Peers that only one of UDP and TCP reaches, oldest finding first.
   std::vector<blocked_path> blocked_paths;
 
-  record_ptr self;
-  row_id self_row = no_row;
+  record_ptr self;           ///< Our own record, as it is gossiped now.
+  row_id self_row = no_row;  ///< Our own entry in `table`.
   run_state state = run_state::running;
   lifering::connectivity connectivity = connectivity::alone;
   bool is_damped = false;  ///< Flap damping keeps us out of the ring (flap_damping.hpp).
@@ -68,7 +68,7 @@ struct shared_state {
   /// then show forgotten members as alive, and sending it would bring them back. So we don't send
   /// it until we have merged a peer's list.
   bool view_outdated = false;
-  std::uint64_t ring_fingerprint = 0;
+  std::uint64_t ring_fingerprint = 0;  ///< The checksum of our rings, which every packet carries.
 
   base::time_point started = now;      ///< When this state machine was constructed.
   base::time_point last_heard = now;   ///< When the last packet of a present member arrived.
@@ -212,7 +212,7 @@ struct shared_state {
  private:
   /// The random value at which the microsecond clock of next_timestamp() starts.
   std::uint64_t first_tick_;
-  std::uint64_t last_tick_ = first_tick_;
+  std::uint64_t last_tick_ = first_tick_;  ///< That clock's reading for the latest timestamp.
 };
 
 /// Converts an entry of a member list into a gossip update. The update's `accuser` stays empty.

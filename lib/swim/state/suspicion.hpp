@@ -48,8 +48,9 @@ struct accuser {
 /// The most independent accusers that are ever required to declare a suspect failed.
 inline constexpr std::uint32_t accusers_needed_max = 3;
 
+/// A running suspicion: unless the member refutes it by `deadline`, it may be declared failed.
 struct suspicion {
-  row_id subject = no_row;
+  row_id subject = no_row;  ///< The suspected member.
   base::time_point started{};
   base::time_point deadline = base::never;
   /// The earliest allowed deadline. It is set after a pause of our process, to give us time to read
@@ -81,8 +82,8 @@ struct suspicion {
   /// accuser reached it.
   bool host_vanished() const noexcept;
 
-  static constexpr std::size_t accusers_max = 8;
-  static constexpr unsigned extensions_max = 3;  ///< The limit for `extensions`.
+  static constexpr std::size_t accusers_max = 8;  ///< The most entries in `accusers`.
+  static constexpr unsigned extensions_max = 3;   ///< The limit for `extensions`.
 };
 
 }  // namespace lifering::swim

@@ -14,6 +14,7 @@
 
 namespace lifering::swim {
 
+/// The settings of one member's protocol state machine.
 struct config {
   protocol_options timing{};
   limit_options limits{};

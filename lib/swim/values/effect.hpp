@@ -99,8 +99,8 @@ struct bootstrapped {
 struct join_refused {
   std::string name;
   endpoint address;
-  std::string why;
-  std::error_code reason{};
+  std::string why;           ///< Why we refused the process, in words.
+  std::error_code reason{};  ///< Why we refused the process, as an error code.
   /// True if `address` is the one that the process advertises; false if it is where it connected
   /// from.
   bool is_advertised = false;
@@ -136,12 +136,14 @@ struct query_received {
   endpoint source{};  ///< The address that the datagram or the stream came from.
 };
 
+/// Completes a query_command, with the answers that the members have given.
 struct query_ended {
   command_id command;
   std::error_code error;
   query_result result{};
 };
 
+/// Completes an inspect_command, with what we found out about the process at that address.
 struct inspection_ended {
   command_id command;
   inspection found;
@@ -205,7 +207,7 @@ class effects {
 
   std::vector<effect> list_;
   std::vector<packet> packets_;
-  std::size_t packets_used_ = 0;
+  std::size_t packets_used_ = 0;  ///< How many of `packets_` are filled; the rest await reuse.
 };
 
 }  // namespace lifering::swim

@@ -151,7 +151,7 @@ struct view_compare {
 /// The answer to a view_compare: a list of the present members in the buckets that differ. It lists
 /// no bucket if none differs, or if the sender is too busy to look.
 struct view_summary {
-  std::uint32_t bucket_count = 0;
+  std::uint32_t bucket_count = 0;      ///< Into how many hash buckets the members are divided.
   std::vector<std::uint32_t> buckets;  ///< The buckets whose members are all listed here.
   std::vector<std::uint64_t> names;    ///< hash_bytes() of each listed member's name.
   /// digest_of() of each listed member, in the order of `names`.
@@ -218,9 +218,10 @@ struct query_request {
   friend bool operator==(const query_request&, const query_request&) = default;
 };
 
+/// A member's answer to a query_request, with the sequence number of that request.
 struct query_reply {
   std::uint64_t sequence = 0;
-  bool declined = false;
+  bool declined = false;  ///< The member's application has chosen not to answer.
   std::string payload;
   friend bool operator==(const query_reply&, const query_reply&) = default;
 };

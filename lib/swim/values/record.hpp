@@ -27,7 +27,9 @@ inline constexpr std::size_t metadata_max = 512;
 /// The size limit in bytes for a member's claims: the ring segments and keys that the balancer or
 /// an operator has assigned to it, on all rings together. `claim_map` says how they are counted.
 inline constexpr std::size_t claims_max = 1000;
+/// The size limit for the text that names a member's version of lifering, such as "0.1.0".
 inline constexpr std::size_t version_max = 32;
+/// The size limit for the fields that a later protocol version adds to a record, which we pass on.
 inline constexpr std::size_t unknown_fields_max = 1024;
 static_assert(services_max < unknown_fields_max, "older members relay it as an unknown field");
 

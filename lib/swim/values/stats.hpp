@@ -28,7 +28,8 @@ struct stats {
   base::counter nacks_missed{"nacks_missed", "Indirect probes without an ack or nack."};
   base::counter round_trips{"round_trips", "Round trips of pings that were measured."};
   base::counter round_trip_microseconds{"round_trip_sum_microseconds", "Sum of round trips."};
-  /// Our process woke up late, so we postponed the deadlines of probes and suspicions.
+  /// How often our process woke up late, so that we postponed the deadlines of probes and
+  /// suspicions rather than blame a peer for the silence.
   base::counter late_wakes{"late_wakes", "Timers that fired too late to blame a peer."};
   base::counter stalls{"stalls", "Detected pauses of this process."};
 
@@ -65,14 +66,18 @@ struct stats {
   base::counter dropped_bad_accuser = base::dropped("bad_accuser");
   /// One member has raised too many suspicions in a short time.
   base::counter dropped_accuser_limit = base::dropped("accuser_limit");
+  /// A member's record has an address that the option `allow` does not permit.
   base::counter dropped_not_allowed = base::dropped("member_not_allowed");
   base::counter dropped_bad_record = base::dropped("bad_record");
   /// An epoch or incarnation so high that it is probably forged.
   base::counter dropped_beyond_window = base::dropped("beyond_window");
+  /// A new member was ignored, because the cluster has the most members that are allowed.
   base::counter dropped_member_limit = base::dropped("member_limit");
   /// A would-be member did not answer our ping, or too many were waiting for that check.
   base::counter dropped_unanswered = base::dropped("unanswered");
+  /// A peer's TCP connection was turned away, because too many are open or we have stopped.
   base::counter dropped_stream_limit = base::dropped("stream_limit");
+  /// A peer's query was ignored, because our application has too many unanswered ones.
   base::counter dropped_query_limit = base::dropped("query_limit");
   base::counter dropped_unexpected_frame = base::dropped("unexpected_frame");
 
@@ -108,7 +113,7 @@ struct gauges {
   std::uint64_t queued_suspicions = 0;
   std::uint64_t queued_refutations = 0;
   std::uint64_t queued_joins = 0;
-  std::uint64_t queued_metadata = 0;
+  std::uint64_t queued_metadata = 0;  ///< Any other changes of a member's record.
   std::uint64_t queued_broadcasts = 0;
 
   std::uint64_t suspicions = 0;  ///< Running suspicion timers.
@@ -144,7 +149,7 @@ enum class transport_protocol : std::uint8_t { udp, tcp };
 struct blocked_path {
   record_ptr peer;
   transport_protocol protocol;  ///< The protocol that is blocked.
-  base::time_point seen;
+  base::time_point seen;        ///< When we last observed the problem.
   /// True once the peer has answered by the other of UDP and TCP. Until then the path may not be
   /// blocked at all, and the peer may simply be dead.
   bool is_certain;
