@@ -30,6 +30,7 @@
 
 namespace lifering::balancer_detail {
 
+/// Adds up the costs of requests for each ring segment. Any thread may add a cost.
 class counter {
  public:
   static constexpr std::size_t key_bytes_max = 100;  ///< Longer keys are cut in the metrics.
@@ -110,7 +111,7 @@ class counter {
   struct name_slot {
     std::atomic<slot_state> state;
     std::uint32_t segment;
-    std::size_t size;
+    std::size_t size;  ///< The length of the key in `bytes`.
     std::array<char, key_bytes_max> bytes;
   };
 

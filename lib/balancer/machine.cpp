@@ -9,7 +9,9 @@
 namespace lifering::balancer_detail {
 namespace {
 
+/// How many peers we ask for their loads in each balancing round.
 constexpr std::size_t peers_polled_per_round = 8;
+/// The most times in one round that we ask a peer to take a segment.
 constexpr unsigned offers_per_round = 32;
 /// Loads are smoothed by moving averages over about this many rounds.
 constexpr unsigned rounds_averaged = 4;

@@ -109,6 +109,7 @@ class machine {
   /// Pauses or resumes balancing in the whole cluster, on the operator's command. Peers learn of it
   /// from our replies to their queries.
   void set_cluster_paused(bool is_paused) { pause_ = {pause_.generation + 1, is_paused}; }
+  /// Tells whether this member has just started, and its weight is still being ramped up.
   void set_warming_up(bool is_warming_up) { is_warming_up_ = is_warming_up; }
 
   /// The segments that we currently ask to serve, for publishing in our member record.
@@ -190,7 +191,8 @@ class machine {
     /// The peer's load from large segments only. A segment is large if it alone makes up at least a
     /// tenth of the peer's ideal load.
     double large_load;
-    bool is_warming_up;
+    bool is_warming_up;  ///< It has just started, and its weight is still being ramped up.
+    /// The segment that we have last asked this peer to take.
     std::optional<std::uint32_t> last_offered_segment{};
     bool has_accepted = false;  ///< Whether it has accepted `last_offered_segment`.
   };
@@ -275,6 +277,7 @@ class machine {
   /// Whether we may accept a segment with the load `share`, although the requests for segments that
   /// we accepted earlier may not have reached us yet.
   bool may_accept_more(double share) const;
+  /// Encodes our reply to a peer. `has_accepted` says whether we take the segment that it offered.
   std::string make_reply(double load, bool has_accepted) const;
 
   /// Whether we have measured a whole round since we began to serve.
@@ -323,12 +326,12 @@ class machine {
   /// How many times its normal load we expect a segment to have just after a move.
   double assumed_move_cost() const;
 
-  std::string name_;
+  std::string name_;  ///< This member's name.
   balancer_options options_;
   base::rng random_;
   bool is_paused_locally_ = false;
-  pause_command pause_;
-  bool is_warming_up_ = false;
+  pause_command pause_;         ///< The operator's newest command to pause or resume all balancers.
+  bool is_warming_up_ = false;  ///< Our weight is still being ramped up after our start.
 
   // Our own measurements.
   /// The number of balancing rounds since we began to serve requests, or since traffic returned
@@ -339,7 +342,7 @@ class machine {
   moving_average untracked_load_;  ///< The load of all segments that are too small for `tracked_`.
   /// The total load of the last round, including requests for segments that are not ours.
   double counted_load_ = 0;
-  double average_load_ = 0;
+  double average_load_ = 0;  ///< The moving average of our load.
   /// Our load in the last round alone, without averaging.
   double latest_load_ = 0;
   double cold_cache_load_ = 0;  ///< The extra load of new segments while their caches are cold.
@@ -352,6 +355,7 @@ class machine {
   double usual_load_ = 0;  ///< The load of a typical member of mean weight.
   /// The cluster's newest measurement of how much a segment's load rises just after a move.
   move_cost move_cost_;
+  /// The peers that we have yet to ask for their loads in the current pass through all peers.
   std::vector<std::string> unpolled_peers_;
   /// The load that each peer has last reported, by the peer's name.
   std::map<std::string, double> peer_loads_;
@@ -359,7 +363,7 @@ class machine {
   // The state of the current round.
   /// The peers that we may ask to take segments in this round.
   std::vector<peer> peers_;
-  std::deque<planned_offer> planned_offers_;
+  std::deque<planned_offer> planned_offers_;  ///< The segments that we will still ask them to take.
   /// The index in `peers_` of the peer that we have asked to take a segment, until it replies.
   std::optional<std::size_t> asked_peer_;
   /// How many more times we may ask a peer to take a segment in this round.
@@ -389,7 +393,7 @@ class machine {
   /// Consecutive rounds in which we neither had cold caches nor had given our small segments away.
   /// After many such rounds, `cache_wait_rounds_` and `evacuation_wait_rounds_` are halved.
   unsigned uneventful_rounds_ = 0;
-  std::uint64_t accepted_offers_ = 0;
+  std::uint64_t accepted_offers_ = 0;  ///< How many segments we have accepted from peers so far.
 };
 
 }  // namespace lifering::balancer_detail

@@ -60,7 +60,7 @@ struct reply_message {
   /// The member's load from large segments only. A segment is large if it alone makes up at least a
   /// tenth of the member's ideal load.
   double large_load = 0;
-  pause_command pause{};
+  pause_command pause{};  ///< The newest pause or resume command that the member knows.
   /// The newest measurement, known to the member, of the extra load that a move causes.
   move_cost cost{};
   /// Whether the member has just started, and its weight is still being ramped up.
@@ -74,6 +74,7 @@ inline std::string encode_words(std::initializer_list<std::uint64_t> words) {
   return bytes;
 }
 
+/// The 64-bit word with this index in a message.
 inline std::uint64_t word_at(std::string_view bytes, std::size_t index) {
   return base::read_little_endian(bytes.substr(8 * index, 8));
 }
@@ -82,6 +83,7 @@ inline std::uint64_t to_thousandths(double load) {
   return static_cast<std::uint64_t>(std::clamp(load * 1000, 0.0, 1e19));
 }
 
+/// The load that the word with this index encodes in thousandths.
 inline double load_at(std::string_view bytes, std::size_t index) {
   return static_cast<double>(word_at(bytes, index)) / 1000;
 }

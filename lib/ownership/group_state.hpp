@@ -57,11 +57,12 @@ class group_state {
   bool add_crash(const session& revoked, wall_time now);
 
   std::optional<group_record> record_;
-  std::string version_;
-  group_record planned_record_;
+  std::string version_;  ///< The group record's version in the store, or empty if it is absent.
+  group_record planned_record_;  ///< The value for our next write of the group record.
   /// The revoked lease records that we have counted as crashes, but not yet written to the store.
   std::vector<session> unwritten_crashes_;
   need need_ = need::nothing;
+  /// Our last write of the group record has failed, and is still needed.
   bool is_failing_ = false;
   std::uint64_t highest_term_ = 0;
 };

@@ -399,8 +399,8 @@ duration key_machine::drain_time_limit(time_point since) const {
   return std::min(settings_.release_timeout, (release_deadline() - since) / 2);
 }
 
-/// Waits for the requests that are running on the shard's keys. Once they have ended or timed out,
-/// it begins to release the keys (phase `closing`). Until then it returns when to check again.
+/// Checks whether the requests that are running on the shard's keys have ended or timed out. If so,
+/// it begins to release the keys (phase `closing`). Otherwise it returns when to check again.
 time_point key_machine::drain(shard_id id, time_point now) {
   shard_state& shard = shards_[id];
   const auto is_busy = [this](const auto& each) {

@@ -92,10 +92,10 @@ class key_machine {
   };
 
   struct counters {
-    std::size_t active = 0;  ///< The keys that we hold now.
-    std::uint64_t acquired = 0;
-    std::uint64_t released = 0;
-    std::uint64_t lost = 0;
+    std::size_t active = 0;           ///< The keys that we hold now.
+    std::uint64_t acquired = 0;       ///< The keys acquired so far.
+    std::uint64_t released = 0;       ///< The keys released so far.
+    std::uint64_t lost = 0;           ///< The keys lost so far without a successful `release`.
     std::uint64_t lost_in_leave = 0;  ///< The keys that were lost while this member was leaving.
     std::uint64_t failed = 0;         ///< The handler calls that have failed.
   };
@@ -168,7 +168,7 @@ class key_machine {
   /// since thousands of others may be queued. Keys whose `release` has failed before go last.
   enum priority : std::uint8_t { with_requests, without_requests, release_retry, priority_count };
   struct lane {
-    std::array<std::deque<key_state*>, priority_count> queues;
+    std::array<std::deque<key_state*>, priority_count> queues;  ///< The waiting keys, by priority.
     keys_by_time running;  ///< The keys whose handlers are running, by the time when they began.
     /// The number of keys that were removed from `running` for taking too long.
     std::size_t hung_count = 0;
@@ -176,11 +176,12 @@ class key_machine {
 
   /// The pauses between the calls of a handler that keeps failing.
   struct backoff {
+    /// Doubles the pause, within these bounds, and sets `until`.
     void note_failure(time_point now, duration least, duration most);
 
     unsigned failures = 0;
-    duration pause{};
-    time_point until{};
+    duration pause{};    ///< The length of the latest pause.
+    time_point until{};  ///< The handler is not called again before this time.
   };
 
   /// The state of one tenure (one period of holding a key), from the start of `acquire` to the end
@@ -191,9 +192,9 @@ class key_machine {
     tenure_status status = tenure_status::normal;
     /// The application has called deactivate(), so the key must be released.
     bool is_deactivated = false;
-    time_point since{};  ///< When the stage began.
-    time_point used_at{};
-    backoff release_backoff{};
+    time_point since{};    ///< When the stage began.
+    time_point used_at{};  ///< When the key was last seen in use. The idle timeout runs from then.
+    backoff release_backoff{};  ///< Delays the next attempt after `release` has failed.
 
     // The handler queue (lane) that the key has last run in, since when, and its entry in
     // lane::running. The entry is empty once the handler has ended or counts as hung.
@@ -209,19 +210,19 @@ class key_machine {
     /// A request has come since the last check for idleness. Guarded by the shard's mutex.
     bool was_used = false;
 
-    const std::string* name = nullptr;
+    const std::string* name = nullptr;  ///< Points to the key's text in shard_state::keys.
     shard_id shard = 0;
-    bool is_kept_active = false;
+    bool is_kept_active = false;  ///< The application wants the key held even while it is idle.
     /// Whether the key is waiting in each queue for handler calls, indexed by `lane_id` and
     /// `priority`.
     std::array<std::array<bool, priority_count>, all_lanes.size()> is_queued{};
-    std::set<request_id> requests;
+    std::set<request_id> requests;                ///< The requests that wait for this key.
     std::optional<keys_by_time::iterator> timer;  ///< The key's entry in `timers_`, if it has one.
 
     backoff start_backoff;  ///< Delays the next attempt after `acquire` or `start` has failed.
     /// The error that requests get during that delay. If there is none, they wait.
     result<> start_error;
-    std::optional<tenure_state> tenure;
+    std::optional<tenure_state> tenure;  ///< Set while we hold the key or are acquiring it.
   };
 
   enum class shard_phase : std::uint8_t {
@@ -258,8 +259,8 @@ class key_machine {
     std::uint64_t term = 0;
     /// The number of its keys that we hold or are acquiring, not counting lost ones.
     std::size_t tenures_held = 0;
-    time_point since{};  ///< When its phase began, or when its move last made progress.
-    time_point gate_toggles_at{};
+    time_point since{};            ///< When its phase began, or when its move last made progress.
+    time_point gate_toggles_at{};  ///< When toggle_gate() next flips `is_gate_closed`.
     /// We keep the shard until then, so that the background jobs of its lost keys have time to
     /// stop.
     time_point no_move_before{};
@@ -289,16 +290,20 @@ class key_machine {
   void visit_keys(shard_state& shard, time_point now, Change change = {});
 
   // Moving shards to other members.
+  /// When we give up on the keys that are not released yet, as at the end of a leave; or `never`.
   time_point release_deadline() const;
   /// Whether there is a deadline for giving up all our shards, as during a leave.
   bool has_deadline() const { return release_deadline() != base::never; }
   void abandon_unreleased_keys(time_point now);
+  /// Starts handing shards over, as many at a time as keep the `release` handlers busy.
   void begin_moves(const shard_set& shards_to_move, time_point now);
   void begin_move(shard_id id, time_point now);
+  /// Does what is due for a shard that we are handing over, and returns when to call it again.
   time_point advance_move(shard_id id, const shard_set& shards_to_move, time_point now);
   /// For how long a move that began at `since` waits for running requests to end.
   duration drain_time_limit(time_point since) const;
-  /// Waits for the shard's running requests to end, and returns when to check again.
+  /// Checks, without blocking, whether the requests running on a moving shard have ended or timed
+  /// out. If so, it begins to release the shard's keys. Otherwise it returns when to check again.
   time_point drain(shard_id id, time_point now);
   /// Makes a draining shard block new requests, or admit them again.
   void toggle_gate(shard_state& shard, time_point now);
@@ -313,15 +318,19 @@ class key_machine {
   void advance_tenure(key_state& key, time_point now);
   /// Updates tenure_state::used_at, from which the idle timeout runs.
   void note_use(key_state& key, time_point now);
+  /// Whether the key's `release` is due: its shard is moving, or the key is idle or deactivated.
   bool needs_release(const key_state& key, time_point now) const;
   /// Lets the key admit new requests, or stops that.
   void set_open(key_state& key, bool is_open);
+  /// Asks the application, through the tenure's stop source, to stop its work on the key.
   void request_stop(tenure_state& tenure);
   /// Tells the requests still running on the key that they may no longer use it.
   void invalidate_guards(key_state& key);
+  /// Whether a handler of the key is running past its deadline.
   bool is_stuck(const key_state& key) const { return stuck_keys_.contains(*key.name); }
   void mark_stuck(key_state& key, time_point now);
   std::string describe_stuck(const key_state& key, time_point now) const;
+  /// Gives the key up without a successful `release`. The application may no longer use it.
   void mark_lost(key_state& key, time_point now);
   void end_tenure(key_state& key);
   /// Counts one held key less in the shard. If it was the last, the shard's move can now finish.
@@ -332,6 +341,7 @@ class key_machine {
   /// The handler that runs in this stage, if any.
   static std::optional<handler_kind> handler_in(stage current);
   time_point handler_deadline(const tenure_state& tenure) const;
+  /// Puts the key into the stage `next`, and has the handler of that stage called.
   void call_handler(key_state& key, stage next, time_point now);
   /// Sets the backoff, and the error for waiting requests, after `acquire` or `start` has failed.
   void note_start_failure(key_state& key, const result<>& error, time_point now);
@@ -383,8 +393,8 @@ class key_machine {
   std::array<lane, all_lanes.size()> lanes_;
   /// Limits the concurrent calls of `release` to what the application's database can take.
   release_pace pace_;
-  std::size_t running_calls_ = 0;
-  std::set<std::string, std::less<>> stuck_keys_;
+  std::size_t running_calls_ = 0;  ///< The handler calls that are running, including stuck ones.
+  std::set<std::string, std::less<>> stuck_keys_;  ///< The keys whose handlers are overdue.
   /// The text for trouble(), and until when it is shown.
   std::pair<std::string, time_point> trouble_;
   std::map<request_id, waiting_request> requests_;

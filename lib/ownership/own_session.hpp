@@ -58,9 +58,11 @@ class own_session {
   /// end.
   bool may_be_revoked() const { return may_be_revoked_; }
 
+  /// For how long our record has existed.
   duration age(time_point now) const { return now - began_at_; }
   /// When our last write was acknowledged.
   time_point written_at() const { return written_at_; }
+  /// When the next renewal of our lease is due.
   time_point renew_at() const;
   /// The lease duration that our next write will put into our record.
   milliseconds wanted_lease() const;
@@ -72,16 +74,16 @@ class own_session {
   time_point lease_end() const { return lease_end_; }
 
  private:
-  const milliseconds base_lease_;
-  std::string key_;
-  std::string version_;
-  session_record acknowledged_;
-  session_record sent_;
+  const milliseconds base_lease_;  ///< The configured lease duration, before any lengthening.
+  std::string key_;                ///< The name of our record in the store.
+  std::string version_;  ///< Our record's version in the store, or empty if we have no record.
+  session_record acknowledged_;  ///< Our record as of the last successful write.
+  session_record sent_;          ///< Our record as of the last write that was sent.
   bool is_acknowledged_ = false;
-  bool was_refused_ = false;
+  bool was_refused_ = false;  ///< The store has refused a write since the last successful one.
   bool is_version_unknown_ = false;
   bool may_be_revoked_ = false;
-  time_point began_at_{};
+  time_point began_at_{};  ///< When we sent the write that created our record.
   time_point written_at_{};
   time_point renew_at_{};
   time_point lease_end_{};

@@ -12,7 +12,7 @@ namespace lifering {
 namespace ownership_detail {
 namespace {
 
-constexpr std::size_t key_max = 65535;
+constexpr std::size_t key_max = 65535;  ///< The greatest length of a key, in bytes.
 
 bool is_valid_key(std::string_view key) {
   return !key.empty() && key.size() <= key_max;

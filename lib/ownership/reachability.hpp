@@ -91,35 +91,43 @@ class reachability {
   std::shared_ptr<const member> any_peer(std::size_t choice) const;
 
  private:
+  /// Tells the operator if we disagree with the group about the store or `shard_bits`; else empty.
   std::string find_conflict(const session_table& sessions,
                             const std::optional<group_record>& group) const;
+  /// Tells the operator if an older peer uses a separate copy of our lease store; else empty.
   std::string find_store_copy(const session_table& sessions, time_point listed_at);
+  /// Counts the members with a lease record that gossip reaches, to see if we are in a minority.
   void count_reached_sessions(const session_table& sessions, time_point now);
 
-  const std::string member_;
+  const std::string member_;  ///< This member's name.
   const duration cut_off_after_;
-  announcement announced_;
-  gossip_view view_;  ///< Its peers are sorted by announcement::process.
+  announcement announced_;  ///< What we tell the other members by gossip.
+  gossip_view view_;        ///< Its peers are sorted by announcement::process.
   std::vector<std::shared_ptr<const member>>
       serving_peers_;  ///< The peers that any_peer() chooses from.
 
   /// The id that our store had before it was wiped or replaced.
   std::uint64_t former_store_id_ = 0;
-  std::string conflict_;
+  std::string conflict_;  ///< Why we must not take part in this group, or empty if we may.
   bool sees_holder_without_lease_ = false;
+  /// The peers that say that they hold shards, but have no record in our store.
   std::vector<std::string> absent_holders_;
-  /// A peer without a record in our store has confirmed that it holds shards. If that is still so
-  /// after this time, when any old lease has ended, the peer must be using a copy of our store.
+  /// The time after which we conclude that such a peer uses a separate copy of our lease store, if
+  /// it still confirms that it holds shards. This is one lease after its first confirmation. Any
+  /// lease from our store has ended by then, so the peer must be renewing its lease in another
+  /// store. That store has the same id as ours, so it is a copy.
   time_point proves_copy_after_ = base::never;
-  bool has_found_store_copy_ = false;
-  time_point listed_at_{};
+  bool has_found_store_copy_ = false;  ///< We have concluded that a peer uses such a copy.
+  time_point listed_at_{};             ///< When we last listed the store's records.
   /// This member's own recent crashes, from the group record.
   std::optional<crash_history> crashes_;
-  std::uint64_t reached_count_ = 1;
+  std::uint64_t reached_count_ = 1;  ///< How many members we reach by gossip, including us.
+  /// Since when we have reached only a minority of the group by gossip.
   std::optional<time_point> minority_since_;
   /// For how long we must reach only a minority before we count as cut off. It is at least the
   /// longest lease of any peer, because a dead peer stays in the store for that long.
   duration cut_off_delay_ = cut_off_after_;
+  /// Some peer reaches more members by gossip than we do.
   bool has_better_connected_peer_ = false;
 };
 

@@ -52,7 +52,9 @@ class release_pace {
   }
 
  private:
+  /// The limit on concurrent calls never falls below this.
   static constexpr std::size_t limit_min = 8;
+  /// The shortest window over which the durations of recent calls are summed.
   static constexpr base::duration period_min = std::chrono::milliseconds{500};
   /// A call shorter than this probably had nothing to save, so it says nothing about the database's
   /// speed.
@@ -75,8 +77,8 @@ class release_pace {
   std::optional<base::duration> quickest_;  ///< The quickest call that took at least `trivial_max`.
   std::deque<call> recent_;                 ///< The calls that have succeeded in the last period.
   base::duration total_time_{};             ///< The total duration of the calls in `recent_`.
-  base::duration slowest_{};
-  base::time_point succeeded_at_{};
+  base::duration slowest_{};                ///< The duration of the slowest recent successful call.
+  base::time_point succeeded_at_{};         ///< When the last successful call ended.
 };
 
 }  // namespace lifering::ownership_detail

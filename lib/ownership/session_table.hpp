@@ -21,8 +21,8 @@ using base::time_point;
 
 /// What we know about one session, which is one member's lease record in the store.
 struct session {
-  std::string key;
-  std::string version;
+  std::string key;      ///< The record's name in the store.
+  std::string version;  ///< The record's version, which changes with every write.
   /// For an unreadable record, `shard_bits` is 0 and `lease` is `lease_max`.
   session_record record;
   time_point unchanged_since{};  ///< When the first answer with this version arrived.
@@ -47,7 +47,7 @@ class session_table {
     /// The member that the shard is moving away from: it still requests the shard, but is not
     /// `target`. Null if there is none, or if it is this member.
     const session* source = nullptr;
-    bool is_requested_by_target = false;
+    bool is_requested_by_target = false;  ///< Whether `target` asks for the shard in its record.
   };
 
   explicit session_table(unsigned shard_bits);
@@ -70,6 +70,7 @@ class session_table {
   const session* watched_by(const std::string& key) const;
   const session* watcher_of(const std::string& key) const;
   unsigned shard_bits() const { return shard_bits_; }
+  /// Whether some member's record states this number of shard bits.
   bool has_session_with(unsigned shard_bits) const;
   /// Whether the session has our number of shards. Only such sessions are in the ring.
   bool has_our_shard_bits(const session& other) const {
@@ -97,23 +98,24 @@ class session_table {
  private:
   /// Computes the ring, and from it the session that should hold each shard.
   void assign_targets(const std::string& own_key);
+  /// Works out, from the shards that each member's record asks for, which shards are moving.
   void collect_shard_requests(const std::string& own_key);
 
   const unsigned shard_bits_;
   std::map<std::string, session> sessions_;
   std::map<std::string, time_point> ended_;  ///< The sessions that we have seen end, and when.
   hash_ring ring_;
-  std::uint64_t digest_ = 0;
+  std::uint64_t digest_ = 0;  ///< A hash of all sessions and their shares of the ring.
 
   // replace() computes the following from the last listing.
   /// The sessions in `ring_`. Each node's ring_node::epoch is used as an index into this vector.
   std::vector<const session*> in_ring_;
-  std::vector<shard_location> locations_;
-  bool includes_us_ = false;
+  std::vector<shard_location> locations_;  ///< Indexed by shard.
+  bool includes_us_ = false;               ///< Our own session is in the ring.
   shard_set assigned_to_us_;
   shard_set requested_by_others_;
-  shard_set ready_to_move_;
-  bool is_stable_ = false;
+  shard_set ready_to_move_;  ///< The shards that their present holder may release.
+  bool is_stable_ = false;   ///< No shard is moving between members.
 };
 
 }  // namespace lifering::ownership_detail

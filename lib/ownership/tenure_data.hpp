@@ -70,6 +70,7 @@ struct tenure_data {
     --guards;
   }
 
+  /// The stop source through which we ask the application to stop its work on the key.
   std::stop_source stop() const {
     const base::unique_lock lock(stop_mutex_);
     return stop_;
@@ -83,6 +84,7 @@ struct tenure_data {
 
   const std::string key;
   const std::uint64_t fencing_token;
+  /// Until when this member's lease lets it use its keys. All keys share this object.
   const std::shared_ptr<lease_validity> validity;
   /// False once the key is released or lost, and from the end of the lease until the key resumes.
   std::atomic<bool> is_live{true};
@@ -93,7 +95,7 @@ struct tenure_data {
   std::atomic<std::size_t> guards{0};
   /// How many of those requests began while the shard was draining. A move waits longer for them.
   std::atomic<std::size_t> late_guards{0};
-  std::any state;
+  std::any state;  ///< The application's own data for the key.
 
  private:
   mutable base::mutex stop_mutex_;

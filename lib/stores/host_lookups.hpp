@@ -28,6 +28,7 @@ struct host_addresses {
 /// used by the next. It is thread-safe.
 class host_lookups {
  public:
+  /// How often a caller should ask take() whether a lookup has finished.
   static constexpr std::chrono::milliseconds poll_interval{2};
   static constexpr const char* no_answer = "DNS has not answered for that name in time";
 

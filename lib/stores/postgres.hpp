@@ -147,6 +147,7 @@ class postgres_connection {
     }
   }
 
+  /// Waits until the socket is ready for these poll() events, and reads what has arrived.
   void await(short events, deadline_type deadline) {
     pollfd socket{PQsocket(handle_.get()), events, 0};
     if (socket.fd < 0) fail_connection();
@@ -164,7 +165,7 @@ class postgres_connection {
   std::map<std::string, std::string> prepared_names_;
   /// Whether we are connected without a pooler. Empty until is_direct() has asked.
   std::optional<bool> is_direct_;
-  bool is_new_ = true;
+  bool is_new_ = true;  ///< Nothing has been sent since the login.
 };
 
 /// A connection_pool for the servers of one connection string, for statements on one table.

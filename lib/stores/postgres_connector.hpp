@@ -80,12 +80,13 @@ class postgres_connector {
   struct server {
     std::size_t position = 0;  ///< Its index in the connection string's list of hosts.
     std::string host{};
-    std::string address{};
+    std::string address{};  ///< One IP address of `host`, if known.
     std::string port{};
   };
 
+  /// One attempt to connect to one server.
   struct attempt {
-    server at;
+    server at;                                ///< The server that is being tried.
     postgres_handle link{nullptr, PQfinish};  ///< Null while the server's name is looked up.
     PostgresPollingStatusType state = PGRES_POLLING_WRITING;
     bool is_ready = false;        ///< poll() has reported the event that `state` waits for.
@@ -144,6 +145,7 @@ class postgres_connector {
     return found;
   }
 
+  /// Starts connecting to the server, unless its name must first be looked up.
   attempt begin(const server& at) const {
     attempt made{at};
     const bool is_socket_folder = at.host.empty() || at.host.find_first_of("/@") == 0;

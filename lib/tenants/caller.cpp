@@ -11,6 +11,7 @@ namespace {
 /// How many times in a row we resend a request without a pause, because the reply was a redirect or
 /// demanded a new ticket (the holder's permission to send changes).
 constexpr unsigned hops_max = 6;
+/// The range of the pause before a failed request is sent again.
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
 /// The pending requests of all tenants together may take this many times `queue_max` bytes.
@@ -19,7 +20,7 @@ constexpr std::uint64_t full_queues_max = 64;
 /// change whose ticket is older than the answers that it still remembers, so this is far shorter
 /// than the minute for which it remembers them.
 constexpr milliseconds ticket_cache_time{10'000};
-constexpr std::size_t tickets_max = 65536;
+constexpr std::size_t tickets_max = 65536;  ///< The most tenants whose tickets we cache.
 
 }  // namespace
 

@@ -36,12 +36,14 @@ result<std::string> result_of(reply last);
 /// Sends the application's requests to their tenants' holders, and retries until the deadline.
 class caller {
  public:
+  /// One sending of a request to one member.
   struct attempt {
     /// The member to send to. Empty means this member, which serves the request or names the
     /// holder.
     std::string address;
     request asked;
   };
+  /// The I/O driver sends these attempts and delivers these results, and then clears them.
   struct effects {
     std::vector<attempt> attempts;
     /// The requests that have ended, by their numbers.
@@ -79,13 +81,13 @@ class caller {
     /// How many times in a row the request was resent at once, after a redirect or with a new
     /// ticket.
     unsigned hops = 0;
-    unsigned failures = 0;
+    unsigned failures = 0;  ///< The failed attempts so far. Each lengthens the next pause.
     std::string last_error{};
   };
   /// The pending requests for one tenant: their total size, and which of the holder's slots for
   /// stored answers (request::slot) they occupy.
   struct queue {
-    std::vector<bool> slots;
+    std::vector<bool> slots;  ///< Whether each slot is occupied.
     std::size_t bytes = 0;
   };
 
@@ -95,14 +97,14 @@ class caller {
   /// Attaches the holder's ticket, its permission to send changes, to the request.
   static void use_ticket(call& pending, const dated_ticket& latest);
 
-  const std::uint64_t id_;
-  const std::size_t queue_max_;
-  std::uint64_t last_number_ = 0;
-  std::uint64_t pending_bytes_ = 0;  ///< The size of all pending requests.
-  std::map<std::uint64_t, call> calls_;
+  const std::uint64_t id_;               ///< Identifies this caller in its requests.
+  const std::size_t queue_max_;          ///< The most bytes of pending requests for one tenant.
+  std::uint64_t last_number_ = 0;        ///< The number that our latest request got.
+  std::uint64_t pending_bytes_ = 0;      ///< The size of all pending requests.
+  std::map<std::uint64_t, call> calls_;  ///< The pending requests, by number.
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;
-  std::unordered_map<std::string, queue> queues_;
+  std::unordered_map<std::string, queue> queues_;  ///< By the tenant's key.
   /// The latest ticket (permission to send changes) from each tenant's holder. Reusing it saves the
   /// next change a round trip.
   std::unordered_map<std::string, dated_ticket> tickets_;

@@ -31,6 +31,7 @@ class envelope {
     put(scope_, group);
   }
 
+  /// Encodes and encrypts a message.
   template <class Message>
   std::string seal(const Message& message) const {
     std::string id;
@@ -53,6 +54,7 @@ class envelope {
     return out;
   }
 
+  /// Decrypts and decodes a message. Returns nothing if it is not authentic or is malformed.
   template <class Message>
   std::optional<Message> open(std::string_view in) const {
     std::string id;
@@ -72,6 +74,7 @@ class envelope {
   static constexpr std::size_t nonce_size = crypto_aead_xchacha20poly1305_ietf_NPUBBYTES;
   static constexpr std::size_t tag_size = crypto_aead_xchacha20poly1305_ietf_ABYTES;
 
+  /// The key with which messages are encrypted.
   struct secret {
     ~secret() { sodium_memzero(bytes.data(), bytes.size()); }
     std::array<std::uint8_t, 32> bytes{};

@@ -32,7 +32,7 @@ enum class operation : std::uint8_t { read, change, erase, count_ };
 
 struct request {
   operation type = operation::read;
-  std::string key{};
+  std::string key{};  ///< The tenant's key.
   std::string body{};
   std::string idempotency_key{};
   std::uint64_t caller = 0;  ///< Random for each `tenants` object.
@@ -71,6 +71,7 @@ struct reply {
   reply_type type = reply_type::retry;
   std::string text{};
   ticket new_ticket{};  ///< The permission to send further changes to this holder.
+  /// These two repeat request::caller and request::number, to say which request is answered.
   std::uint64_t caller = 0;
   std::uint64_t number = 0;
 
@@ -108,9 +109,9 @@ struct record {
   /// The total milliseconds for which the tenant has been loaded on any member. Stored answers
   /// expire by this measure, which needs no synchronized clocks.
   std::uint64_t uptime = 0;
-  receipts by_slot{};  ///< The answers to recent changes, by request::caller and request::slot.
-  receipts by_key{};   ///< The answers to changes that had an idempotency key, by that key.
-  std::string state{};
+  receipts by_slot{};   ///< The answers to recent changes, by request::caller and request::slot.
+  receipts by_key{};    ///< The answers to changes that had an idempotency key, by that key.
+  std::string state{};  ///< The application's tenant object, as encoded by tenant::encode().
 
   static auto fields(auto& it) {
     return std::tie(it.sequence, it.horizon, it.uptime, it.by_slot, it.by_key, it.state);

@@ -61,6 +61,7 @@ class holder {
   /// Begins to process these requests, which share one save. This and loaded() run the
   /// application's code.
   need begin(std::vector<request> batch, const member_snapshot& now);
+  /// Continues the batch with the record that was loaded from the store.
   need loaded(result<state_record> found, const member_snapshot& now);
   /// Reports whether the store has accepted write(), and ends the batch.
   void saved(const result<bool>& was_made, const member_snapshot& now);
@@ -97,21 +98,28 @@ class holder {
   /// Handles a change: returns the stored answer (receipt) if it is a repeat, refuses it, or
   /// executes it and stores its answer.
   reply serve(const request& asked, pass& current);
+  /// Applies a change or an erase, unless an answer is already stored under its idempotency key.
   reply execute(const request& asked, pass& current);
+  /// Makes the answer to store for a change. `asked` identifies the request; see receipt::request.
   receipt receipt_for(std::uint64_t asked, const reply& made, const pass& current) const;
   /// The error reply for a tenant whose stored answers have reached `answers_max`.
   reply receipts_full() const;
+  /// These three apply one request to the application's tenant object.
   reply read(std::string_view body) const;
   reply change(const request& asked, pass& current);
   reply erase(pass& current);
+  /// Encodes the tenant object into record::state. If that fails, returns the error reply.
   std::optional<reply> encode_state(pass& current);
+  /// Removes the stored answers that have expired from the tenant's record.
   void drop_old_receipts(pass& current);
   /// Resets the tenant in memory to the stored record.
   void restore();
   /// Creates the application's tenant object from record::state.
   void make_object();
   need finish_batch(const member_snapshot& now);
+  /// Ends the batch by giving all its requests this error reply.
   need refuse_all(reply_type type, const std::string& text);
+  /// Fails all requests of the batch, and makes the next batch load the tenant again.
   need fail_and_unload(notice::kind why, const std::string& text);
 
   const tenants_options& options_;
@@ -128,12 +136,12 @@ class holder {
   std::uint64_t rollbacks_at_begin_ = 0;
   /// Added to the monotonic clock, this gives the tenant's total time in memory (record::uptime).
   std::uint64_t uptime_offset_ = 0;
-  record record_;
-  std::unique_ptr<tenant> object_;
+  record record_;  ///< The tenant's decoded record, including changes that are not saved yet.
+  std::unique_ptr<tenant> object_;  ///< The application's object for this tenant.
 
-  std::vector<request> batch_;
-  std::string unsaved_;  ///< The encoded record that is being saved.
-  std::int64_t new_version_ = 0;
+  std::vector<request> batch_;    ///< The requests being processed, which share one save.
+  std::string unsaved_;           ///< The encoded record that is being saved.
+  std::int64_t new_version_ = 0;  ///< The version that `unsaved_` will have in the store.
   std::vector<reply> replies_;
   std::vector<notice> notices_;
 };

@@ -16,8 +16,9 @@ namespace lifering::tenants_detail {
 /// Chooses recent saves to read back, in order to detect that the state store has lost writes.
 class rollback_watch {
  public:
-  static constexpr std::chrono::seconds interval{2};
+  static constexpr std::chrono::seconds interval{2};  ///< The time between two probes.
 
+  /// Reports a save that the store has acknowledged.
   void saved(const record_version& latest) {
     latest_ = latest;
     if (!next_probed_) next_probed_ = latest;
@@ -55,9 +56,9 @@ class rollback_watch {
   }
 
  private:
-  std::optional<record_version> latest_;
+  std::optional<record_version> latest_;       ///< The newest save that the store has acknowledged.
   std::optional<record_version> next_probed_;  ///< The save that the next probe reads back.
-  bool has_store_failed_ = false;
+  bool has_store_failed_ = false;     ///< A store call has failed since the last successful probe.
   base::time_point next_probe_at_{};  ///< When the next probe is due.
 };
 

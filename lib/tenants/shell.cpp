@@ -13,7 +13,9 @@ namespace {
 using namespace std::chrono_literals;
 using base::boot_time;
 
+/// How often we see if a check for lost writes is due, and update our health report.
 constexpr milliseconds housekeeping_interval{250};
+/// For how long the status mentions an error of the state store.
 constexpr milliseconds trouble_shown_for{10'000};
 /// The most requests of one tenant that are processed together and share one save.
 constexpr std::size_t batch_max = 256;

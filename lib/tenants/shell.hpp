@@ -42,6 +42,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   std::function<void()> begin(request asked, milliseconds timeout, result_handler done);
   /// Answers a read on this thread, if the tenant is in memory and isn't processing other requests.
   std::optional<reply> read_at_once(std::string_view key, std::string_view body);
+  /// Serves a request that another member has sent. `done` gets the encrypted reply.
   void receive(std::string_view message,
                std::shared_ptr<async_detail::completion<std::string>> done);
   tenants_status status();
@@ -68,8 +69,8 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     // Only the thread that has set `is_busy` uses these.
     holder machine;
     std::vector<admitted_request> batch;  ///< The requests being processed, which share one save.
-    /// A store call for this tenant has failed. Until a save succeeds, its saves are not combined
-    /// with those of other tenants, so that it can't make theirs fail too.
+    /// Set from a failed store call for this tenant until a save succeeds. Meanwhile its saves are
+    /// not combined with those of other tenants, so that it can't make theirs fail too.
     bool is_suspect = false;
     /// Until when we wait for more requests, so that they can share the next save.
     time_point gather_until{};
@@ -83,7 +84,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     std::size_t queued_bytes LIFERING_GUARDED_BY(mutex) = 0;
     /// How many requests we wait for, until `gather_until`, before we process them together.
     std::size_t expected LIFERING_GUARDED_BY(mutex) = 0;
-    bool is_busy LIFERING_GUARDED_BY(mutex) = false;
+    bool is_busy LIFERING_GUARDED_BY(mutex) = false;  ///< A thread is using `machine`.
   };
   using held_tenant_ptr = std::shared_ptr<held_tenant>;
 
@@ -93,6 +94,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void end(std::uint64_t number, const result<>& error);
   void handle_reply(std::uint64_t number, const std::string& address, reply got);
   void send(const caller::attempt& made);
+  /// The loop of the thread that retries and times out our requests, and watches the store.
   void run_timers();
 
   /// Serves the request if we hold its tenant, and otherwise redirects it. `own_number` is the
@@ -100,10 +102,13 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void serve(request asked, reply_handler done, std::uint64_t own_number);
   /// Queues a request at a tenant that this member holds.
   void admit(admitted_request entered);
+  /// Has a worker process the tenant's queued requests, or marks it as idle if there are none.
   void start_next_batch(const held_tenant_ptr& state);
+  /// Takes the tenant's queued requests as one batch, and passes them to its state machine.
   void begin_batch(const held_tenant_ptr& state);
   /// Makes the load or save that the tenant's state machine needs next, or ends the batch.
   void proceed(const held_tenant_ptr& state, holder::need next);
+  /// Sends the replies to the requests that were processed together, and starts on the next ones.
   void end_batch(const held_tenant_ptr& state);
   /// The current clocks and lease state, as an input for the state machine of the tenant in `held`.
   member_snapshot snapshot_for(const guard& held) const;
@@ -121,7 +126,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   cluster& cluster_;
   const tenants_options options_;
   const tenant_factory factory_;
-  const envelope envelope_;
+  const envelope envelope_;  ///< Encrypts and decrypts the messages between members.
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
 
@@ -134,18 +139,23 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   store_queue store_;
   base::thread_pool workers_{"lifering-change"};
   std::jthread timer_thread_;
-  /// We have reported trouble to the cluster. Only the timer thread uses it.
+  /// Whether our last health report to the cluster named an error of the state store. If so,
+  /// report() must withdraw it once the error is over. Only the timer thread uses this flag.
   bool has_reported_trouble_ = false;
 
   base::mutex mutex_;
   std::condition_variable timer_wakeup_;
+  /// When the sleeping timer thread will wake up by itself.
   time_point timer_deadline_ LIFERING_GUARDED_BY(mutex_){};
+  /// The state machine that sends and retries this member's own requests.
   caller caller_ LIFERING_GUARDED_BY(mutex_);
+  /// The handlers of our pending requests, by request number.
   std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
   rollback_watch rollback_watch_ LIFERING_GUARDED_BY(mutex_);
   tenants_status status_ LIFERING_GUARDED_BY(mutex_);
+  /// Until when the operator is shown the error text in status_.trouble.
   time_point trouble_until_ LIFERING_GUARDED_BY(mutex_){};
-  /// status_.trouble describes an error of the store.
+  /// Whether status_.trouble is about a failed store call, so that a successful save clears it.
   bool is_store_failing_ LIFERING_GUARDED_BY(mutex_) = false;
   base::limited_log<holder::notice::kind> log_ LIFERING_GUARDED_BY(mutex_);
 };

@@ -18,8 +18,10 @@
 
 namespace lifering::tenants_detail {
 
+/// Queues the loads and saves of tenants, and performs them on its own threads.
 class store_queue {
  public:
+  /// One load or save of one tenant's record.
   struct job {
     state_write write;  ///< If `write.new_version` is 0, the job loads `write.key` instead.
     /// An earlier store call that included this tenant has failed, perhaps because of this tenant.
@@ -90,6 +92,7 @@ class store_queue {
     return best;
   }
 
+  /// The loop of each thread, which takes queued jobs and calls the store for them.
   void work() {
     for (base::unique_lock lock(mutex_);;) {
       const kind from = next_queue();

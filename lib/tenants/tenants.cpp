@@ -10,6 +10,7 @@ namespace lifering {
 namespace tenants_detail {
 namespace {
 
+/// The greatest lengths, in bytes, of a tenant's key and of an idempotency key.
 constexpr std::size_t key_max = 1024;
 constexpr std::size_t idempotency_key_max = 255;
 

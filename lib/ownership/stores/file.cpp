@@ -61,6 +61,7 @@ class file_store final : public lease_store {
   static constexpr const char* current_prefix = "current.";
   static constexpr const char* records_prefix = "records.";
 
+  /// All records of a group, as read from one file.
   struct snapshot {
     std::string name;  ///< `NUMBER.RANDOM`
     std::vector<lease_record> records{};

@@ -238,7 +238,7 @@ class http_connection {
       return base::open_socket(to->family, to->socktype);
     }
 
-    CURLM* const connections_;
+    CURLM* const connections_;  ///< libcurl's multi handle, which keeps the open connections.
     CURL* const handle_ = curl_easy_init();
     curl_slist* headers_ = nullptr;
     /// The value of CURLOPT_CONNECT_TO, which selects the server's IP address.
@@ -272,6 +272,7 @@ class http_connection {
     return response;
   }
 
+  /// Creates a libcurl multi handle, which runs the transfers and keeps their connections open.
   static CURLM* open_connections() {
     [[maybe_unused]] static const CURLcode once = curl_global_init(CURL_GLOBAL_DEFAULT);
     return curl_multi_init();
