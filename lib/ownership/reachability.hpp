@@ -91,10 +91,10 @@ class reachability {
   std::shared_ptr<const member> any_peer(std::size_t choice) const;
 
  private:
-  /// Tells the operator if we disagree with the group about the store or `shard_bits`; else empty.
+  /// An error text if we disagree with the group about the store or `shard_bits`; otherwise empty.
   std::string find_conflict(const session_table& sessions,
                             const std::optional<group_record>& group) const;
-  /// Tells the operator if an older peer uses a separate copy of our lease store; else empty.
+  /// An error text if an older peer uses a separate copy of our lease store; otherwise empty.
   std::string find_store_copy(const session_table& sessions, time_point listed_at);
   /// Counts the members with a lease record that gossip reaches, to see if we are in a minority.
   void count_reached_sessions(const session_table& sessions, time_point now);
@@ -112,10 +112,10 @@ class reachability {
   bool sees_holder_without_lease_ = false;
   /// The peers that say that they hold shards, but have no record in our store.
   std::vector<std::string> absent_holders_;
-  /// The time after which we conclude that such a peer uses a separate copy of our lease store, if
-  /// it still confirms that it holds shards. This is one lease after its first confirmation. Any
-  /// lease from our store has ended by then, so the peer must be renewing its lease in another
-  /// store. That store has the same id as ours, so it is a copy.
+  /// The time after which we conclude that a peer uses a separate copy of our lease store, if it
+  /// still confirms that it holds shards but has no record in our store. This is one lease after
+  /// its first confirmation. Any lease from our store has ended by then, so the peer must be
+  /// renewing its lease in another store. That store has the same id as ours, so it is a copy.
   time_point proves_copy_after_ = base::never;
   bool has_found_store_copy_ = false;  ///< We have concluded that a peer uses such a copy.
   time_point listed_at_{};             ///< When we last listed the store's records.
