@@ -51,6 +51,7 @@ class admission {
     bool was_deferred = false;
   };
 
+  /// Adds to `crashes_` the members that have disappeared from the view without leaving.
   void note_crashes();
 
   const machine_context& context_;
@@ -58,7 +59,7 @@ class admission {
   const group_view& view_;
   /// We have connections to most members of a running group, so our reports ask to join it.
   bool asks_admission_ = false;
-  std::map<node_id, applicant> applicants_;
+  std::map<node_id, applicant> applicants_;  ///< The new nodes that have asked to join the group.
   /// The round (version) of the view that note_crashes() examined last.
   std::uint32_t seen_round_ = 0;
   /// The names of the members that were not leaving in that view. If one of them disappears from

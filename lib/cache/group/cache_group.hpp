@@ -97,6 +97,7 @@ class cache_group {
   // Queries.
 
   node_id self() const { return view_.self(); }
+  /// The group's member list, as this node sees it now.
   const view& current() const { return view_.current(); }
   bool contains(node_id id) const { return view_.contains(id); }
   /// Whether all members have confirmed the current view, and no removed node can still serve.
@@ -138,6 +139,7 @@ class cache_group {
   instant next_deadline() const;
 
  private:
+  /// Replaces this node's record in the view by a new version, and announces the change.
   void update_own_record(node_record next);
   /// Ranks this node as having joined later than all members of the peer's group.
   void set_seniority(const view& peer_view);
@@ -152,6 +154,7 @@ class cache_group {
   void schedule_reports();
   /// When a node of a large group sends its changed view to all peers itself.
   instant report_to_all_at() const;
+  /// Sends our view of the group to that node, along with these shard assignments.
   void send_report(node_id to, const reported_assignments& assignments);
 
   machine_context& context_;
@@ -162,7 +165,7 @@ class cache_group {
   lease lease_{context_, peers_, routes_, view_};
   failure_detector failures_{context_, peers_, gossip_, view_, lease_};
   bootstrapper bootstrapper_{context_, gossip_, routes_, view_};
-  admission admission_{context_, routes_, view_};
+  admission admission_{context_, routes_, view_};  ///< Decides when a new node may join the group.
   split_brain split_brain_{context_, peers_, routes_, view_, lease_, failures_};
 
   /// The time of the last change that has not been reported to all peers.

@@ -72,6 +72,7 @@ class channel {
   bool acknowledged(std::uint64_t sequence) const {
     return sequence <= last_sent_ - unacknowledged_.size();
   }
+  /// The sequence number of our latest message.
   std::uint64_t last_sent() const { return last_sent_; }
   /// The approximate bytes of the messages that the peer has not acknowledged yet.
   std::size_t backlog() const { return backlog_; }
@@ -95,11 +96,12 @@ class channel {
   }
 
   const std::function<void(const message&)> transmit_;
-  bool open_ = false;
-  std::uint64_t last_sent_ = 0;
+  bool open_ = false;  ///< We have a route to the peer, so messages are transmitted at once.
+  std::uint64_t last_sent_ = 0;  ///< The sequence number of our latest message.
+  /// The sequence number of the latest message that we have accepted.
   std::uint64_t last_received_ = 0;
   std::deque<message> unacknowledged_;
-  std::size_t backlog_ = 0;
+  std::size_t backlog_ = 0;           ///< The approximate bytes in `unacknowledged_`.
   std::size_t unacked_received_ = 0;  ///< The bytes received since our last ack.
 };
 

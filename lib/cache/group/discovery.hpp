@@ -35,6 +35,7 @@ class discovery {
   const std::map<std::string, instant>& all() const { return listed_since_; }
 
  private:
+  /// The cache nodes' addresses, each with the time since which gossip has known of it.
   std::map<std::string, instant> listed_since_;
 };
 

@@ -45,6 +45,8 @@ class failure_detector {
   instant next_deadline() const;
 
  private:
+  /// Returns whether a majority of the voters has sent us a message within the last lease period.
+  /// If not, it pings the peers, so that a later call can succeed.
   bool probe_majority();
 
   machine_context& context_;

@@ -86,6 +86,7 @@ class group_view {
 
   node_id self() const { return self_; }
   const node_record& own_record() const { return *view_.find(self_); }
+  /// The group's member list, as this node sees it now.
   const view& current() const { return view_; }
   /// The member that has been in the group longest.
   node_id oldest() const { return oldest_; }
@@ -129,6 +130,7 @@ class group_view {
     node_id id;  ///< The node whose record or tombstone has changed.
   };
 
+  /// Records that the node's record or tombstone has changed, so that our next reports include it.
   void note_change(node_id id);
   node_list voters() const;  ///< The voting members, the oldest first.
 
@@ -137,14 +139,16 @@ class group_view {
   view view_;
   /// The hash of `view_`, by which peers compare their views with ours.
   std::uint64_t digest_ = 0;
-  node_id oldest_ = self_;
-  instant bootstrapped_at_{};
+  node_id oldest_ = self_;       ///< The member that has been in the group longest.
+  instant bootstrapped_at_{};    ///< When the group was founded, on our clock.
   std::vector<change> changes_;  ///< The latest change of each node, ordered by round.
   peer_map& peers_;              ///< The other members of `view_`.
   route_table& routes_;
-  std::map<node_id, tombstone> tombstones_;
+  std::map<node_id, tombstone> tombstones_;  ///< The nodes that were removed from the group.
   /// How many removed nodes are not yet known to be unable to serve.
   std::size_t unfenced_count_ = 0;
+  /// Since the last take_tombstone_change(), we have learned that a removed node's process or lease
+  /// has ended.
   bool has_tombstone_change_ = false;
   /// The voters of the last settled view and of each later one. A lease needs a majority of each.
   std::set<node_list> quorum_sets_;
@@ -169,9 +173,9 @@ class group_view {
 template <class Supports>
 bool group_view::has_majority(Supports supports) const {
   const auto wins = [&](const node_list& voters) {
-    int vote_margin = 0;
-    bool unopposed = true;
-    std::optional<bool> tie_breaker;
+    int vote_margin = 0;              // The votes for us, minus the votes against us.
+    bool unopposed = true;            // Every voter supports us, or has ended while we had a lease.
+    std::optional<bool> tie_breaker;  // The vote of the oldest voter.
     for (const node_id id : voters) {
       if (is_fenced(id)) continue;
       const peer_state* peer = find_or_null(peers_, id);

@@ -34,6 +34,7 @@ struct peer_state {
     round_trip = std::clamp<duration>(measured, {}, 2 * round_trip + std::chrono::milliseconds{1});
   }
 
+  /// Numbers our messages to the peer, and retransmits them until they are acknowledged.
   channel link;
   std::string address;
   instant added_at;  ///< When the peer entered our view.

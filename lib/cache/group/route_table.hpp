@@ -63,7 +63,7 @@ class route_table {
   machine_context& context_;
   const node_id self_;
   peer_map& peers_;
-  std::map<node_id, open_route> open_;
+  std::map<node_id, open_route> open_;  ///< The open routes, by the node at their other end.
 };
 
 }  // namespace lifering::cache_detail

@@ -62,6 +62,8 @@ class cache_store final : public memory_store {
 
  private:
   static instant instant_of(clock::time_point time);
+  /// Stores the record `next` with a new load lock, which gives one member the right to load the
+  /// key.
   void store_lock(shard_id shard, std::string_view key, record next, const load_lock& lock,
                   instant now);
   /// Stores `next` without its load lock, and with the answer or the failure in `outcome`.

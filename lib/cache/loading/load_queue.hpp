@@ -66,13 +66,13 @@ class load_queue {
  private:
   const cache_options& settings_;
   std::map<load_id, load> loads_;
-  std::set<std::pair<instant, load_id>> by_age_;
+  std::set<std::pair<instant, load_id>> by_age_;  ///< The ids in `loads_`, the oldest load first.
   /// The calls of the loader that have yet to begin, each with the ids of its loads.
   std::deque<std::vector<load_id>> waiting_calls_;
   /// The start time of each running call of the loader, by its id. A call that exceeds
   /// `load_timeout` is removed here, and counted in `hung_calls_`.
   std::map<std::uint64_t, instant> running_calls_;
-  std::size_t hung_calls_ = 0;
+  std::size_t hung_calls_ = 0;   ///< How many calls of the loader still run after `load_timeout`.
   std::uint64_t last_call_ = 0;  ///< The id of the latest call of the loader.
 };
 

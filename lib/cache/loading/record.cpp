@@ -12,9 +12,9 @@ constexpr unsigned kind_mask = 3;
 /// Set if the encoding includes `refresh_at`, `served_until` and `stale_until`. Otherwise all three
 /// equal the `base` time that is passed to encode() and decode().
 constexpr unsigned has_times = 4;
-constexpr unsigned has_lock = 8;
-constexpr unsigned has_failure = 16;
-constexpr unsigned has_no_value = 32;
+constexpr unsigned has_lock = 8;       ///< Set if the encoding includes record::lock.
+constexpr unsigned has_failure = 16;   ///< Set if the encoding includes record::failure.
+constexpr unsigned has_no_value = 32;  ///< Set if the value is left out; see record::omits_value.
 constexpr std::size_t failure_text_max = 4096;
 
 /// The categories of error codes that mean the same in every process.

@@ -33,6 +33,7 @@ struct load_lock {
   instant deadline{};
 };
 
+/// The error with which a load of the key has failed.
 struct load_failure {
   load_id id = 0;
   std::error_code error{};
@@ -64,18 +65,20 @@ struct record {
   static record of(const result<std::string>& outcome, load_id version,
                    std::optional<milliseconds> expiry, const cache_options& settings);
 
+  /// Whether the record holds a value or a "not found", even an expired one.
   bool has_answer() const { return answer != kind::nothing; }
   /// The value, or errc::not_found.
   result<std::string> to_result() const;
   /// Whether the record has a value or a "not found" that hasn't expired.
   bool is_servable(instant now) const { return has_answer() && now < served_until; }
+  /// Whether some member is loading the key, as an unexpired load lock shows.
   bool is_loading(instant now) const { return lock && now < lock->deadline; }
   /// Whether the answer expires soon, and nobody is reloading it yet.
   bool wants_refresh(instant now) const {
     return is_servable(now) && now >= refresh_at && !is_loading(now);
   }
 
-  kind answer = kind::nothing;
+  kind answer = kind::nothing;  ///< Whether the record holds a value, a "not found", or neither.
   /// The id of the load or set() that produced the answer. It remains in the record even after the
   /// answer has expired and been dropped.
   load_id version = 0;
@@ -88,7 +91,7 @@ struct record {
   /// Until then, the expired answer may still be returned if reloading it fails.
   instant stale_until{};
 
-  std::optional<load_lock> lock{};
+  std::optional<load_lock> lock{};  ///< Set when a member has taken the right to load the key.
   /// The failure of the latest load, if that has failed.
   std::optional<load_failure> failure{};
 };

@@ -115,6 +115,7 @@ class single_flight {
   instant next_deadline() const;
 
  private:
+  /// A call of get() that waits for the value of a key.
   struct waiting_caller {
     instant began;
     instant deadline;
@@ -135,10 +136,11 @@ class single_flight {
     bool is_being_checked = false;  ///< We are asking the owner whether it still has this answer.
   };
 
+  /// A load that has ended, with the outcome that is to be stored at the key's owner.
   struct finished_load {
     load ended;
     result<std::string> outcome;
-    std::optional<milliseconds> expiry;
+    std::optional<milliseconds> expiry;  ///< The value's lifetime, if the loader has chosen one.
     bool is_late = false;  ///< The load ended after we had given it up, so nobody waits for it.
   };
   using finished_ptr = std::shared_ptr<finished_load>;
@@ -154,7 +156,7 @@ class single_flight {
   /// The state of one attempt to get a key. If the outcome turns out too old for callers that
   /// arrived during the attempt, this is reset and a new attempt begins.
   struct attempt {
-    step awaited = step::owner;
+    step awaited = step::owner;  ///< What the attempt is waiting for at the moment.
     /// A lookup has found no value that may be served.
     bool missed = false;
     bool has_waited = false;  ///< The fetch has waited for another member's load.
@@ -180,6 +182,7 @@ class single_flight {
 
   /// The work of getting one missing key, which all local callers of that key share.
   struct key_fetch : attempt {
+    /// Whether anybody still needs the key's value.
     bool is_wanted() const { return !callers.empty() || is_prefetch; }
 
     const std::string* key = nullptr;  ///< Points to the key in `fetches_`.
@@ -190,7 +193,8 @@ class single_flight {
     bool is_prefetch = false;
     /// The id of the local load that we run without the key's load lock, or 0 if none is running.
     load_id fallback_load = 0;
-    instant fallback_began{};
+    instant fallback_began{};  ///< When the load `fallback_load` began.
+    /// When we next ask the key's owner whether another member's load of the key has ended.
     instant next_poll_at = forever;
     /// When on_caller_deadlines() is next due: the earliest `deadline` or `fallback_at` in
     /// `callers`.
@@ -228,7 +232,9 @@ class single_flight {
   void fall_back(key_fetch& fetch);
   /// Begins a local load without the load lock. Its value isn't stored at the owner.
   void begin_fallback_load(key_fetch& fetch);
+  /// Queues the load for the application's loader, alone or with the other keys of its get_many().
   void begin_load(const load& next, batch_id batch);
+  /// Drops a queued load if no caller waits for it any more. Returns whether it was dropped.
   bool drop_if_unwanted(const load& queued);
   /// Passes the outcome of a load without the lock to the key's callers.
   void on_fallback_loaded(const load& ended, instant current_at, result<std::string> outcome);
@@ -266,6 +272,7 @@ class single_flight {
   /// Releases the load's lock at the key's owner, and retries after errors until the lock expires.
   /// `body` may be an encoded request that also stores the load's outcome.
   void release_lock(const load& locked, std::string body = {});
+  /// Puts the outcome into the near cache, this member's store of short-lived copies of values.
   void store_near_entry(const std::string& key, const result<std::string>& outcome, load_id version,
                         instant until);
   /// Keeps us from taking the key's load lock again for a while, so that another member can try.
@@ -282,18 +289,20 @@ class single_flight {
   void set_alarm(key_fetch& fetch);
 
   const cache_options settings_;
-  const std::size_t fetches_max_;
-  load_id last_id_;  ///< The latest id that we have given to a load or a batch.
+  const std::size_t fetches_max_;  ///< The most missing keys that we work on at once.
+  load_id last_id_;                ///< The latest id that we have given to a load or a batch.
   effects& output_;
   instant now_{};
   bool stopped_ = false;
 
+  /// The missing keys that we are getting at the moment, each with the state of that work.
   std::unordered_map<std::string, key_fetch, key_hash> fetches_;
   /// The timers of the fetches.
   alarm_list alarms_;
   std::set<std::string> refreshes_;  ///< The keys that are being reloaded in the background.
   /// The keys that advance() will look up at their owners.
   std::vector<std::string> unsent_lookups_;
+  /// For each get_many(), the loads that are being collected for one call of the loader.
   std::map<batch_id, load_batch> batches_;
   std::vector<batch_id> due_batches_;  ///< The batches for which advance() will call the loader.
   load_queue loads_{settings_};

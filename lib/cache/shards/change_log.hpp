@@ -43,16 +43,17 @@ class change_log {
   }
 
  private:
+  /// Beyond this size, the log drops its oldest changes.
   static constexpr std::size_t bytes_max = std::size_t{2} << 20;
 
   struct change {
-    std::uint32_t round;
+    std::uint32_t round;  ///< The version of the group's view when the key was changed.
     shard_id shard;
     std::string key;
   };
 
   std::deque<change> changes_;
-  std::size_t bytes_ = 0;
+  std::size_t bytes_ = 0;  ///< The approximate memory that `changes_` takes.
   /// For each shard, the round of the last change that was dropped from `changes_`.
   std::vector<std::uint32_t> forgotten_;
 };

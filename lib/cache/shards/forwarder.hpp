@@ -47,14 +47,16 @@ class forwarder {
     bool may_have_run = false;
   };
 
+  /// Sends the request to a member that we haven't tried yet.
   void ask_next_member(call& pending);
   void finish(call_id id, outcome result, std::string body = {});
+  /// Ends the request with an error, which tells whether it may have been executed.
   void fail(const call& done);
 
   const cache_node_options& settings_;
   effects& output_;
-  node_list members_;  ///< The members that have answered recently come first.
-  std::map<call_id, call> calls_;
+  node_list members_;              ///< The members that have answered recently come first.
+  std::map<call_id, call> calls_;  ///< The forwarded requests that have not ended yet.
   /// False once a read has timed out. Later reads then fail at once, so that get() calls its loader
   /// instead of waiting for members that don't answer.
   bool accepts_reads_ = true;

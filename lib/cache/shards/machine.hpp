@@ -105,9 +105,11 @@ class machine {
   }
   /// Whether all writes to the shard have reached all its backups.
   bool replicated(shard_id shard) const { return replicator_.replicated(shard); }
+  /// The owner and the backups of each shard.
   const std::vector<assignment>& assignments() const { return replicator_.assignments(); }
 
  private:
+  /// Passes a peer's message to the module that deals with its type.
   void handle(node_id from, message incoming);
   /// Drops the loaded entries when our part of the group starts to serve without the majority.
   void clear_on_new_branch();
@@ -118,9 +120,11 @@ class machine {
   machine_context context_;
   cache_group group_;
   replicator replicator_{context_, group_};
+  /// Executes the requests for the shards that this node holds.
   server server_{context_, group_, replicator_};
+  /// Sends this node's requests to the nodes that hold their shards.
   router router_{context_, group_, replicator_, server_};
-  gossip_view gossip_;
+  gossip_view gossip_;               ///< Gossip's state, as last passed to observe().
   instant deadline_ = context_.now;  ///< When advance() must next be called.
   /// The last `view::branch` that we saw. It changes when a minority starts to serve on its own.
   std::uint64_t branch_ = 0;

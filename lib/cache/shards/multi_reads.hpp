@@ -41,13 +41,14 @@ class multi_reads {
   };
   /// The part of a multi_read that is sent to one owner in a single request.
   struct sub_request {
-    call_id parent = 0;
+    call_id parent = 0;     ///< The id of the multi_read to which this request belongs.
     std::size_t bytes = 0;  ///< The total size of this request's keys and request bodies.
     /// The indexes of this request's keys in `multi_read::reads`. The first is the request's main
     /// key, and the others are batched with it.
     std::vector<std::size_t> positions{};
   };
 
+  /// Builds the shard_request for these keys, and queues it for take_requests().
   void make_request(sub_request sub);
 
   machine_context& context_;

@@ -21,7 +21,7 @@ namespace lifering::cache_detail {
 /// A message that a peer has to acknowledge.
 struct pending_ack {
   node_id peer = 0;
-  std::uint64_t sequence = 0;
+  std::uint64_t sequence = 0;  ///< The message's sequence number on the channel to `peer`.
 };
 using pending_acks = std::vector<pending_ack>;
 
@@ -37,6 +37,7 @@ class replicator {
   /// Adopts a shard's list of replicas from another node, if its term (version) is newer than ours.
   void adopt(const assignment& announced);
   void on_begin_copy(const begin_copy& begin);
+  /// Applies the entries or erasures that a shard's owner has sent to us.
   void on_update(const update& change);
   /// Called when all members have confirmed the view. Computes on which nodes each shard belongs,
   /// and takes over our share of the shards whose owner was removed.
@@ -68,6 +69,7 @@ class replicator {
     return context_.source == entry_source::loader && group_.settled() &&
            shards_[id].targets.empty() && !group_.contains(owners_[id]);
   }
+  /// The owner and the backups of each shard.
   const std::vector<assignment>& assignments() const { return assignments_; }
   /// The shard assignments that must be sent to the peers along with our view.
   reported_assignments to_report() const;
@@ -90,6 +92,7 @@ class replicator {
     /// The sequence number of the last write that we passed on to the receiver during the copy.
     std::uint64_t last_update = 0;
   };
+  /// An executed write that some backup may not have acknowledged yet.
   struct pending_write {
     std::string key;  ///< Empty if the write affects all keys of the shard.
     pending_acks acks;
@@ -128,11 +131,16 @@ class replicator {
   void refresh_backups();
   /// Takes the next step in moving a shard that we own. Returns whether work is left for it.
   bool advance_shard(shard_id id);
+  /// Whether to stop copying the shard, as when the receiver is gone or should no longer get it.
   bool should_abandon(shard_id id, const shard_copy& copy) const;
+  /// The shard's next list of replicas, one step closer to the list that the ring prescribes.
+  /// Returns nothing while the shard is still being copied to a new replica.
   std::optional<node_list> next_replicas(shard_id id);
   /// Sends more of the shard to a new replica. Returns true once all of it is acknowledged.
   bool copy_to(shard_id id, node_id to);
+  /// Sends the next few entries of a shard that is being copied to a new replica.
   void send_batch(shard_id id, shard_copy& copy);
+  /// Stops tracking the shard's copy to a new replica, whether complete or abandoned.
   void end_copy(shard_id id);
   bool is_rate_limited() const { return context_.settings.move_bytes_per_second != 0; }
   /// Whether `move_bytes_per_second` allows sending more of a shard now.
@@ -146,9 +154,9 @@ class replicator {
 
   machine_context& context_;
   cache_group& group_;
-  hash_ring ring_;
-  std::vector<assignment> assignments_;
-  node_list owners_;  ///< The owner of each shard.
+  hash_ring ring_;                       ///< Decides on which nodes each shard belongs.
+  std::vector<assignment> assignments_;  ///< The owner and the backups of each shard.
+  node_list owners_;                     ///< The owner of each shard.
   std::vector<shard_state> shards_;
   /// The shards that we own and that have a move or a write in progress.
   std::set<shard_id> busy_shards_;

@@ -71,6 +71,7 @@ class router {
   /// The limit for the requests from erasures() that are in progress at the same time.
   static constexpr std::size_t running_erasures_max = 256;
 
+  /// Records a new request in `calls_`, and starts it.
   void add(shard_request request);
   /// Sends requests for the keys in `erasures_`, up to `running_erasures_max` at a time.
   void start_erasures();
@@ -78,11 +79,13 @@ class router {
   void complete(const shard_request& request, response answer);
   /// Queues the request for sending, or lets it share the response of an equal read.
   void start(call& next);
+  /// The replica to which the request should be sent, or 0 if none is reachable.
   node_id destination(const shard_request& request) const;
   /// Sends the request to a replica of its shard. If none can take it, requeues or fails it.
   void dispatch(call& next);
   /// Fails or resends the request if it has timed out or its receiver is lost.
   void check_call(call& pending);
+  /// Ends the request with an error, without waiting any longer for a response.
   void give_up(call& pending);
   /// Ends the request, and the reads that share its response.
   void finish(call& done, response answer);
@@ -94,8 +97,8 @@ class router {
   cache_group& group_;
   const replicator& replicator_;
   server& server_;
-  std::map<call_id, call> calls_;
-  std::size_t bytes_ = 0;  ///< The total size of the requests in `calls_`.
+  std::map<call_id, call> calls_;  ///< This node's requests that have not ended yet.
+  std::size_t bytes_ = 0;          ///< The total size of the requests in `calls_`.
   /// For each key, the read in progress whose request other reads of that key can share.
   std::unordered_map<std::string_view, call*, key_hash> leaders_;
   std::vector<call_id> unsent_;  ///< The requests that are waiting to be sent.
@@ -106,7 +109,7 @@ class router {
   /// The requests that we execute for nodes that have left: maps our id for each request to its
   /// sender and the sender's id for it.
   std::map<call_id, std::pair<node_id, call_id>> forwarded_;
-  call_id next_own_id_ = first_own_id;
+  call_id next_own_id_ = first_own_id;  ///< The id for the next erasure or forwarded request.
 };
 
 }  // namespace lifering::cache_detail

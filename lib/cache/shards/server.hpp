@@ -41,6 +41,7 @@ class server {
   std::vector<response> take_own_responses() { return std::exchange(own_responses_, {}); }
   /// The keys that were written here, which must be erased if our group loses a split brain.
   const change_log& changes() const { return changes_; }
+  /// Whether any request is still waiting to be executed or answered.
   bool busy() const { return !queue_.empty() || !held_responses_.empty(); }
 
  private:
@@ -60,7 +61,7 @@ class server {
     instant deadline;
     /// Whether to keep waiting for an unresponsive backup until the deadline, instead of failing.
     bool waits_for_deadline;
-    pending_acks acks{};
+    pending_acks acks{};  ///< The backups' acknowledgements that the response waits for.
     response answer{};
     std::size_t unacked_bytes = 0;  ///< The bytes that this write has sent to the first backup.
   };
@@ -68,6 +69,7 @@ class server {
   /// Executes or denies the request. Returns false if it has to stay in the queue.
   bool serve(const queued_request& next);
   entry_batch answer_batched_reads(const entry_batch& batched_reads);
+  /// Sends the response once the backups have acknowledged the write that it depends on.
   void respond_when_replicated(pending_response pending);
   response execute(operation kind, shard_id shard, std::string_view key, std::string_view body);
   void respond(node_id to, response answer);
@@ -75,14 +77,15 @@ class server {
   machine_context& context_;
   cache_group& group_;
   replicator& replicator_;
-  std::deque<queued_request> queue_;
+  std::deque<queued_request> queue_;  ///< The requests that have not been executed yet.
   std::size_t queued_bytes_ = 0;
   /// The responses that wait for the backups to acknowledge a write.
   std::vector<pending_response> held_responses_;
   /// For each requesting node, the bytes of its writes that the backups have not acknowledged.
   std::map<node_id, std::size_t> unacked_bytes_;
   std::size_t executed_count_ = 0;  ///< The requests executed in this iteration of the event loop.
-  std::vector<response> own_responses_;
+  std::vector<response> own_responses_;  ///< The responses to this node's own requests.
+  /// The keys that were written here, which must be erased if our group loses a split brain.
   change_log changes_{context_.shard_count()};
 };
 

@@ -55,6 +55,7 @@ struct cache_host {
 /// The state that all copies of one pending_load share.
 struct load_state {
   ~load_state();
+  /// Passes the load's outcome to the cache. Only the first call has an effect.
   void end(result<std::string> outcome, std::optional<milliseconds> expiry = {});
 
   const std::shared_ptr<cache_shell> cache;
@@ -73,6 +74,7 @@ struct local_lookup {
 
   cache::results values{};
   std::vector<missing_key> missing{};
+  /// The keys that were found but expire soon, and are to be reloaded in the background.
   std::vector<std::string> to_refresh{};
 };
 
@@ -99,6 +101,7 @@ class cache_shell final : single_flight::effects,
 
   /// Returns errc::empty_key or errc::message_too_large for an invalid key.
   result<> check_key(std::string_view key) const;
+  /// The key under which the shared store holds this cache's `key`.
   std::string stored_key(std::string_view key) const { return std::string(prefix_).append(key); }
 
   /// Answers from this member's memory without a lock, or returns false. It also returns false for
@@ -157,6 +160,7 @@ class cache_shell final : single_flight::effects,
   /// Queues `input`, a function that calls into `single_flight_`, to run on the node's thread.
   /// Returns false, and drops `input`, once the cache has stopped.
   bool post(std::function<void()> input);
+  /// Like post(), but blocks until `input` has run.
   void post_and_wait(const std::function<void()>& input);
   /// Runs `input`, a function that calls into the state machine `single_flight_`. Before that it
   /// sets the machine's time. Afterwards it lets the machine do its due work, and sets the timer.
@@ -170,6 +174,7 @@ class cache_shell final : single_flight::effects,
   void cancel(const std::shared_ptr<waiting_call>& call);
   /// Completes a set(), remove() or clear(), unless stop() has already done so.
   void end_change(const completion_ptr<result<>>& done, const result<>& outcome);
+  /// Looks for the key among the entries that this member owns, and then in the near cache.
   std::optional<result<std::string>> find_under_lock(const std::string& key, local_lookup& into);
   shard_id shard_of(std::string_view key) const { return hashed_key(key).shard(shard_bits_); }
   /// Notes the size of a returned value. After many large values, it schedules a malloc_trim().
@@ -188,7 +193,7 @@ class cache_shell final : single_flight::effects,
   load_function loader_;
 
   alignas(64) std::atomic<std::uint64_t> misses_ = 0;
-  std::atomic<std::uint64_t> loads_ = 0;
+  std::atomic<std::uint64_t> loads_ = 0;  ///< How many keys were passed to the loader.
   std::atomic<std::uint64_t> load_failures_ = 0;
   base::mutex mutex_;
   bool takes_input_ LIFERING_GUARDED_BY(mutex_) = true;  ///< False once stop() has finished.
@@ -200,7 +205,7 @@ class cache_shell final : single_flight::effects,
   /// The waiting calls, by the caller id of their first missing key. The ids of their other keys
   /// follow consecutively.
   std::map<single_flight::caller_id, std::shared_ptr<waiting_call>> waiting_;
-  single_flight::caller_id next_caller_ = 1;
+  single_flight::caller_id next_caller_ = 1;  ///< The id for the next key that a call waits for.
   /// Wakes the state machine at `timer_at_`. It is empty after stop().
   std::optional<asio::steady_timer> timer_{std::in_place, node().io()};
   instant timer_at_ = forever;

@@ -16,6 +16,7 @@ constexpr duration authentication_timeout = std::chrono::seconds{20};
 /// The limit for accepted connections that aren't authenticated yet. A further one evicts the
 /// oldest.
 constexpr std::ptrdiff_t handshakes_max = 128;
+/// The limit for all connections: two for each other node, plus a reserve.
 constexpr std::size_t connections_max = 3 * nodes_max;
 /// The bounds for the size of one read. Most connections carry little, so each starts with a small
 /// buffer, which grows only once the peer is authenticated and sends a lot.

@@ -98,14 +98,16 @@ class network {
   void decode_input(const link_ptr& from);
   /// After a read, notes whether the peer has confirmed our messages, and confirms the peer's.
   void exchange_receipts(link& from);
+  /// Verifies the node id of a peer that has dialed us, and then resumes reading from that peer.
   void authenticate(const link_ptr& waiting);
+  /// Retries authenticate() for the accepted connections whose peer isn't verified yet.
   void authenticate_waiting_links();
   void close(link_ptr ending);
   std::vector<link_ptr> all_links() const { return {links_.begin(), links_.end()}; }
 
-  const base::allow_list allow_;
+  const base::allow_list allow_;  ///< The source addresses from which we accept connections.
   const credentials& identity_;
-  listener& events_;
+  listener& events_;  ///< Is told of connections, received messages and errors.
   /// How long a peer may take to answer a handshake or a message.
   const duration silence_max_;
   const net::io::executor strand_;

@@ -18,6 +18,7 @@ using namespace std::chrono_literals;
 /// it less often: every `maintenance_interval_per_node` times the number of nodes.
 constexpr duration maintenance_interval = 100ms;
 constexpr duration maintenance_interval_per_node = 10ms;
+/// At most one network error is logged in this interval.
 constexpr duration error_log_interval = 10s;
 /// When a peer drops our connections, we test whether its gossip port is closed; see
 /// on_unanswered(). This is the least time between two such tests of one peer.

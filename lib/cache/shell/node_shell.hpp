@@ -73,6 +73,7 @@ class node_shell final : effects, part, network::listener {
 
   // These functions block, so they must not be called on the node's thread.
 
+  /// Waits until this node serves requests and no shard has to move to it or from it.
   result<> wait_balanced(std::chrono::milliseconds timeout);
   /// Hands all shards over, and then stops. The result is errc::timed_out if that took too long,
   /// and errc::unreachable if the node was removed meanwhile.
@@ -90,6 +91,7 @@ class node_shell final : effects, part, network::listener {
  private:
   /// The state that a caller of when_balanced() or leave() waits for.
   enum class goal : std::uint8_t { balanced, left };
+  /// A pending call of when_balanced() or leave().
   struct waiter {
     goal wanted;
     instant deadline;
@@ -145,11 +147,13 @@ class node_shell final : effects, part, network::listener {
   /// The periodic work: updates the set of connections, and reports our status to the cluster.
   void maintain();
   void set_timer(instant at);
+  /// Announces this cache node's address to the other members by gossip.
   void publish_address(const std::string& address) const;
   std::string own_address() const;
   void warn(const std::string& explanation) const;
   void add_metrics(std::vector<metric>& all) override;
 
+  /// Posts a call of run_iteration() to the node's thread, unless one is already pending.
   void schedule_iteration() LIFERING_REQUIRES(mutex_);
   /// The error with which a new request must be refused, or nothing if we can accept it.
   std::optional<result<std::string>> refusal_for(operation kind) const LIFERING_REQUIRES(mutex_);
@@ -190,14 +194,16 @@ class node_shell final : effects, part, network::listener {
   asio::executor_work_guard<asio::io_context::executor_type> until_stop_{io_.get_executor()};
   network network_;
   asio::steady_timer timer_{io_};
+  /// When `timer_` next runs the state machine.
   instant timer_at_ = instant::max();
   gossip_view gossip_;  ///< What observe_cluster() has last read from the cluster.
+  /// The phase of our cluster member, as observe_cluster() last read it.
   member_phase phase_ = member_phase::joining;
-  instant next_maintenance_{};
+  instant next_maintenance_{};  ///< When maintain() is next due.
   /// The version of the group's member list that we last saw. When it changes, we update our
   /// connections at once.
   std::uint32_t seen_group_version_ = 0;
-  instant next_error_log_{};
+  instant next_error_log_{};  ///< The earliest time at which another network error is logged.
   /// The earliest time for the next warning about unresponsive nodes.
   instant next_unresponsive_log_{};
   /// The latest warning about connections that the allow list has refused. Our status report
@@ -225,6 +231,7 @@ class node_shell final : effects, part, network::listener {
   /// The requests from submit() and submit_many() that the node's thread has yet to pick up.
   std::vector<std::pair<shard_request, reply>> inbox_ LIFERING_GUARDED_BY(mutex_);
   std::vector<std::pair<read_list, multi_reply>> multi_inbox_ LIFERING_GUARDED_BY(mutex_);
+  /// The pending calls of when_balanced() and leave().
   std::vector<waiter> waiters_ LIFERING_GUARDED_BY(mutex_);
   /// A call of run_iteration() has been posted.
   bool is_scheduled_ LIFERING_GUARDED_BY(mutex_) = false;

@@ -28,8 +28,8 @@ struct hashed_key {
            std::ranges::equal(suffix, key.substr(prefix.size()));
   }
 
-  std::string_view prefix{};
-  std::string_view suffix;
+  std::string_view prefix{};  ///< The first part of the key, such as a cache's name.
+  std::string_view suffix;    ///< The rest of the key.
   std::uint32_t hash;
 };
 

@@ -79,7 +79,7 @@ class lru_table {
   struct shard_index {
     /// The number of buckets is 0, or a power of two that is at least `size`.
     std::vector<item*> buckets;
-    std::uint32_t size = 0;
+    std::uint32_t size = 0;  ///< The number of items in the shard.
     /// The shard has switched to SipHash, because its keys collided suspiciously often.
     bool uses_secret_hash = false;
 
@@ -105,15 +105,18 @@ class lru_table {
       item* entry;
     };
 
+    /// Stores `moving`, starting at the vacant index `hole` and sifting up or down into heap order.
     void sift(std::size_t hole, slot moving) noexcept;
 
-    std::uint32_t item::*position_;
+    std::uint32_t item::*position_;  ///< The field in which an item keeps its index in this heap.
     std::vector<slot> slots_;
   };
 
   std::uint32_t bucket_hash(const shard_index& index, const hashed_key& key) const;
+  /// Redistributes the shard's items over a new array of buckets.
   void rebuild(shard_id shard, std::size_t bucket_count);
 
+  /// Hashes the keys of the shards that seem to be under a hash-flooding attack.
   key_hash secret_hash_;
   std::vector<shard_index> shards_;
   heap by_use_{&item::use_position};

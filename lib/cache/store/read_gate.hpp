@@ -41,9 +41,11 @@ class per_processor {
   /// The value of the calling thread's processor. Another thread may get the same value, since
   /// threads migrate and share processors.
   Value& local() { return lines_[static_cast<unsigned>(::sched_getcpu()) & mask_].value; }
+  /// The values of all processors.
   const std::vector<cache_line>& lines() const { return lines_; }
 
  private:
+  /// Maps a processor's number to an index in `lines_`.
   const std::size_t mask_ = std::bit_ceil(std::thread::hardware_concurrency()) - 1;
   std::vector<cache_line> lines_ = std::vector<cache_line>(mask_ + 1);
 };
@@ -53,6 +55,7 @@ class read_gate {
  public:
   /// Where a reader announces which shard it is reading: the shard's number plus 1, or 0 if unused.
   using slot = std::atomic<shard_id>;
+  /// Marks a reader's slot as unused when the read ends.
   struct slot_releaser {
     void operator()(slot* taken) const { taken->store(0, std::memory_order_release); }
   };
@@ -111,7 +114,8 @@ class read_gate {
   }
 
  private:
-  std::vector<std::atomic<bool>> open_;
+  std::vector<std::atomic<bool>> open_;  ///< For each shard, whether lock-free reads are allowed.
+  /// The shards that are being read at the moment, by up to 8 readers on each processor.
   per_processor<std::array<slot, 8>> slots_;
   std::atomic<instant> until_{instant{}};  ///< Lock-free reading ends at this time, for all shards.
 };

@@ -161,7 +161,7 @@ class memory_store {
 
  private:
   struct table;
-  std::unique_ptr<read_gate> gate_;
+  std::unique_ptr<read_gate> gate_;  ///< Controls which shards may be read without the lock.
   std::unique_ptr<table> table_;
 };
 

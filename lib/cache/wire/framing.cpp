@@ -21,6 +21,7 @@ constexpr std::size_t tag_size = crypto_aead_chacha20poly1305_ietf_ABYTES;
 constexpr std::size_t handshake_frame_max = 512;
 /// A sender adds no further message to a frame that has reached this size.
 constexpr std::size_t frame_target_size = 64 << 10;
+/// The largest frame, in bytes: the largest value, plus room for whatever is sent with it.
 constexpr std::size_t frame_max = value_size_max + (1 << 20);
 
 }  // namespace

@@ -114,6 +114,7 @@ class framing {
   void on_greeting(std::string_view peer_greeting);
   /// Sends the second frame of the handshake, with our node id and settings.
   void send_hello();
+  /// Handles the peer's second frame of the handshake.
   void on_hello(std::string_view hello);
   void on_frame(std::span<char> frame, std::vector<message>& messages);
   void send_frame(std::string_view body);
@@ -122,21 +123,23 @@ class framing {
   std::string service_name() const { return identity_.cluster + "/" + identity_.settings.name; }
 
   const credentials& identity_;
-  const bool is_dialer_;
+  const bool is_dialer_;  ///< We have opened this connection, rather than accepted it.
   std::string encryption_key_id_;
   /// Our first handshake frame, which is kept because the encryption keys are derived from it.
   std::string greeting_;
   bool greeted_ = false;  ///< The peer's greeting, its first frame, has arrived.
   std::uint8_t peer_version_ = 0;
   bool encrypted_ = false;
-  direction sending_;
-  direction receiving_;
+  direction sending_;    ///< The encryption state of the frames that we send.
+  direction receiving_;  ///< The encryption state of the frames that we receive.
   node_id peer_ = 0;
   std::uint64_t commitment_ = 0;  ///< The hash of the peer's secret.
   bool is_verified_ = false;      ///< authenticate() has confirmed the peer's node id.
   /// The peer has confirmed our messages since the last take_receipt().
   bool has_receipt_ = false;
-  bool peer_has_group_ = false;
+  bool peer_has_group_ = false;  ///< The peer's handshake said that it belongs to a cache group.
+  /// The handshake failed because of the peer's version or settings, and the peer may belong to a
+  /// running cache group.
   bool met_incompatible_group_ = false;
   std::string next_frame_;  ///< Messages for the next frame.
   std::string output_;

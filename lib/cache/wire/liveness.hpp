@@ -57,10 +57,12 @@ class liveness {
   }
 
  private:
-  bool awaits_answer_ = false;
+  bool awaits_answer_ = false;  ///< We have sent a message that the peer has yet to confirm.
+  /// When is_silent() first saw that an answer was outstanding.
   std::optional<instant> awaited_since_;
+  /// The time of the first is_silent() call after the peer's latest answer.
   std::optional<instant> answered_at_;
-  instant checked_at_{};
+  instant checked_at_{};  ///< When is_silent() was last called.
 };
 
 }  // namespace lifering::cache_detail

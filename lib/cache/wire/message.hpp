@@ -63,12 +63,13 @@ struct node_claims : ring_claims {
 /// What a cache node publishes about itself in the view.
 struct node_record {
   node_id id = 0;
-  std::string name{};
+  std::string name{};  ///< The name of the cluster member that runs the node.
   std::string zone{};
-  std::string address{};
+  std::string address{};      ///< Where the node accepts connections from other cache nodes.
   std::uint32_t weight = 0;   ///< In thousandths.
   std::uint64_t version = 0;  ///< The node raises it with each change of this record.
-  bool leaving = false;
+  bool leaving = false;       ///< The node is handing its shards over in order to leave the group.
+  /// The keys and shards that were given to this node explicitly, overriding the hash ring.
   node_claims claims{};
   /// Whether the node counts towards a majority. That begins when the node first has a weight above
   /// 0. Before that it holds no shard, and its failure should not affect the others.
@@ -118,6 +119,7 @@ struct view {
   bool has_address(const std::string& address) const {
     return std::ranges::count(members, address, &node_record::address) != 0;
   }
+  /// The members in the order in which they joined the group.
   std::vector<const node_record*> oldest_first() const {
     std::vector<const node_record*> all;
     for (const node_record& each : members)
@@ -162,7 +164,7 @@ struct tombstone {
 /// (version) is valid.
 struct assignment {
   shard_id shard = 0;
-  std::uint64_t term = 0;
+  std::uint64_t term = 0;  ///< The version of this assignment.
   /// The owner, followed by its backups. Each of them has every acknowledged write.
   node_list replicas{};
 
@@ -183,10 +185,10 @@ enum class lease_state : std::uint8_t {
 /// The message by which a node tells another its view of the group, the nodes that were removed,
 /// and who holds which shards. It is sent first on each connection, and whenever the view changes.
 struct report {
-  view current{};
-  std::vector<tombstone> tombstones{};
-  std::vector<assignment> assignments{};
-  lease_state lease = lease_state::lacking;
+  view current{};                            ///< The group's member list, as the sender sees it.
+  std::vector<tombstone> tombstones{};       ///< The nodes that were removed from the group.
+  std::vector<assignment> assignments{};     ///< Which nodes hold which shards.
+  lease_state lease = lease_state::lacking;  ///< Whether the sender has the right to serve.
   bool has_entries = false;  ///< Some node of the sender's group has executed a write.
   /// Asks the receiver to send its own report again, since the sender may have ignored earlier
   /// ones.
@@ -205,6 +207,7 @@ struct report {
   /// older versions skip it.
   duration group_age{};
 
+  /// Whether the report has only the changes to the sender's view, instead of the whole view.
   bool is_partial() const { return digest != 0; }
   /// Whether the sender holds a lease.
   bool serving() const { return lease == lease_state::held; }
@@ -221,7 +224,7 @@ struct report {
 
 /// Tests whether a peer is alive, and asks for its vote for the sender's lease.
 struct ping {
-  std::uint64_t sent_at = 0;
+  std::uint64_t sent_at = 0;  ///< The time on the sender's clock. The pong repeats it.
   /// Asks the receiver, the group's oldest node, to keep its own lease renewed and to share it with
   /// the sender, so that the sender need not collect votes from all peers.
   bool wants_delegation = false;
@@ -231,6 +234,7 @@ struct ping {
 /// Answers a ping, and is a vote for the lease of the node that sent the ping. The vote is valid
 /// for one lease period from when the ping was sent.
 struct pong {
+  /// Copied from the ping, so it is a time on the pinging node's clock.
   std::uint64_t sent_at = 0;
   /// If the ping asked to share the lease of the answering node: the microseconds that were left of
   /// that lease. Otherwise 0.
@@ -246,7 +250,7 @@ struct ack {
 
 /// The owner starts to copy a shard to the receiver.
 struct begin_copy {
-  assignment current{};
+  assignment current{};  ///< The shard, with its present owner and backups.
   static auto fields(auto& self) { return std::tie(self.current); }
 };
 
@@ -263,13 +267,13 @@ struct entry_batch {
   /// malformed entry.
   std::vector<entry> unpack() const;
 
-  std::string bytes{};
+  std::string bytes{};  ///< The encoded entries.
 };
 
 /// Changes to a shard, from its owner: a part of a copy, or the result of a write.
 struct update {
   shard_id shard = 0;
-  std::uint64_t term = 0;
+  std::uint64_t term = 0;  ///< The version of the shard's assignment under which this was sent.
   /// Erases the whole shard. If `entries` has an entry, erases only the keys that begin with that
   /// entry's key.
   bool clear = false;
@@ -285,6 +289,7 @@ struct update {
   }
 };
 
+/// What a shard_request asks the receiver to do.
 enum class operation : std::uint8_t {
   read,
   write,
@@ -307,7 +312,7 @@ struct shard_request {
   std::uint64_t term = 0;
   std::uint32_t timeout_ms = 0;
   std::string key{};
-  std::string body{};
+  std::string body{};  ///< The request in the store's own format; see memory_store::write().
   /// Whether the request waits until its deadline for a silent node or for a lease. Otherwise it
   /// fails after `peer_timeout`.
   bool waits_for_deadline = false;
@@ -325,6 +330,7 @@ struct shard_request {
   }
 };
 
+/// How a shard_request has ended.
 enum class outcome : std::uint8_t {
   done,
   /// Not executed, since the shard has moved. Its new assignment was sent before the response.
@@ -337,10 +343,11 @@ enum class outcome : std::uint8_t {
   last = too_large
 };
 
+/// The answer to the shard_request with the same `id`.
 struct response {
   call_id id = 0;
   outcome result = outcome::done;
-  std::string body{};
+  std::string body{};  ///< The store's response, or after an error an optional explanation.
   /// The responses to the request's batched reads, in their order and without keys. A read that was
   /// not answered has no value, or is missing at the end.
   entry_batch batched_responses{};
@@ -366,6 +373,7 @@ struct relayed {
 using payload = std::variant<report, ping, pong, ack, assignment, begin_copy, update, shard_request,
                              response, relayed>;
 
+/// One message from a cache node to another.
 struct message {
   /// Counts from 1 for each pair of nodes. It is 0 for messages that are not retransmitted:
   /// reports, pings, pongs and acks, which later ones replace; the envelopes of relayed messages;
@@ -425,13 +433,14 @@ struct gossip_view {
 
   std::string own_address{};
   std::uint32_t weight = 0;  ///< In thousandths, and 0 unless the member's phase is `serving`.
+  /// The keys and shards that were given to this member explicitly, overriding the hash ring.
   node_claims claims{};
 };
 
 /// The settings, store, outputs and time that all modules of one state machine share.
 struct machine_context {
   const cache_node_options& settings;
-  memory_store& entries;
+  memory_store& entries;  ///< The store with this node's cached entries.
   effects& output;
   cache_node_stats& counters;
   instant now{};

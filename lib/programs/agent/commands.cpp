@@ -151,6 +151,7 @@ lifering::weight read_weight(std::string_view text) {
                     quote_unless_long(text));
 }
 
+/// Parses the argument of the command `health`: true for "good", and false for "bad".
 bool read_health(std::string_view word) {
   if (word == "good" || word == "bad") return word == "good";
   throw bad_command("health takes good or bad, not " + quote_unless_long(word));

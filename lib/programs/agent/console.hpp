@@ -29,6 +29,7 @@ class console {
   const std::string& last_id() const noexcept { return last_id_; }
 
  private:
+  /// Waits for input on stdin, and runs the commands that have arrived.
   next_step read_input();
   /// Runs the command in each complete line of `input_`.
   next_step run_lines();
@@ -37,6 +38,7 @@ class console {
   output& out_;
   const bool quit_on_eof_;
   std::string input_;  ///< The bytes from stdin that don't make a whole line yet.
+  /// The ID from the `@ID` prefix of the latest command, which its answer repeats, or "".
   std::string last_id_;
   bool skipping_line_ = false;  ///< The current line is too long, and is being discarded.
   std::atomic<bool> closed_ = false;

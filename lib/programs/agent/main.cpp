@@ -37,6 +37,7 @@ constexpr auto leave_timeout = 4500ms;
 /// Bounds the time from SIGTERM to the exit even if a thread or a disk is stuck.
 constexpr auto exit_timeout = 8s;
 
+/// Why a signal handler or another thread wakes the main thread.
 enum class wakeup : char { terminate, reload, leave, quit };
 
 /// Signal handlers and other threads wake the main thread by writing a `wakeup` to this pipe.
@@ -63,6 +64,7 @@ extern "C" void on_signal(int signal) {
   wake(wakeup::terminate);
 }
 
+/// Sets up the standard descriptors, `wake_pipe` and the signal handlers. Returns false on failure.
 bool prepare_process() {
   // If stdin, stdout or stderr is closed, we open /dev/null in its place, so that no socket gets
   // that descriptor. For stdout it is opened read-only, so that writes still fail.

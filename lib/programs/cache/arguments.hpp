@@ -15,7 +15,7 @@ struct arguments {
   programs::member_settings member;
   lifering::cache_node_options node{.memory = std::size_t{256} << 20, .name = "memcache"};
   lifering::endpoint clients;  ///< Where memcached clients connect.
-  unsigned threads = 1;
+  unsigned threads = 1;        ///< How many threads serve the clients.
 };
 
 /// Reads the words after the program's name, and checks all that can be checked before the start.

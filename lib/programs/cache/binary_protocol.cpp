@@ -10,6 +10,7 @@ namespace {
 constexpr std::size_t packet_header_size = 24;
 constexpr char response_magic = '\x81';
 
+/// One command of the binary protocol, with its normal and its quiet opcode.
 struct opcode_entry {
   std::uint8_t normal;
   std::uint8_t quiet;  ///< Equal to `normal` if the command has no quiet form.

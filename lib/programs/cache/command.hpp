@@ -26,6 +26,7 @@ enum class verb : std::uint8_t {
 };
 // clang-format on
 
+/// How a command has ended.
 enum class outcome : std::uint8_t {
   done,
   not_found,
@@ -83,9 +84,11 @@ struct meta_options {
   std::string reply_flags{};
 };
 
+/// One parsed command of a memcached client.
 struct command {
   verb name = verb::noop;
   std::string key{};  ///< For `stats`, the group of statistics that the client asks for.
+  /// memcached's client flags: an opaque number that is stored with the value.
   std::uint32_t flags = 0;
   /// In memcached's format: 0 means never, a number up to 30 days means seconds from now, and a
   /// larger one is a Unix time.
@@ -113,6 +116,7 @@ struct command {
   std::uint8_t opcode = 0;    ///< Binary protocol: repeated in the reply.
   std::uint32_t opaque = 0;   ///< Binary protocol: repeated in the reply.
 
+  /// Whether the command reads a value: a get, or a get that also changes the expiry (gat).
   bool retrieves() const { return name <= verb::gat; }
   /// Whether this is a storage command, which is followed by a value.
   bool stores() const { return name >= verb::set && name <= verb::cas; }
@@ -130,9 +134,9 @@ struct recache_marks {
 /// The facts about an entry that only the meta commands can ask for.
 struct entry_details {
   std::int64_t seconds_left = -1;  ///< The time to live, or -1 if the entry doesn't expire.
-  std::uint32_t seconds_idle = 0;
-  std::uint32_t size = 0;
-  bool was_read = false;  ///< A client has retrieved the entry since it was stored.
+  std::uint32_t seconds_idle = 0;  ///< The time since the entry was last used.
+  std::uint32_t size = 0;          ///< The size of the entry's value, in bytes.
+  bool was_read = false;           ///< A client has retrieved the entry since it was stored.
   /// Flag W: this client is the one that has to reload the value. For incr and decr: this command
   /// has created the counter.
   bool must_recache = false;
@@ -141,7 +145,7 @@ struct entry_details {
 /// The result of a command, before it is formatted as a reply in the client's protocol.
 struct answer {
   outcome result = outcome::done;
-  std::uint32_t flags = 0;
+  std::uint32_t flags = 0;  ///< The opaque number that the client has stored with the value.
   std::uint64_t cas_id = 0;
   /// Whether the entry is stale, and whether a client is already reloading it.
   recache_marks marks{};

@@ -72,6 +72,7 @@ class connection : public std::enable_shared_from_this<connection> {
   std::size_t key_bit(const std::string& key) const;
   /// Checks a newly parsed command, and then refuses or executes it.
   void start(operation& current);
+  /// Answers the command with its `refusal` error, and discards any value that follows it.
   void refuse(operation& current);
   void run_keyless_command(operation& current);
   /// Submits a command that has its memory. A storage command first has to receive its value.
@@ -94,6 +95,7 @@ class connection : public std::enable_shared_from_this<connection> {
   bool try_reserve_value(operation& pending, std::size_t value_size);
   /// Executes the operation if memory for its value is free, and otherwise marks it as waiting.
   void reserve_and_execute(operation& pending, std::size_t value_size);
+  /// If the oldest command needs more memory, joins the worker's queue for it. It doesn't block.
   void wait_for_memory();
   /// Ends a reservation, and returns the memory that is no longer needed to the worker.
   void release(std::size_t bytes);
@@ -107,8 +109,8 @@ class connection : public std::enable_shared_from_this<connection> {
   worker& worker_;
   std::unique_ptr<protocol> protocol_;
 
-  std::array<char, command_size_max> buffer_;
-  std::string_view input_;  ///< The part of `buffer_` that is not yet consumed.
+  std::array<char, command_size_max> buffer_;  ///< Receives the bytes from the socket.
+  std::string_view input_;                     ///< The part of `buffer_` that is not yet consumed.
   /// The bytes of a refused command's value that are yet to be discarded.
   std::uint64_t to_skip_ = 0;
   /// The bytes of the newest operation's value that are yet to be received.
@@ -124,7 +126,7 @@ class connection : public std::enable_shared_from_this<connection> {
   /// sends them together. The second vector has the operation of each get.
   std::vector<std::pair<std::string, std::string>> unsent_reads_;
   std::vector<operation*> unsent_read_operations_;
-  std::string output_;
+  std::string output_;  ///< The replies that have yet to be written to the socket.
 
   std::size_t reserved_ = 0;  ///< The bytes that are reserved for the operations and the output.
   std::size_t output_reserved_ = 0;  ///< The part of `reserved_` that is for `output_`.

@@ -23,6 +23,7 @@ time_point deadline_after_change(const command& request, time_point old_expiry) 
   return request.meta && request.meta->sets_expiry ? deadline_of(request.expiry) : old_expiry;
 }
 
+/// The facts about an entry that a meta command can ask for.
 entry_details details_of(const answer& item, time_point expires) {
   entry_details details{.size = static_cast<std::uint32_t>(item.data.size())};
   if (expires != item_store::never) {
@@ -33,6 +34,7 @@ entry_details details_of(const answer& item, time_point expires) {
   return details;
 }
 
+/// The encoded answer to a command that has failed with `result`.
 std::string failure(outcome result, std::string_view detail = {}) {
   return encode(answer{.result = result, .data = detail});
 }

@@ -19,6 +19,7 @@ namespace {
 using namespace std::chrono_literals;
 
 constexpr auto join_timeout = 3s;
+/// How long a leaving member may take to move its entries to the other members.
 constexpr auto hand_over_timeout = 60s;
 
 /// Blocks the signals that we handle, and returns them. Threads that start later inherit the mask.

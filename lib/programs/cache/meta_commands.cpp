@@ -8,6 +8,7 @@
 namespace memcache {
 namespace {
 
+/// The size limit for the flag O, whose text the client chooses and the reply repeats.
 constexpr std::size_t opaque_size_max = 32;
 constexpr std::string_view base64_digits =
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";

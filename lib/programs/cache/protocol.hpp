@@ -14,6 +14,7 @@ namespace memcache {
 /// longer, because its keys are parsed one by one.
 inline constexpr std::size_t command_size_max = 2048;
 
+/// Parses commands and formats replies, in either the text or the binary protocol of memcached.
 class protocol {
  public:
   virtual ~protocol() = default;

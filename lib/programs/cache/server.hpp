@@ -36,6 +36,7 @@ class server : lifering::part {
   /// Stops the cache node, unless leave() has done so.
   ~server();
 
+  /// Begins to accept clients.
   void start();
   /// Answers the commands that are under way, closes all connections, and calls
   /// node_shell::leave().
@@ -62,6 +63,7 @@ class server : lifering::part {
   /// How many commands of these kinds all workers have answered with `result`, or with any outcome.
   std::uint64_t count_commands(std::initializer_list<verb> verbs,
                                std::optional<outcome> result = {}) const;
+  /// The answer to memcached's `stats` command without an argument.
   std::string general_stats() const;
   void add_metrics(std::vector<lifering::metric>& all) override;
 
@@ -71,17 +73,18 @@ class server : lifering::part {
   const std::size_t clients_max_;
   const std::chrono::steady_clock::time_point started_ = std::chrono::steady_clock::now();
   std::atomic<std::uint64_t> accepted_clients_ = 0;
+  /// How many clients were turned away because of `clients_max_`.
   std::atomic<std::uint64_t> rejected_clients_ = 0;
-  const std::size_t thread_count_;
+  const std::size_t thread_count_;  ///< The threads that serve clients, including the cache node's.
   std::deque<io_thread> io_threads_;  ///< The threads beside the cache node's; at least one.
   /// The worker of the cache node's thread, followed by one for each of `io_threads_`.
   std::deque<worker> workers_;
 
   // The remaining fields are used only on the first of `io_threads_`.
   asio::ip::tcp::acceptor acceptor_;
-  asio::steady_timer accept_timer_;
-  asio::steady_timer flush_timer_;
-  bool flush_pending_ = false;  ///< A delayed flush_all is waiting for `flush_timer_`.
+  asio::steady_timer accept_timer_;  ///< Delays the next accept() after an error.
+  asio::steady_timer flush_timer_;   ///< Runs a flush_all that a client has requested with a delay.
+  bool flush_pending_ = false;       ///< A delayed flush_all is waiting for `flush_timer_`.
 };
 
 }  // namespace memcache

@@ -52,6 +52,7 @@ class alignas(64) worker {
   /// deadline.
   void borrow(std::size_t bytes, std::chrono::steady_clock::time_point deadline,
               std::function<void(bool)> done);
+  /// Returns borrowed memory, and lends it to the connections that are waiting for it.
   void give_back(std::size_t bytes);
   /// Counts an answered command for the statistics.
   void count(verb name, outcome result);
@@ -66,6 +67,7 @@ class alignas(64) worker {
   std::atomic<std::size_t> clients = 0;
 
  private:
+  /// A call of borrow() that is waiting for memory.
   struct waiter {
     std::size_t bytes;
     std::chrono::steady_clock::time_point deadline;
@@ -78,11 +80,11 @@ class alignas(64) worker {
   void check_waiters();
 
   const std::size_t memory_;  ///< The bytes that this worker can lend in total.
-  std::size_t lent_ = 0;
+  std::size_t lent_ = 0;      ///< The bytes that connections have borrowed at the moment.
   std::list<waiter> waiters_;
   /// Runs the check for stalled clients.
   asio::steady_timer timer_{io};
-  bool is_check_scheduled_ = false;
+  bool is_check_scheduled_ = false;  ///< `timer_` is set for the next check for stalled clients.
 
   static constexpr auto verb_count = static_cast<std::size_t>(verb::quit) + 1;
   static constexpr auto outcome_count = static_cast<std::size_t>(outcome::last) + 1;

@@ -6,6 +6,7 @@
 namespace cli {
 namespace {
 
+/// Sends a POST request that also tells the member how long the command may take.
 json post_with_timeout(const invocation& call, const std::string& path, client::query query = {}) {
   query.emplace("timeout_ms", std::to_string(call.timeout.count()));
   return call.member.post(path, query);
@@ -63,6 +64,7 @@ int print_new_owner(const invocation& call, const json& answer, const std::strin
 
 }  // namespace
 
+/// `lifering drain`: moves a member's keys to the other members.
 int run_drain(const invocation& call) {
   return change_phase(call, "/drain", "draining");
 }
@@ -72,6 +74,7 @@ int run_ready(const invocation& call) {
   return change_phase(call, "/ready", "serving");
 }
 
+/// `lifering pin`: gives a key to a chosen member, overriding the hash ring.
 int run_pin(const invocation& call) {
   const auto& name = call.words[1];
   const auto answer = post_with_timeout(
@@ -84,6 +87,7 @@ int run_pin(const invocation& call) {
                "The pin survives a restart of " + name + " only if that has a --pins-file.");
 }
 
+/// `lifering unpin`: lets the hash ring choose a pinned key's owner again.
 int run_unpin(const invocation& call) {
   const auto answer =
       post_with_timeout(call, "/unpin", {{"key", call.words[0]}, {"ring", call.ring}});

@@ -74,7 +74,7 @@ struct invocation {
   std::set<std::string> switches;  ///< The command's switches that are on, such as --wait.
   std::string ring;                ///< The service that --ring names, or empty.
   bool as_json = false;
-  std::chrono::milliseconds timeout{};
+  std::chrono::milliseconds timeout{};  ///< From --timeout, or else the command's default.
   /// Sends the HTTP requests to the member that the command is meant for.
   client member{"", "", {}};
 };
@@ -116,11 +116,15 @@ int run_why(const invocation& call);
 int run_keys(const invocation& call);
 /// `lifering rolling`: restarts the members one by one.
 int run_rolling(const invocation& call);
+/// `lifering owner`: says which member owns a key.
 int run_owner(const invocation& call);
+/// `lifering pins`: lists the keys that are pinned to a member.
 int run_pins(const invocation& call);
 /// `lifering held`: lists the keys that the member holds by a lease.
 int run_held(const invocation& call);
+/// `lifering pin`: gives a key to a chosen member, overriding the hash ring.
 int run_pin(const invocation& call);
+/// `lifering unpin`: lets the hash ring choose a pinned key's owner again.
 int run_unpin(const invocation& call);
 /// `lifering dedicate`: lets a member take only the keys that are pinned to it.
 int run_dedicate(const invocation& call);
@@ -128,6 +132,7 @@ int run_dedicate(const invocation& call);
 int run_balancer(const invocation& call);
 /// `lifering watch`: prints the member's events as they happen.
 int run_watch(const invocation& call);
+/// `lifering drain`: moves a member's keys to the other members.
 int run_drain(const invocation& call);
 /// `lifering ready`: lets a drained member take its keys back.
 int run_ready(const invocation& call);

@@ -13,7 +13,7 @@ namespace cli {
 namespace {
 
 constexpr std::size_t answer_bytes_max = 64 << 20;
-constexpr int answer_depth_max = 16;
+constexpr int answer_depth_max = 16;  ///< How deeply the JSON in a member's answer may be nested.
 
 httplib::Client connect_to(std::string address) {
   if (constexpr std::string_view scheme = "http://"; address.starts_with(scheme)) {

@@ -100,6 +100,7 @@ int run_held(const invocation& call) {
   return 0;
 }
 
+/// `lifering pins`: lists the keys that are pinned to a member.
 int run_pins(const invocation& call) {
   const auto answer = call.member.get(
       "/pins", call.ring.empty() ? client::query{} : client::query{{"ring", call.ring}});
@@ -122,6 +123,7 @@ int run_pins(const invocation& call) {
   return dedicated.empty() ? 0 : print(call, answer, "Dedicated: " + dedicated);
 }
 
+/// `lifering watch`: prints the member's events as they happen.
 int run_watch(const invocation& call) {
   call.member.watch([&](const json& event) {
     print(call, event, event_text(event));

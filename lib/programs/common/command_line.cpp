@@ -108,6 +108,7 @@ void read_variable(const flag& row, value_map& values) {
 constexpr char quoted_hash = '\x01';
 constexpr char quoted_bracket = '\x02';
 
+/// Replaces each `#` and `[` between quotes by `quoted_hash` and `quoted_bracket`.
 std::string with_quoted_characters_hidden(std::string line) {
   char open_quote = 0;
   for (char& c : line) {

@@ -17,6 +17,7 @@ using lifering::detail::complete, lifering::detail::member_flags, lifering::deta
     lifering::detail::placement_flags;
 
 #if defined(LIFERING_COMPAT)
+/// Parses a value of --placement that names the placement of another system, such as nginx.
 inline lifering::foreign_placement read_foreign_placement(const flag_value& given) try {
   if (!lifering::compat::is_name(given.text)) {
     given.reject(
@@ -27,6 +28,7 @@ inline lifering::foreign_placement read_foreign_placement(const flag_value& give
   throw usage_error(given.source + ": " + error.what());
 }
 #else
+/// Without lifering::compat, --placement accepts no placements of other systems.
 inline constexpr lifering::detail::foreign_placement_reader read_foreign_placement = nullptr;
 #endif
 

@@ -32,7 +32,9 @@ std::vector<std::string> read_lines(const std::string& file);
 void run_owner(arguments args);
 /// `lifering ring slot`: prints each key's slot in another system's placement, such as Redis's.
 void run_slot(arguments args);
+/// `lifering ring report`: shows how evenly a placement spreads the keys over the nodes.
 void run_report(arguments args);
+/// `lifering ring diff`: shows how many keys a change of nodes would move.
 void run_diff(arguments args);
 
 }  // namespace ring_tool

@@ -17,7 +17,7 @@ namespace {
 
 /// The ring is drawn as this many equal slices, each in the colour of the owner of its middle.
 constexpr int sectors = 1440;
-constexpr double width = 1000;
+constexpr double width = 1000;  ///< The width of the picture, in pixels.
 constexpr double height = 520;
 
 std::string xml_escaped(std::string_view text) {
