@@ -30,7 +30,7 @@ struct stats {
   base::counter round_trip_microseconds{"round_trip_sum_microseconds", "Sum of round trips."};
   /// How often our process woke up late, so that we postponed the deadlines of probes and
   /// suspicions rather than blame a peer for the silence.
-  base::counter late_wakes{"late_wakes", "Timers that fired too late to blame a peer."};
+  base::counter late_wakes{"late_wakes", "Late wake-ups that postponed probe deadlines."};
   base::counter stalls{"stalls", "Detected pauses of this process."};
 
   // Membership.
