@@ -666,8 +666,9 @@ void key_machine::note_start_failure(key_state& key, const result<>& error, time
   // Waiting requests get the handler's error, unless we had asked the handler to stop. In that case
   // we have probably caused the error ourselves, so the requests wait for the next attempt.
   key.start_error = key.tenure->status == tenure_status::normal ? error : result<>{};
-  // Decide whether the status shows this failure. It does if no `acquire` has ever succeeded, or if
-  // the application keeps the key active. Other failures may just come from a client's bad key.
+  // Two kinds of failure are not reported to operators: one that we have probably caused, and one
+  // that may come from a client's bad key, because `acquire` has worked before and only a request
+  // asked for this key.
   if (key.start_error || (counters_.acquired > 0 && !key.is_kept_active)) return;
   const char* const prefix = counters_.acquired > 0
                                  ? "the job doesn't start for "

@@ -60,7 +60,8 @@ class session_table {
   /// the share of the ring that it asks for.
   bool observe(const lease_record& found, time_point sent, time_point now);
 
-  /// Notes that we have tried to erase the session's current version.
+  /// Notes that we have tried to delete this session's record from the store, in the version that
+  /// we last read.
   void note_erase_attempt(const std::string& key) { sessions_.at(key).erase_was_tried = true; }
 
   const std::map<std::string, session>& all() const { return sessions_; }

@@ -30,7 +30,8 @@ struct inspection {
   endpoint advertised{};        ///< The address at which it tells peers to reach it.
   std::uint64_t members = 0;    ///< How many alive or suspected members it knows.
   bool same_placement = false;  ///< Whether its `options::placement` equals this member's.
-  std::string join_problem{};   ///< The last seed that it failed to join, and why. Needs TCP.
+  /// The last seed that it failed to join, and why. Only an answer over TCP carries this text.
+  std::string join_problem{};
 };
 
 /// A sender that this member has rejected. If `name` is empty, only the source address of its

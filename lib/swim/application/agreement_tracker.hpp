@@ -94,8 +94,8 @@ class agreement_tracker {
   base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
   base::time_point last_round_{};     ///< When we last sent a round of extra pings.
   std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
-  /// How many more pings we may send to unconfirmed peers while no command waits. There is a limit
-  /// because a peer may never answer.
+  /// How many more background pings may ask peers whether their rings equal ours. The limit exists
+  /// because a peer may never answer. It doesn't apply while the application waits for agreement.
   std::size_t pings_left_ = 0;
 
   /// With more peers than this, we ping for ring checksums only while a command waits. Doing so
