@@ -14,6 +14,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 import unittest
 import unittest.mock
@@ -241,6 +242,16 @@ class Why(Case):
         a = Agent(self, "a")
         self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
         self.check_causes(a, "nowhere.onion", "unknown")  # Resolvers refuse that name without asking a server.
+
+    def test_a_slow_lookup_is_awaited(self):
+        """glibc reads the file that RESOLV_HOST_CONF names before its first lookup, and a pipe keeps it waiting there."""
+        path = f"{self.folder}/host.conf"
+        os.mkfifo(path)
+        pipe = os.open(path, os.O_RDWR)
+        with unittest.mock.patch.dict(os.environ, RESOLV_HOST_CONF=path):
+            a = Agent(self, "a")
+        threading.Timer(0.5, lambda: (os.unlink(path), os.close(pipe))).start()
+        self.assertIn("at 127.0.0.1:1 ", a.why("localhost:1")["findings"][0]["explanation"])
 
 
 class Keys(Case):

@@ -2,6 +2,7 @@
 
 Answers and help texts are compared whole, so that no field is lost unnoticed.
 """
+import fcntl
 import json
 import os
 import pathlib
@@ -238,6 +239,19 @@ class Service(Case):
         ended = subprocess.run([AGENT, *OPTIONS], input="members\nquit\n", stdout=writer, stderr=subprocess.PIPE, text=True, timeout=PATIENCE)
         os.close(writer)
         self.assertEqual((ended.returncode, ended.stderr.count("lines are lost")), (0, 1))
+
+    def test_a_reader_of_stdout_that_has_stalled_does_not_delay_the_leave(self):
+        reader, writer = os.pipe()
+        self.addCleanup(os.close, reader)
+        os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 1)))  # This fills the pipe.
+        log = self.folder / "log"
+        with open(log, "w") as stderr:
+            process = subprocess.Popen([AGENT, *OPTIONS], stdin=subprocess.DEVNULL, stdout=writer, stderr=stderr)
+        os.close(writer)
+        self.addCleanup(process.kill)
+        eventually(log.read_text)  # The agent logs only after it has begun to handle signals.
+        process.terminate()
+        self.assertEqual(process.wait(PATIENCE), 0)
 
 
 class Flags(Case):
