@@ -21,7 +21,7 @@ void run(bytes_view input) {
   LIFERING_CHECK(again.member_count == first.member_count && again.formed == first.formed);
   LIFERING_CHECK(again.until == first.until && again.start_apart == first.start_apart);
   LIFERING_CHECK(again.seeds == first.seeds && again.absent == first.absent);
-  LIFERING_CHECK(again.happenings == first.happenings);
+  LIFERING_CHECK(again.actions == first.actions);
   LIFERING_CHECK(again.expectations == first.expectations);
   LIFERING_CHECK(sim::to_text(again) == text);
 }
