@@ -25,7 +25,7 @@ if(LIFERING_BUILD_TESTS)
   endforeach()
   # Clang takes three times as long to optimize sanitized code as to compile it. That pays only where tests compute.
   foreach(target lifering_base lifering_ring lifering_compat lifering_swim lifering_wire lifering_sim
-      lifering_balancer_machine lifering_sim_balancing ring_test stress_test swim_test wire_test)
+      lifering_balancer_machine ring_test stress_test swim_test wire_test)
     if(LIFERING_SANITIZE MATCHES "^address" AND TARGET ${target})
       target_compile_options(${target} PRIVATE -O1)
     endif()

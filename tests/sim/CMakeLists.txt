@@ -73,9 +73,12 @@ lifering_test(sim
   LABELS unit long)
 target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
-lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
-  LAYERS base ring swim wire sim sim_balancing balancer_machine)
-lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
+# It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
+if(NOT LIFERING_SANITIZE)
+  lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
+    LAYERS base ring swim wire sim sim_balancing balancer_machine)
+  lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
+endif()
 
 # What clusters do: each scenario is one test. Those of a thousand members and more, and those of an hour, are left to
 # manual runs.

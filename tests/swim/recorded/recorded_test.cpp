@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "support/catch.hpp"
+#include "support/sanitized.hpp"
 #include "swim/recorded/random_run.hpp"
 
 using namespace lifering::swim::test;
@@ -25,5 +26,6 @@ TEST_CASE("random runs complete each command once, and do exactly what was recor
       if (run.commands_mishandled() > 0) FAIL("seed " << seed << " loses or repeats a completion");
     }
     CHECK(found.value() == expected);
+    if (lifering_test::is_sanitized) break;  // There, all digests would take two minutes.
   }
 }
