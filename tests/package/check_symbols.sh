@@ -11,7 +11,7 @@ symbols=$(nm --dynamic --demangle --defined-only "$library" | sed -E 's/^[0-9a-f
 kind='((vtable|VTT|typeinfo|typeinfo name|guard variable) for )?'
 internal="^${kind}lifering::(base|client_detail|ring_detail|swim|wire|net)::"
 public="^${kind}lifering::"
-shared='(^|[ (])(std|__gnu_cxx)::'
+shared='(^|[ (])(std|__gnu_cxx)::|^typeinfo (name )?for void \(\)$' # The second comes with a std::function of a method.
 
 status=0
 while IFS= read -r symbol; do
