@@ -54,10 +54,14 @@ struct served_cluster {
     return member;
   }
 
+  /// Also waits until each member has heard from all others since the last join. A member misses a
+  /// peer in a partition only if it has heard from that peer, and no newcomer has replaced it.
   void await_rings_of(std::size_t size) {
     REQUIRE(eventually([&] {
       return std::ranges::all_of(members, [&](auto& m) { return m.second.ring().size() == size; });
     }));
+    for (auto& [name, member] : members)
+      REQUIRE(member.agreed(agent_patience));
   }
 
   lifering::testing::network network;

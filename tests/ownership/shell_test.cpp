@@ -339,7 +339,8 @@ TEST_CASE("a member gives way three probe intervals after the outage that gossip
     CHECK(took > 17s);  // The 24 s count from the last packet that it has heard.
     return took;
   };
-  CHECK(is_once_quicker_than(26s, time_to_give_way));
+  // After the 24 s, the hand-over through the store takes up to one lease of 4 s.
+  CHECK(is_once_quicker_than(29s, time_to_give_way));
 }
 
 TEST_CASE("the destructor waits for the callbacks of the calls that it ends") {
