@@ -115,6 +115,53 @@ TEST_CASE("a member that hears nobody removes nobody and says once that it is is
   CHECK(failures(cluster, 0) == 0);
 }
 
+TEST_CASE("a member that hears nobody removes nobody, whenever its process pauses",
+          "[swim][isolation]") {
+  const auto size = GENERATE(std::size_t{3}, std::size_t{10});
+  const std::chrono::milliseconds pause(GENERATE(700, 3000, 20'000));
+  const int pauses = GENERATE(1, 10);
+  const std::chrono::seconds start(GENERATE(range(0, 40, 4)));
+  CAPTURE(size, pause.count(), pauses, start.count());
+  test_cluster cluster(size);
+  cluster.form();
+  cluster.cut_off(0);
+  cluster.run_for(start);
+  for (int i = 0; i < pauses; ++i) {
+    cluster.freeze(0);
+    cluster.run_for(pause);
+    cluster.thaw(0);
+    cluster.run_for(1s);
+  }
+  cluster.run_for(90s);
+  CHECK(cluster.count(0, event_kind::failed, "") == 0);
+  CHECK(cluster.count(0, event_kind::isolated, "m1") == 1);
+}
+
+TEST_CASE("a member that pauses often removes nobody after a single packet has reached it",
+          "[swim][isolation]") {
+  test_cluster cluster(GENERATE(std::size_t{3}, std::size_t{10}));
+  const auto pause_briefly = [&] {
+    cluster.freeze(0);
+    cluster.run_for(700ms);
+    cluster.thaw(0);
+    cluster.run_for(1s);
+  };
+  cluster.form();
+  cluster.cut_off(0);
+  for (int i = 0; i < 20; ++i)
+    pause_briefly();
+  REQUIRE(cluster.machine(0).connectivity() == connectivity::isolated);
+  cluster.heal();
+  for (int step = 0; cluster.machine(0).connectivity() == connectivity::isolated; ++step) {
+    REQUIRE(step < 100'000);
+    cluster.run_for(100us);  // So short that no second packet gets through.
+  }
+  cluster.cut_off(0);
+  pause_briefly();
+  cluster.run_for(90s);
+  CHECK(cluster.count(0, event_kind::failed, "") == 0);
+}
+
 TEST_CASE("every peer declares a cut-off member failed, once", "[swim][isolation]") {
   const auto size = GENERATE(std::size_t{3}, std::size_t{4}, std::size_t{10});
   test_cluster cluster(size);

@@ -251,6 +251,10 @@ void failure_detector::set_deadline(suspicion& running) {
 }
 
 void failure_detector::postpone(base::duration delay) noexcept {
+  // Isolation moves by the same delay as the suspicions. If it moved further, they would expire
+  // first, and a member that is cut off would declare all of its peers failed.
+  if (suspicions_.empty() || isolation_postponed_.allow_another())
+    shared_.last_heard = std::min(shared_.last_heard + delay, shared_.now);
   for (suspicion& running : suspicions_) {
     if (!running.postponed.allow_another()) continue;
     // The start must not move into the future, because expire() looks for packets that the suspect
@@ -265,7 +269,6 @@ void failure_detector::postpone(base::duration delay) noexcept {
 
 void failure_detector::restart(base::duration paused_for) noexcept {
   postpone(paused_for + shortest_suspicion());
-  if (stalls_since_heard_.allow_another()) shared_.last_heard = shared_.now;
 }
 
 void failure_detector::advance() {
@@ -373,13 +376,14 @@ void failure_detector::on_heard(row_id id) {
   // other suspects either, so we restart their timeouts.
   if (!suspicions_.empty() && isolated()) {
     for (suspicion& running : suspicions_) {
+      running.postponed = {};
       if (running.subject == id) continue;
       running.started = shared_.now;
       set_deadline(running);
     }
   }
   shared_.last_heard = shared_.now;
-  stalls_since_heard_ = {};
+  isolation_postponed_ = {};
   isolation_reported_ = false;
 }
 

@@ -59,10 +59,11 @@ class failure_detector {
   /// incarnation or epoch. `subject` is the record that the suspicion refers to.
   void request_refutation(row_id id, const record_ptr& subject, std::uint64_t incarnation);
 
-  /// Our process did not run for a moment, so the running suspicions last longer by that much.
+  /// Our process did not run for a moment. The running suspicions last longer by that much, and the
+  /// peers' silence during that moment does not count towards isolation.
   void postpone(base::duration delay) noexcept;
-  /// Called after our process has stalled for `paused_for`. Extends the running suspicions by more
-  /// than that time, and keeps the peers' silence during the stall from counting as isolation.
+  /// Called after our process has stalled for `paused_for`. Like postpone(), but adds the time that
+  /// a suspect needs to answer.
   void restart(base::duration paused_for) noexcept;
 
   /// Sends suspects their last ping, and handles the suspicions whose timeout has passed.
@@ -118,9 +119,10 @@ class failure_detector {
   /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
   base::time_point quota_period_end_{};  ///< When the counts in `accusations_` are reset.
-  /// Counts the pauses of our process since we last heard a peer. Only the first few restart the
-  /// timer that detects isolation, so that a process that keeps pausing still notices it.
-  postponements stalls_since_heard_;
+  /// Counts the pauses of our process during suspicions, since we last heard a peer. Only the first
+  /// few postpone the timer that detects isolation, so that a process that keeps pausing still
+  /// notices it.
+  postponements isolation_postponed_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
   base::time_point healing_until_{};

@@ -15,8 +15,8 @@ using namespace lifering::swim::test;
 TEST_CASE("random runs complete each command once, and do exactly what was recorded", "[swim]") {
   constexpr std::uint64_t runs_per_digest = 200;
   const std::vector<std::uint64_t> recorded{
-      0x9d2a535f0989a0f,  0xd94d44153da4d438, 0x6c241d82d562709d, 0xd9408fba19355bc7,
-      0xfbf332d8f6f83071, 0x11aff23d4e3bca9,  0x9ff8a69fdb2b55b7, 0xd5c5263844afa595};
+      0x8a5f1415ad8f454b, 0x91084d911b51cb21, 0x21fea582e72bcd73, 0x8e31fc5136f63e06,
+      0x953c706c01ff67fc, 0x853cf26706131fc2, 0x551ff8998939cdc7, 0x4ed87b511e83d663};
   std::uint64_t seed = 0;
   for (const std::uint64_t expected : recorded) {
     digest found;
