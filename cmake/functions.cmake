@@ -49,6 +49,15 @@ function(lifering_layer name)
     POSITION_INDEPENDENT_CODE ON
     EXCLUDE_FROM_ALL ON)
   target_compile_options(${target} PRIVATE ${LIFERING_EXACT_FLOATS})
+  if(LIFERING_PRECOMPILE_HEADERS AND name STREQUAL "base")
+    target_precompile_headers(${target} PRIVATE
+      <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <functional> <future> <map>
+      <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>)
+  elseif(LIFERING_PRECOMPILE_HEADERS)
+    target_precompile_headers(${target} REUSE_FROM lifering_base)
+    # The compiler accepts them only with the macros with which they were compiled.
+    target_compile_definitions(${target} PRIVATE $<TARGET_PROPERTY:lifering_base,COMPILE_DEFINITIONS>)
+  endif()
   # Generated sources aren't ours to tidy.
   foreach(source IN LISTS arg_SOURCES)
     cmake_path(IS_PREFIX PROJECT_BINARY_DIR ${source} NORMALIZE is_generated)

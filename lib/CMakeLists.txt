@@ -2,13 +2,6 @@
 
 foreach(layer base ring swim wire net cluster client testing)
   add_subdirectory(${layer})
-  if(LIFERING_PRECOMPILE_HEADERS AND layer STREQUAL "base")
-    target_precompile_headers(lifering_base PRIVATE
-      <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <deque> <functional> <future> <map>
-      <memory> <mutex> <optional> <set> <span> <sstream> <string> <thread> <unordered_map> <variant> <vector>)
-  elseif(LIFERING_PRECOMPILE_HEADERS)
-    target_precompile_headers(lifering_${layer} REUSE_FROM lifering_base)
-  endif()
 endforeach()
 
 add_library(lifering)
