@@ -354,7 +354,8 @@ def text_replies():
             cas_id = ""
             for dialogue in paragraph.split("\n"):
                 commands, replies = (part.replace("|", "\r\n") + "\r\n" for part in dialogue.split(" -> "))
-                commands = re.sub(r"NOW\+(\d+)", lambda found: str(int(time.time()) + int(found[1])), commands)
+                now = int(time.clock_gettime(5))  # CLOCK_REALTIME_COARSE, which the server's time() reads. It lags behind time.time().
+                commands = re.sub(r"NOW\+(\d+)", lambda found: str(now + int(found[1])), commands)
                 actual = talk(n, commands.replace("CAS", cas_id) + "mn\r\n")
                 actual = re.sub(r" t(\d+)", lambda found: f" t{round(int(found[1]), -3)}", actual)
                 cas_id = (re.findall(r"\d{10,}", actual) or [cas_id])[-1]
@@ -534,6 +535,8 @@ def service_manager():
             with socket.create_connection(client_address(0), PATIENCE) as idle:
                 idle.sendall(b"mn\r\n")
                 expect(idle.recv(100), b"MN\r\n")
+                while select.select([manager], [], [], 0)[0]:  # A full queue would drop the next state.
+                    manager.recv(100)
                 members[0].send_signal(signal.SIGINT)
                 await_state(b"STOPPING=1")
                 expect(idle.recv(100), b"")
@@ -546,7 +549,8 @@ def unreachable_owner():
     with Members("--peer-timeout", "100", "--tolerated-outage", "600000", count=2) as members, ThreadPoolExecutor(3) as pool:
         expect(talk(1, "set a 0 0 1\r\nx\r\n"), "STORED\r\n")
         freeze(members[0], True)
-        eventually(lambda: not stat(1, "serving"))
+        # After a stall, the lease may end before member 0 counts as silent. The miss shows that it does.
+        eventually(lambda: not stat(1, "serving") and talk(1, "get a\r\n") == "END\r\n")
         replies = [pool.submit(talk, 1, "get a\r\ndelete a\r\n"), pool.submit(talk, 1, "flush_all\r\n"),
                    pool.submit(talk_binary, 1, binary(0x04, b"a"))]
         error = "SERVER_ERROR a member doesn't answer\r\n"

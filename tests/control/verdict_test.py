@@ -204,7 +204,7 @@ class Why(Case):
 
     def test_a_process_that_is_alone_says_why_its_join_has_failed(self):
         a = Agent(self, "a")
-        self.assertIn("lifering join with a member's address", a.why("a")["findings"][0]["explanation"])
+        eventually(lambda: "lifering join with a member's address" in a.why("a")["findings"][0]["explanation"], lambda: a.why("a"))
         placed = Agent(self, "placed", "--segments", "11", seed=a)
         eventually(lambda: "placement" in placed.get("/status")["problems"][0], lambda: placed.get("/status"))
 

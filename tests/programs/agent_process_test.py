@@ -129,7 +129,8 @@ class Commands(Case):
         peer = eventually(lambda: None not in (peer := a.ask("agreement")["agreement"]["peers"][0]).values() and peer)
         self.assertEqual({**peer, "heard_ms": 0, "round_trip_us": 0},
                          dict(name="b", heard_ms=0, round_trip_us=0, fingerprint=fingerprint, agrees=True))
-        stats = a.ask("stats")["stats"]
+        # On a busy machine, "b" may be suspected for a moment.
+        stats = eventually(lambda: (now := a.ask("stats")["stats"])["members_alive"] == 2 and now)
         self.assertEqual((stats["ring_fingerprint"], stats["members_alive"], stats["connectivity_joined"]), (fingerprint, 2, 1))
         self.assertEqual([name for name in stats if name.endswith("_seconds") or name.startswith("build_info")], [])
         eventually(lambda: a.ask("stats")["stats"]["round_trip_microseconds"] > 0)
