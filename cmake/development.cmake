@@ -38,6 +38,10 @@ endif()
 # new in some tests took from malloc().
 if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 13)
   target_compile_options(lifering_development INTERFACE -Wno-restrict -Wno-mismatched-new-delete)
+  # With -Og, as in the short run and the demo, it also takes each new std::stop_source for uninitialized.
+  if(CMAKE_CXX_FLAGS_DEBUG STREQUAL "-Og")
+    target_compile_options(lifering_development INTERFACE -Wno-maybe-uninitialized)
+  endif()
 endif()
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
