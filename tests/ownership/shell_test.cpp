@@ -11,6 +11,7 @@
 #include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
+#include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::tenants::shell {
@@ -398,7 +399,8 @@ TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sl
   };
   CHECK(eventually([&] { return time_of_ten(time_out) < 1s; }));
   REQUIRE(a.keys->wait_balanced(patience));
-  CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
+  if (!is_sanitized)  // There, computing the rings alone takes that long.
+    CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
   CHECK(eventually([] {
     const std::clock_t before = std::clock();
     std::this_thread::sleep_for(300ms);
