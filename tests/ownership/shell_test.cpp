@@ -11,7 +11,6 @@
 #include "ownership/test_member.hpp"
 #include "support/attempts.hpp"
 #include "support/catch.hpp"
-#include "support/sanitized.hpp"
 #include "support/thrown_by.hpp"
 
 namespace lifering_test::tenants::shell {
@@ -382,6 +381,7 @@ TEST_CASE("an announcement that has outgrown the member's services is logged") {
 // The driver also polls four times a second. If it waited for that, ten steps would take 2.5 s.
 TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sleep") {
   world here;
+  here.placement.segments = 10;  // Under a sanitizer, a full-size ring takes a step's whole time.
   test_member a(here, "a", {}, {.shard_bits = 2, .lease = 2s});
   const auto time_of_ten = [](const std::function<void(int)>& step) {
     const auto began = std::chrono::steady_clock::now();
@@ -399,8 +399,7 @@ TEST_CASE("the threads wake at once for a deadline or a change, and otherwise sl
   };
   CHECK(eventually([&] { return time_of_ten(time_out) < 1s; }));
   REQUIRE(a.keys->wait_balanced(patience));
-  if (!is_sanitized)  // There, computing the rings alone takes that long.
-    CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
+  CHECK(eventually([&] { return time_of_ten(drain_or_serve) < 1200ms; }, patience));
   CHECK(eventually([] {
     const std::clock_t before = std::clock();
     std::this_thread::sleep_for(300ms);

@@ -39,6 +39,7 @@ struct world {
       std::make_shared<lifering::testing::memory_lease_store>();
   std::shared_ptr<lifering::lease_store> store_of_next = store;  ///< For the next member.
   lifering::protocol_options protocol = lifering::options::local().protocol;
+  lifering::placement_options placement = lifering::options::local().placement;
   log_memory journal;
   log_memory log;
 };
@@ -49,6 +50,7 @@ struct test_member {
       : member([&] {
           auto options = in.network.options(name);
           options.protocol = in.protocol;
+          options.placement = in.placement;
           options.log = [&in](lifering::log_level level, std::string_view line) {
             in.log.sink()(level, std::string(to_string(level)).append(" ").append(line));
           };
