@@ -25,6 +25,16 @@ std::size_t failures(const test_cluster& cluster, std::size_t except = nobody) {
   return sum;
 }
 
+/// Pauses the first member that many times, and lets it run for a second after each pause.
+void pause_first_member(test_cluster& cluster, base::duration pause, int times) {
+  for (int i = 0; i < times; ++i) {
+    cluster.freeze(0);
+    cluster.run_for(pause);
+    cluster.thaw(0);
+    cluster.run_for(1s);
+  }
+}
+
 }  // namespace
 
 TEST_CASE("a failure that arrives during a merge is verified before it is applied", "[swim]") {
@@ -126,12 +136,7 @@ TEST_CASE("a member that hears nobody removes nobody, whenever its process pause
   cluster.form();
   cluster.cut_off(0);
   cluster.run_for(start);
-  for (int i = 0; i < pauses; ++i) {
-    cluster.freeze(0);
-    cluster.run_for(pause);
-    cluster.thaw(0);
-    cluster.run_for(1s);
-  }
+  pause_first_member(cluster, pause, pauses);
   cluster.run_for(90s);
   CHECK(cluster.count(0, event_kind::failed, "") == 0);
   CHECK(cluster.count(0, event_kind::isolated, "m1") == 1);
@@ -140,16 +145,9 @@ TEST_CASE("a member that hears nobody removes nobody, whenever its process pause
 TEST_CASE("a member that pauses often removes nobody after a single packet has reached it",
           "[swim][isolation]") {
   test_cluster cluster(GENERATE(std::size_t{3}, std::size_t{10}));
-  const auto pause_briefly = [&] {
-    cluster.freeze(0);
-    cluster.run_for(700ms);
-    cluster.thaw(0);
-    cluster.run_for(1s);
-  };
   cluster.form();
   cluster.cut_off(0);
-  for (int i = 0; i < 20; ++i)
-    pause_briefly();
+  pause_first_member(cluster, 700ms, 20);
   REQUIRE(cluster.machine(0).connectivity() == connectivity::isolated);
   cluster.heal();
   for (int step = 0; cluster.machine(0).connectivity() == connectivity::isolated; ++step) {
@@ -157,7 +155,7 @@ TEST_CASE("a member that pauses often removes nobody after a single packet has r
     cluster.run_for(100us);  // So short that no second packet gets through.
   }
   cluster.cut_off(0);
-  pause_briefly();
+  pause_first_member(cluster, 700ms, 1);
   cluster.run_for(90s);
   CHECK(cluster.count(0, event_kind::failed, "") == 0);
 }
