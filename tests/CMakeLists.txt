@@ -2,6 +2,7 @@
 
 set(LIFERING_TESTS base ring compat swim wire net cluster programs control proxies hosts balancer ownership tenants cache chaos operations sim stress model fuzz package guide
   CACHE STRING "Folders of tests/ to build")
+set(LIFERING_COMPARE_WITH "" CACHE PATH "Another build of these sources, whose simulated runs must equal ours")
 
 if(LIFERING_BUILD_TESTS)
   if(LIFERING_SANITIZE)
@@ -23,6 +24,11 @@ if(LIFERING_BUILD_TESTS)
       add_subdirectory(${folder})
     endif()
   endforeach()
+  # One seed must replay a run with every compiler and build type.
+  if(LIFERING_COMPARE_WITH)
+    lifering_add_test(equal_traces LABELS long
+      COMMAND bash ${CMAKE_CURRENT_SOURCE_DIR}/compare_traces.sh --as-built ${LIFERING_COMPARE_WITH} ${PROJECT_BINARY_DIR} sim swim)
+  endif()
   # Clang takes three times as long to optimize sanitized code as to compile it. That pays only where tests compute.
   foreach(target lifering_base lifering_ring lifering_compat lifering_swim lifering_wire lifering_sim
       lifering_balancer_machine ring_test stress_test swim_test wire_test)

@@ -65,7 +65,7 @@ case ${1:-} in
   all)
     install_packages build test all
     build dev "all all_tests" -D LIFERING_BUILD_BENCHMARKS=ON
-    build asan all_tests
+    build asan all_tests -D LIFERING_COMPARE_WITH="$root/build/dev"
     build tsan all_tests
     build demo "lifering-agent counter" # So that the demo's test doesn't build beside the other tests.
     run_tests "dev asan tsan" "${@:2}"

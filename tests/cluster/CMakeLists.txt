@@ -9,7 +9,7 @@ endif()
 lifering_test(cluster_parts
   SOURCES
     parts/dispatcher_test.cpp parts/event_queue_test.cpp parts/health_test.cpp parts/metrics_test.cpp
-    parts/log_queue_test.cpp parts/recorded_test.cpp
+    parts/log_queue_test.cpp parts/frozen_test.cpp
     parts/options_test.cpp parts/peers_file_test.cpp parts/publisher_test.cpp parts/present_members_test.cpp
     parts/own_role_test.cpp parts/status_log_test.cpp parts/warm_up_test.cpp
     ${compat}

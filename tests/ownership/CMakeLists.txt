@@ -11,7 +11,6 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
   foreach(subject IN LISTS subjects)
     lifering_add_cases(ownership_machine.${subject} ownership_machine_test "[#${subject}_test]" ${subject}_test.cpp LABELS unit long)
   endforeach()
-  target_compile_definitions(ownership_machine_test PRIVATE LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/traces.txt")
 endif()
 
 lifering_test(ownership SOURCES ownership_test.cpp shell_test.cpp store_test.cpp LINKS lifering::ownership WAITS)

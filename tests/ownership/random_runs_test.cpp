@@ -1,6 +1,5 @@
 // Short runs of small groups with random options and with faults of every kind, including those
-// from which a group can't recover. Each run must keep the simulator's invariants, and must do
-// exactly what traces.txt has recorded.
+// from which a group can't recover. Each run must keep the simulator's invariants.
 //
 // Times are round numbers, so that events often fall exactly on each other's limits.
 #include <algorithm>
@@ -205,7 +204,7 @@ class random_run {
   std::array<sickness, 4> sicknesses_{};  ///< By handler_kind.
 };
 
-TEST_CASE("a run with random options and faults does what was recorded") {
+TEST_CASE("a run with random options and faults keeps the invariants") {
   for (std::uint64_t seed = 1; seed <= (is_sanitized ? 10 : 200); ++seed) {
     CAPTURE(seed);
     traced_simulator world(seed);

@@ -1,9 +1,8 @@
-// Runs a story of the simulator with several seeds, and compares it with its recorded trace.
+// Runs a story of the simulator with several seeds.
 #pragma once
 
 #include <cstdint>
 #include <cstdlib>
-#include <exception>
 #include <string>
 
 #include "simulator.hpp"
@@ -12,17 +11,12 @@
 
 namespace lifering_test::holders {
 
-/// At its end it checks that the members have done what traces.txt has recorded for this case. So
-/// never draw two random numbers in the arguments of one call, whose order depends on the compiler.
+/// At its end it reports its trace, which all builds must agree on. So never draw two random
+/// numbers in the arguments of one call, whose order depends on the compiler.
 class traced_simulator : public simulator {
  public:
   explicit traced_simulator(std::uint64_t seed) : simulator(seed), seed_(seed) {}
-  ~traced_simulator() {
-    if (std::uncaught_exceptions() > 0) return;
-    INFO("If the change of behaviour is intended, see tests/support/recorded_traces.hpp.");
-    CHECK(is_as_recorded(trace, seed_, Catch::getResultCapture().getCurrentTestName(),
-                         LIFERING_TRACES));
-  }
+  ~traced_simulator() { report_trace(trace.value(), seed_); }
 
  private:
   const std::uint64_t seed_;

@@ -71,7 +71,6 @@ lifering_test(sim
     self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
   LAYERS base ring swim wire sim
   LABELS unit long)
-target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
 if(NOT LIFERING_SANITIZE)

@@ -20,8 +20,8 @@ lifering_test(swim_allocation
   LABELS unit long)
 
 # Runs for some seconds, so it is a program of its own that the short run needn't build.
-lifering_test(swim_recorded
-  SOURCES recorded/random_run.cpp recorded/recorded_test.cpp support/test_cluster.cpp
+lifering_test(swim_random
+  SOURCES random/random_run.cpp random/random_runs_test.cpp support/test_cluster.cpp
   LAYERS base swim
   LABELS unit long
   OPTIMIZED)

@@ -6,7 +6,6 @@ endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
   lifering_test(tenants_machine SOURCES machine_test.cpp simulator.cpp LAYERS base ring tenants_machine LABELS unit long)
-  target_compile_definitions(tenants_machine_test PRIVATE LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/traces.txt")
 endif()
 
 lifering_test(tenants SOURCES tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)

@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "support/recorded_traces.hpp"
+#include "support/trace.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/holder.hpp"
 

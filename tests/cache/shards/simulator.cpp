@@ -1,7 +1,6 @@
 #include "simulator.hpp"
 
 #include <cstdlib>
-#include <exception>
 #include <map>
 #include <stdexcept>
 
@@ -117,8 +116,7 @@ shard_simulator::shard_simulator(std::uint64_t seed, lifering::cache_node_option
 }
 
 shard_simulator::~shard_simulator() {
-  const bool is_usual_mode = usual_source() == detail::entry_source::loader;
-  if (is_usual_mode && std::uncaught_exceptions() == 0) check_recorded(trace, seed_);
+  report_trace(trace.value(), seed_);
 }
 
 void shard_simulator::start(std::size_t index) {

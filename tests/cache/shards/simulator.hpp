@@ -6,8 +6,6 @@
 // behind a sidecar: the real `liveness` ends it when receipts fail to come. Gossip is modelled by
 // its result: each host learns of each other's presence after a random delay. It allows a host to
 // bootstrap a group once it has learned of all its seeds that run, or has waited `seed_timeout`.
-//
-// At its end, each run is compared with its recorded checksum, if it has one; see ../recorded.hpp.
 #pragma once
 
 #include <array>
@@ -20,7 +18,7 @@
 #include <string>
 
 #include "base/rng.hpp"
-#include "cache/recorded.hpp"
+#include "cache/random_runs.hpp"
 #include "cache/shards/machine.hpp"
 #include "cache/wire/liveness.hpp"
 #include "history.hpp"

@@ -1,8 +1,6 @@
 // Whole runs of small clusters: determinism, results and sweeps.
 #include "sim/simulation.hpp"
 
-#include <fstream>
-#include <sstream>
 #include <string>
 
 #include "sim/language/random_scenario.hpp"
@@ -198,24 +196,4 @@ TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]"
   CHECK(unseen(all, drawn) == "merges");
   drawn.masked = {"cut"};
   CHECK(unseen(all, drawn).empty());
-}
-
-TEST_CASE("every compiler and build type gives the traces on record", "[sim][traces]") {
-  // After a change of the protocol, run tests/sim/record_traces.sh.
-  std::ifstream file(SIM_FOLDER "/traces.txt");
-  REQUIRE(file);
-  std::string name;
-  std::string expected;
-  std::uint64_t seed = 0;
-  std::size_t count = 0;
-  while (file >> name >> seed >> expected) {
-    const scenario read = load_scenario(std::string(SIM_FOLDER "/scenarios/") + name + ".scenario");
-    const auto found = simulation(drawn_from(read, seed), seed).run();
-    std::ostringstream hash;
-    hash << std::hex << found.trace;
-    INFO(name << ", seed " << seed);
-    CHECK(hash.str() == expected);
-    ++count;
-  }
-  CHECK(count >= 5);
 }

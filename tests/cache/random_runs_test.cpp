@@ -1,26 +1,20 @@
-// Many short runs with random options, inputs and faults, which are only compared with their
-// recorded checksums. The other tests say what is right; these notice any change of behaviour.
+// Many short runs with random options, inputs and faults, in which the machines' own assertions
+// must hold too.
 //
 // All times are multiples of a run's step, so that events often fall exactly on a deadline. Each
 // statement draws at most one random number, unless the language defines the order of the draws.
-#include "recorded.hpp"
+#include "random_runs.hpp"
 
 #include "cache/loading/cache_store.hpp"
 #include "cache/loading/single_flight.hpp"
 #include "cache/shards/forwarder.hpp"
 #include "cache/shards/simulator.hpp"
 #include "support/catch.hpp"
+#include "support/sanitized.hpp"
 
 namespace lifering_test {
 
-void check_recorded(const trace_checksum& trace, std::uint64_t seed) {
-  INFO("Seed " << seed
-               << ". If the change of behaviour is intended, see tests/cache/recorded.hpp.");
-  CHECK(
-      is_as_recorded(trace, seed, Catch::getResultCapture().getCurrentTestName(), LIFERING_TRACES));
-}
-
-namespace recorded_test {
+namespace random_runs_test {
 namespace {
 
 using namespace std::chrono_literals;
@@ -162,7 +156,7 @@ void run_group(std::uint64_t seed) {
   shard_simulator::small_group_max = shard_simulator::host_count;
 }
 
-TEST_CASE("groups run as recorded") {
+TEST_CASE("groups keep the simulator's invariants under random options and faults") {
   for (std::uint64_t seed = 0; seed < runs(140); ++seed)
     run_group(seed);
 }
@@ -177,14 +171,16 @@ struct forwarder_outputs final : detail::effects {
   }
   void complete(detail::call_id id, detail::outcome result, std::string body) override {
     trace.add(id, result, body);
+    REQUIRE(waiting.erase(id) == 1);
   }
   void complete_many(detail::call_id, std::vector<detail::response>) override {}
 
   trace_checksum trace;
+  std::set<detail::call_id> waiting;
   std::vector<std::pair<detail::node_id, detail::call_id>> unanswered;
 };
 
-TEST_CASE("forwarders run as recorded") {
+TEST_CASE("a forwarder completes each request once, whatever the members answer") {
   using detail::outcome;
   const lifering::cache_node_options settings{.peer_timeout = 30ms, .requests_max = 4};
   forwarder_outputs out;
@@ -195,6 +191,7 @@ TEST_CASE("forwarders run as recorded") {
     for (detail::call_id id = 1; id < 60; ++id) {
       requests.set_time(now += some(random, 2, 10ms));
       if (random.chance(1, 3)) {
+        out.waiting.insert(id);
         requests.submit(
             {.id = id,
              .kind = one_of(random, {operation::read, operation::write, operation::clear}),
@@ -212,14 +209,16 @@ TEST_CASE("forwarders run as recorded") {
       out.trace.add(requests.next_deadline().count());
     }
     requests.abort();
+    REQUIRE(out.waiting.empty());
     out.unanswered.clear();
   }
-  check_recorded(out.trace, 1);
+  report_trace(out.trace.value(), 1);
 }
 
 // The store.
 
-void run_store(std::uint64_t seed) {
+/// Returns a checksum of all that the stores answered.
+std::uint64_t run_store(std::uint64_t seed) {
   using time_point = register_store::clock::time_point;
   rng random(seed);
   trace_checksum trace;
@@ -273,12 +272,16 @@ void run_store(std::uint64_t seed) {
     trace.add(used.entries, used.bytes, used.evictions, used.key_bytes,
               store.gate().covers(shard) && store.gate().enter(shard) != nullptr);
   }
-  check_recorded(trace, seed);
+  return trace.value();
 }
 
-TEST_CASE("stores run as recorded") {
-  for (std::uint64_t seed = 0; seed < runs(20); ++seed)
-    run_store(seed);
+TEST_CASE("one seed decides what a store keeps and evicts") {
+  for (std::uint64_t seed = 0; seed < runs(20); ++seed) {
+    CAPTURE(seed);
+    const std::uint64_t first = run_store(seed);
+    report_trace(first, seed);
+    CHECK(run_store(seed) == first);
+  }
 }
 
 // Loading.
@@ -300,7 +303,7 @@ class loading_run {
       if (step == steps * 7 / 8) members_[0].has_left = random_.chance(1, 2);
       run_step(step == steps * 15 / 16);
     }
-    check_recorded(trace_, seed);
+    report_trace(trace_.value(), seed);
   }
 
  private:
@@ -349,7 +352,7 @@ class loading_run {
       one.add(to, outcome.error.value(), outcome.message, is_hit);
       add_bytes(one, outcome.value);
       run.answers_ += one.value();
-      --callers;
+      REQUIRE(callers.erase(to) == 1);
     }
     void count_failed_load() override { run.trace_.add(id, "failed"); }
     detail::load_id near_version(const std::string& key) override { return near[key].first; }
@@ -363,7 +366,7 @@ class loading_run {
                      copy.stale_until.count());
       near[key] = {copy.version, copy.to_result()};
     }
-    std::size_t waiting_callers() override { return callers; }
+    std::size_t waiting_callers() override { return callers.size(); }
     detail::node_id own_id() override { return has_left ? 0 : id; }
     bool was_removed(detail::node_id other) override { return other == run.removed_; }
     detail::node_id owner_of(const std::string& key) override {
@@ -374,7 +377,7 @@ class loading_run {
     const detail::node_id id;
     single_flight machine;
     std::map<std::string, std::pair<detail::load_id, text_result>> near;
-    std::size_t callers = 0;
+    std::set<single_flight::caller_id> callers;
     bool has_left = false;
     int load_steps = 0;  ///< How long a slow load takes.
     std::uint64_t failures_per_four = 0;
@@ -425,8 +428,8 @@ class loading_run {
     const instant began = now - some(random_, 2, step_);
     int timeout_steps = one_of(random_, {2, 8, 20, 60, 200});
     if (has_large_values_) timeout_steps = random_.chance(1, 12) ? 4 : 400;
-    ++at.callers;
-    at.machine.get(key, began, began + step_ * timeout_steps, ++last_caller_, batch);
+    at.callers.insert(++last_caller_);
+    at.machine.get(key, began, began + step_ * timeout_steps, last_caller_, batch);
   }
 
   void give_any_input(member& at) {
@@ -510,11 +513,13 @@ class loading_run {
   detail::node_id removed_ = 0;
 };
 
-TEST_CASE("loads run as recorded") {
-  for (std::uint64_t seed = 0; seed < runs(120); ++seed)
+TEST_CASE("no caller is answered twice, however slow or faulty the loaders and the store are") {
+  for (std::uint64_t seed = 0; seed < runs(120); ++seed) {
+    CAPTURE(seed);
     loading_run(seed, seed % 30 == 29);
+  }
 }
 
 }  // namespace
-}  // namespace recorded_test
+}  // namespace random_runs_test
 }  // namespace lifering_test

@@ -1,4 +1,4 @@
-#include "swim/recorded/random_run.hpp"
+#include "swim/random/random_run.hpp"
 
 #include <algorithm>
 #include <lifering/error.hpp>

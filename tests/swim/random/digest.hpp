@@ -1,4 +1,4 @@
-// One hash over everything that a member does and reports, to compare a run with a recorded one.
+// One hash over everything that a member does and reports, to compare two runs.
 #pragma once
 
 #include <cstdint>

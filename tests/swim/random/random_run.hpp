@@ -16,7 +16,7 @@
 #include <string>
 #include <vector>
 
-#include "swim/recorded/digest.hpp"
+#include "swim/random/digest.hpp"
 #include "swim/support/test_cluster.hpp"
 
 namespace lifering::swim::test {
