@@ -139,6 +139,18 @@ TEST_CASE("the server refuses requests while 160 are under way") {
   CHECK(http_client(http("GET /members")).receives("160 requests"));
 }
 
+TEST_CASE("requests that only read don't keep a change from being made") {
+  lifering::cluster member(controlled());
+  const freezer frozen(member.start());
+  std::list<http_client> waiting;
+  REQUIRE(eventually([&] {
+    for (int i = 0; i < 20; ++i)
+      waiting.emplace_back(http("GET /status"));
+    return status_for(http("GET /members")) == 503;
+  }));
+  CHECK(status_for(http("POST /log?level=off")) == 200);
+}
+
 TEST_CASE("idle, slow and streaming clients don't keep a probe from its answer") {
   lifering::cluster member(controlled());
   start_with_usual_limits(member);

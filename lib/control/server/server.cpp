@@ -17,6 +17,7 @@
 #include <map>
 #include <thread>
 #include <tuple>
+#include <utility>
 #include <vector>
 
 #include "base/check.hpp"
@@ -41,6 +42,9 @@ constexpr std::size_t closing_max = 64;
 /// beyond these limits get status 503.
 constexpr std::size_t workers_max = 160;
 constexpr std::size_t streams_max = 128;
+/// The most workers for requests that only read. The others are kept for the operator's changes,
+/// and so are some of the 128 queries that a member may have under way.
+constexpr std::size_t readers_max = 96;
 static_assert(workers_max + streams_max + closing_max < ordinary_connections_max,
               "a readiness probe must always find a connection that can be closed");
 
@@ -452,6 +456,12 @@ MHD_Result server::on_request(connection& client) {
   if (client.asked.path == "/ring/table" && is_read(client.asked)) return begin_long_poll(client);
   if (count_in(stage::awaiting_worker) >= workers_max)
     return client.refuse(503, std::to_string(workers_max) + " requests are under way; try again");
+  const auto is_reader = [](const connection& each) {
+    return each.state == stage::awaiting_worker && is_read(each.asked);
+  };
+  if (is_read(client.asked) &&
+      std::cmp_greater_equal(std::ranges::count_if(connections_, is_reader), readers_max))
+    return client.refuse(503, std::to_string(readers_max) + " reads are under way; try again");
   client.worker_job = start_job([this, asked = client.asked] { return handler_(asked); });
   return client.wait_in(stage::awaiting_worker);
 }
