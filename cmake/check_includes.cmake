@@ -24,7 +24,7 @@ set(rules
   "include/lifering/asio.hpp     : std public asio"
   "include/lifering/cache.hpp    : std public"
   "include/lifering/cluster.hpp  : std impure value"
-  "include/lifering/detail/extension.hpp : std public"
+  "include/lifering/detail/extension.hpp : std impure public"
   "include/lifering/detail/member_flags.hpp : std public"
   "include/lifering/cluster/member.hpp   : std impure value"
   "include/lifering/cluster/messenger.hpp : std public"

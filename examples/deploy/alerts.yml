@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no peers; run lifering why with its gossip address on another host"
 
+      - alert: LiferingApplicationUnhealthy
+        expr: max by (job, instance) (lifering_unhealthy) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The application of {{ $labels.instance }} reports a fault, and the others have its keys; read its log"
+
       # Counts rejected senders. A single burst has left the 2-minute window before the alert can fire.
       - alert: LiferingDecoys
         expr: |

@@ -10,6 +10,7 @@ tests:
       - {series: 'lifering_connectivity{job="shop", instance="b", reason="joined"}', values: 1 0 1+0x18}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="a"}', values: 7+0x20}
       - {series: 'lifering_ring_fingerprint{job="shop", instance="b"}', values: 7 8 9 7+0x17}
+      - {series: 'lifering_unhealthy{job="shop", instance="b"}', values: 0 1 0+0x18}
       - {series: 'lifering_members_unreplaced{job="shop", instance="a"}', values: 0 1 0+0x18}
       - {series: 'lifering_udp_blocked_total{job="shop", instance="a"}', values: 0 50+0x19}
       - {series: 'lifering_dropped_total{job="shop", instance="a", reason="cannot_decrypt"}', values: 0 900+0x19}
@@ -76,6 +77,15 @@ tests:
       - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
         eval_time: 20m
         exp_samples: [{labels: '{alertname="LiferingMemberAlone"}', value: 1}]
+
+  - name: an application keeps reporting a fault
+    interval: 1m
+    input_series:
+      - {series: 'lifering_unhealthy{job="shop", instance="a"}', values: 0 1+0x19}
+    promql_expr_test:
+      - expr: group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="LiferingApplicationUnhealthy"}', value: 1}]
 
   - name: a sender with another key keeps trying
     interval: 1m

@@ -72,7 +72,7 @@ class LIFERING_API handler {
   /// Answers one request, with any error in the response. Thread-safe. GET /ready and GET /metrics
   /// never block, unless the query has the parameter `wait`. For other routes, the overload with a
   /// callback starts a thread. It answers 503 if 64 such threads are running or the call is
-  /// canceled. The destructor waits for running requests.
+  /// canceled. The destructor waits for running requests, also those of peers.
   response operator()(const request& asked) const;
   pending_call operator()(request asked, callback<response> done) const;
 

@@ -46,11 +46,11 @@ class balancer::shell : part {
         counter_(member.ring().placement()),
         machine_(name_, options, base::rng(base::random_seed())) {
     extension(member).attach(*this);
+    extension(member).on_operator_query(*this, std::string(balancer_detail::operator_topic),
+                                        std::bind_front(&shell::answer_operator, this));
     listeners_ = {
         messenger(member).on_query(std::string(balancer_detail::topic),
                                    [this](const incoming_query& query) { answer(query); }),
-        messenger(member).on_query(std::string(balancer_detail::operator_topic),
-                                   [this](const incoming_query& query) { answer_operator(query); }),
         member.on_event([this](const event&) {
           const base::unique_lock lock(mutex_);
           if (!machine_.awaits_ring()) return;

@@ -4,7 +4,7 @@ lifering_layer(cluster
   SOURCES
     cluster.cpp engine.cpp extension.cpp log_queue.cpp loop_thread.cpp messenger.cpp options.cpp
     components.cpp to_string.cpp validation.cpp files/peers_file.cpp role/own_role.cpp
-    monitor/metrics.cpp monitor/monitor.cpp monitor/observations.cpp monitor/status_log.cpp
+    monitor/condition.cpp monitor/metrics.cpp monitor/monitor.cpp monitor/observations.cpp monitor/status_log.cpp
     routing/pins.cpp routing/pins_file.cpp routing/routing.cpp
     events/dispatcher.cpp events/event_queue.cpp events/service_rings.cpp events/published_ring.cpp
     events/publisher.cpp events/present_members.cpp

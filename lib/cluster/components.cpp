@@ -4,6 +4,7 @@
 #include <tuple>
 #include <utility>
 
+#include "base/check.hpp"
 #include "base/text.hpp"
 
 namespace lifering::cluster_detail {
@@ -11,6 +12,17 @@ namespace lifering::cluster_detail {
 void components::attach(part& added, std::string name) {
   const base::unique_lock lock(mutex_);
   entries_.push_back(std::make_shared<entry>(entry{&added, std::move(name)}));
+}
+
+void components::on_operator_query(const part& component, std::string topic, query_handler answer) {
+  const base::unique_lock lock(mutex_);
+  const auto found = std::ranges::find(entries_, &component, &entry::attached);
+  LIFERING_CHECK(found != entries_.end());
+  if (!query_threads_) {
+    const base::scoped_signal_mask taken_by_the_pool(base::signal_mask::of_library());
+    query_threads_ = std::make_unique<base::thread_pool>("lifering-admin");
+  }
+  (*found)->handlers[std::move(topic)] = std::move(answer);
 }
 
 void components::detach(const part& removed) {
@@ -59,20 +71,56 @@ void components::for_each(const std::function<void(part&)>& function) const {
   base::unique_lock lock(mutex_);
   for (const auto& each : std::vector(entries_)) {
     part* const called = each->attached;
-    if (called == nullptr) continue;
-    each->callers.push_back(std::this_thread::get_id());
-    lock.unlock();
-    std::exception_ptr thrown;
-    try {
-      function(*called);
-    } catch (...) {
-      thrown = std::current_exception();
-    }
-    lock.lock();
-    each->callers.erase(std::ranges::find(each->callers, std::this_thread::get_id()));
-    call_ended_.notify_all();
-    if (thrown) std::rethrow_exception(thrown);
+    if (called != nullptr) call(lock, *each, [&] { function(*called); });
   }
+}
+
+void components::call(std::unique_lock<std::mutex>& lock, entry& called,
+                      const std::function<void()>& function) const {
+  called.callers.push_back(std::this_thread::get_id());
+  lock.unlock();
+  std::exception_ptr thrown;
+  try {
+    function();
+  } catch (...) {
+    thrown = std::current_exception();
+  }
+  lock.lock();
+  called.callers.erase(std::ranges::find(called.callers, std::this_thread::get_id()));
+  call_ended_.notify_all();
+  if (thrown) std::rethrow_exception(thrown);
+}
+
+bool components::answers(std::string_view topic) const {
+  const base::unique_lock lock(mutex_);
+  return std::ranges::any_of(entries_,
+                             [topic](const auto& each) { return each->handlers.contains(topic); });
+}
+
+void components::deliver(incoming_query query) {
+  const base::unique_lock lock(mutex_);
+  if (!query_threads_) return;
+  query_threads_->post([this, query = std::move(query)] {
+    try {
+      answer(query);
+    } catch (const std::exception&) {  // The query is then declined.
+    }
+  });
+}
+
+void components::answer(const incoming_query& query) const {
+  base::unique_lock lock(mutex_);
+  for (const auto& each : std::vector(entries_)) {
+    const auto found = each->handlers.find(query.topic);
+    if (each->attached == nullptr || found == each->handlers.end()) continue;
+    call(lock, *each, std::bind_front(found->second, std::cref(query)));
+  }
+}
+
+void components::close() {
+  base::unique_lock lock(mutex_);
+  const auto threads = std::move(query_threads_);
+  lock.unlock();  // The pool's destructor waits for tasks that take the mutex.
 }
 
 void components::await_hand_over(base::time_point deadline, outcome result,

@@ -1,5 +1,5 @@
-// The components that are attached to this member, such as the cache: their reports, and the wait
-// until they have handed their data over.
+// The components that are attached to this member, such as the cache: their reports, their answers
+// to the operator's queries, and the wait until they have handed their data over.
 #pragma once
 
 #include <condition_variable>
@@ -7,12 +7,15 @@
 #include <lifering/detail/extension.hpp>
 #include <map>
 #include <memory>
+#include <mutex>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <thread>
 #include <vector>
 
 #include "base/threads/mutex.hpp"
+#include "base/threads/thread_pool.hpp"
 #include "base/time.hpp"
 #include "cluster/outcome.hpp"
 #include "cluster/role/readiness.hpp"
@@ -24,9 +27,12 @@ namespace lifering::cluster_detail {
 /// caller. Thread-safe, except for the functions that wait for a hand-over.
 class components {
  public:
-  // The next four functions implement the functions of lifering::extension, which documents them.
+  using query_handler = std::function<void(const incoming_query&)>;
+
+  // The next five functions implement the functions of lifering::extension, which documents them.
 
   void attach(part& added, std::string name);
+  void on_operator_query(const part& component, std::string topic, query_handler answer);
   void detach(const part& removed);
   /// Stores the component's status report. Returns whether it has changed in a way that matters to
   /// the member's readiness or to await_hand_over().
@@ -38,6 +44,14 @@ class components {
 
   /// Calls `function` for each attached component. detach() waits for such a call.
   void for_each(const std::function<void(part&)>& function) const;
+
+  /// Whether a component answers the queries of that topic.
+  bool answers(std::string_view topic) const;
+  /// Passes a query to the components that answer its topic, on another thread. The protocol limits
+  /// how many queries are unanswered, and so how many threads there are.
+  void deliver(incoming_query query);
+  /// Ends the threads of deliver(). Call it when the protocol has stopped.
+  void close();
 
   // The following functions wait until the components have handed their data over to other members.
   // Only the protocol's thread may use them.
@@ -60,6 +74,7 @@ class components {
     std::string name;
     std::optional<component_report> report{};
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
+    std::map<std::string, query_handler, std::less<>> handlers{};  ///< By topic.
   };
   /// A pending call of await_hand_over().
   struct wait {
@@ -68,12 +83,20 @@ class components {
     std::function<void(outcome)> then;
   };
 
+  void answer(const incoming_query& query) const;
+  /// Runs `function` without the lock, and makes detach() of that component wait for it.
+  void call(std::unique_lock<std::mutex>& lock, entry& called,
+            const std::function<void()>& function) const LIFERING_REQUIRES(mutex_);
+
   mutable base::mutex mutex_;
-  /// Notified when for_each() returns from calling a component, which detach() waits for.
+  /// Notified when a call of a component has returned, which detach() waits for.
   mutable std::condition_variable call_ended_;
   /// The attached components. The mutex guards both this vector and the fields of its entries.
   std::vector<std::shared_ptr<entry>> entries_ LIFERING_GUARDED_BY(mutex_);
   std::vector<wait> waits_;  ///< The pending calls of await_hand_over().
+  /// Started with the first handler and not with the first query, because a process that is sick
+  /// may be unable to start a thread.
+  std::unique_ptr<base::thread_pool> query_threads_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::cluster_detail

@@ -249,6 +249,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void on_effects(std::span<const swim::effect> effects);
   void on_member_changed(const swim::member_changed& effect);
   void on_query(const swim::query_received& query);
+  /// Whether the library answers such a query itself, without the application's threads.
+  bool is_operator_topic(std::string_view topic) const;
   /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
   void tick();
   /// Updates the copy of the counters and gauges that other threads read for the metrics.

@@ -2,6 +2,7 @@
 #include <lifering/detail/extension.hpp>
 #include <map>
 
+#include "cluster/monitor/condition.hpp"
 #include "cluster/request.hpp"
 #include "ring/claims.hpp"
 
@@ -46,10 +47,24 @@ result<> change_own_claims(engine& impl, std::string_view ring,
   return changed;
 }
 
+cluster_detail::request<result<inspection>> inspect_request(engine& impl, const endpoint& address) {
+  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
+    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
+                                                "; one host and its port would be right"});
+  const auto step = [address](engine& e, swim::command_id id) {
+    e.forward_command(swim::inspect_command{id, address});
+  };
+  return cluster_detail::make_request<inspection>(impl, step);
+}
+
 }  // namespace
 
 bool extension::may_bootstrap() const noexcept {
   return engine::of(*cluster_).role_rules().may_bootstrap();
+}
+
+member_condition extension::condition() const {
+  return cluster_detail::condition_of(engine::of(*cluster_));
 }
 
 bool extension::warming_up() const noexcept {
@@ -88,14 +103,25 @@ std::map<std::string, std::chrono::milliseconds> extension::hold_downs() const {
   return engine::of(*cluster_).observed().hold_downs(cluster_detail::steady_now());
 }
 
+std::future<result<inspection>> extension::inspect(const endpoint& address) const {
+  const auto found = std::make_shared<std::promise<result<inspection>>>();
+  auto future = found->get_future();
+  inspect_request(engine::of(*cluster_), address)
+      .begin(base::continue_with<result<inspection>>(
+          [found](result<inspection> ended) { found->set_value(std::move(ended)); }));
+  return future;
+}
+
 pending_call extension::inspect(const endpoint& address, callback<result<inspection>> done) const {
-  if (address.port == 0 || address.is_unspecified() || address.is_multicast())
-    throw_if(problem{errc::invalid_address, "no member can listen at " + address.to_string() +
-                                                "; one host and its port would be right"});
-  const auto step = [address](engine& e, swim::command_id id) {
-    e.forward_command(swim::inspect_command{id, address});
-  };
-  return cluster_detail::make_request<inspection>(engine::of(*cluster_), step).then(done);
+  return inspect_request(engine::of(*cluster_), address).then(done);
+}
+
+std::vector<std::string> extension::seeds() const {
+  return engine::of(*cluster_).observed().seeds();
+}
+
+std::vector<endpoint> extension::failing_seeds() const {
+  return engine::of(*cluster_).observed().failing_seeds();
 }
 
 std::vector<rejection> extension::rejections() const {
@@ -110,11 +136,6 @@ result<member_names> extension::confirmed(std::chrono::milliseconds timeout) con
   return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).wait();
 }
 
-pending_call extension::confirmed(std::chrono::milliseconds timeout,
-                                  callback<result<member_names>> done) const {
-  return agreed_request(engine::of(*cluster_), timeout, swim::confirmation::own_record).then(done);
-}
-
 std::string extension::reason_to_distrust_ring() const {
   const engine& impl = engine::of(*cluster_);
   return cluster_detail::reason_to_distrust_ring(impl.current_readiness_inputs(), impl.options(),
@@ -123,6 +144,12 @@ std::string extension::reason_to_distrust_ring() const {
 
 void extension::attach(part& added, std::string name) const {
   engine::of(*cluster_).components().attach(added, std::move(name));
+}
+
+void extension::on_operator_query(const part& component, std::string topic,
+                                  std::function<void(const incoming_query&)> answer) const {
+  engine::of(*cluster_).components().on_operator_query(component, std::move(topic),
+                                                       std::move(answer));
 }
 
 void extension::detach(const part& removed) const {

@@ -31,9 +31,11 @@ response post_drain_or_ready(context& shared, const request& asked) {
     const auto within = " did not confirm the new ring within " + std::to_string(timeout.count());
     return error_reply(503, made_but + base::name_list(lagging) + within + " ms", answer);
   }
-  while (wait && !components_are_stable(local)) {
+  while (wait) {
+    const member_condition condition = extension(local).condition();
+    if (!condition.has(member_condition::rebalancing_flag)) break;
     if (std::chrono::steady_clock::now() >= deadline || !monitor(local).running()) {
-      const auto reports = " (" + own_condition(local).component_reports + ')';
+      const auto reports = " (" + condition.component_reports + ')';
       return error_reply(503, made_but + "this member's data has not all moved yet" + reports,
                          answer);
     }

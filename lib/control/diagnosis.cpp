@@ -115,7 +115,7 @@ finding explain_silence(const process_evidence& evidence) {
   if (evidence.listed_member && evidence.listed_member->state == member_state::left)
     return {
         "left", "there",
-        " has left on purpose, and nothing answers there: start it again if it is still wanted."};
+        " has left or was forgotten, and nothing answers there: start it if it is still wanted."};
   if (inspected.udp == errc::unreachable)
     return {"process_gone", "there",
             " is not running: its host is up and reports the port closed; start it there (if it "
@@ -248,8 +248,8 @@ std::vector<finding> diagnose(const process_evidence& evidence) {
     if (std::ranges::count(each.members, evidence.inspected.name) == 0) continue;
     if (each.cause == "silent" && findings.empty()) {
       findings.push_back({"no_queries", side,
-                          target + " is a member, but answers no queries: a listener of its "
-                                   "application is blocked; look at its threads, or restart it."});
+                          target + " is a member, but answers no queries in time: look at its "
+                                   "load and its threads, or restart it."});
     } else {
       findings.push_back({each.cause, side, target + " is unhealthy: " + each.text + '.'});
     }
@@ -271,9 +271,11 @@ reachability reachability_of(const inspection& inspected) {
 
 finding healthy_finding(const process_evidence& evidence, const ring_table& ring) {
   const member subject = evidence.member_with_name.value_or(evidence.self);
-  std::string text = describe_target(evidence) + " is a healthy, " +
+  const bool is_unheard = std::ranges::count(evidence.health.unheard, subject.name) > 0;
+  std::string text = describe_target(evidence) + (is_unheard ? " is a " : " is a healthy, ") +
                      std::string(to_string(subject.phase)) + " member; UDP and TCP work " +
                      (evidence.target_to_us ? "in both directions." : "from here to there.");
+  if (is_unheard) text += " It has said nothing about its health.";
   if (subject.phase == member_phase::serving && ring.share(subject.name) == 0)
     text += " It owns no keys, because " + reason_for_no_keys(subject, evidence.health.ring) + '.';
   if (!evidence.health.faults.empty())

@@ -27,6 +27,7 @@ health_monitor::survey_result health_monitor::survey_now(scope coverage, const s
   }
   lock.lock();
   latest_survey_ = results;
+  if (sample.empty()) latest_full_survey_ = results;
   return {std::move(health), results};
 }
 
@@ -46,7 +47,7 @@ verdict health_monitor::latest_verdict(scope coverage, std::chrono::milliseconds
     refreshed_.wait_until(lock, *refreshing_since_ + wait_max,
                           [this]() LIFERING_REQUIRES(mutex_) { return !refreshing_since_; });
   }
-  const auto results = latest_survey_;
+  const auto results = coverage == scope::all ? latest_full_survey_ : latest_survey_;
   lock.unlock();
   return judge(cluster_, *results, cluster_.members());
 }
@@ -55,8 +56,10 @@ void health_monitor::refresh(scope coverage) noexcept {
   try {
     survey_now(coverage);
   } catch (const std::exception&) {
-    // The survey has failed, so the previous one stays in use. Either this member has too many
-    // queries running, or it has stopped or left, which judge() reports even without a survey.
+    // This member has too many queries running, or has stopped or left. The earlier answers must
+    // not stand in for new ones for as long as that lasts.
+    const base::unique_lock lock(mutex_);
+    latest_survey_ = latest_full_survey_ = std::make_shared<survey>();
   }
   const std::size_t count = coverage == scope::all ? cluster_.members().size() : sample_size;
   const auto interval =

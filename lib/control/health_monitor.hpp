@@ -64,6 +64,9 @@ class health_monitor {
   std::condition_variable refreshed_;  ///< Notified when a background survey has ended.
   std::shared_ptr<const survey> latest_survey_ LIFERING_GUARDED_BY(mutex_) =
       std::make_shared<survey>();
+  /// The latest survey that has asked all members. The status page shows this one.
+  std::shared_ptr<const survey> latest_full_survey_ LIFERING_GUARDED_BY(mutex_) =
+      std::make_shared<survey>();
   /// Samples go through the members in round-robin order. The next one starts after this name.
   std::string last_sampled_name_ LIFERING_GUARDED_BY(mutex_);
   /// When the survey that is running in the background began. Empty if none is running.

@@ -27,6 +27,7 @@
 #include <algorithm>
 #include <array>
 #include <lifering/cluster/keyring.hpp>
+#include <sstream>
 #include <utility>
 
 #include "control/routes.hpp"
@@ -162,7 +163,7 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
     reports[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     reports[name].problem = "no answer";
-  for (const auto& each : extension(local).unreplaced())
+  for (const auto& each : monitor(local).tombstones())
     if (each.state == member_state::failed) reports[each.name].problem = "failed";
   return reports;
 }
@@ -191,19 +192,73 @@ void require_no_problem(const key_reports& reports, int status, const std::strin
   if (!explanation.empty()) throw http_error(status, explanation + consequence);
 }
 
+/// Throws if a peer misses a member of which we have no record, and which judge() can't name.
+void require_no_unknown_absence(const cluster& local, const survey& responses) {
+  std::set<std::string> known;
+  for (const member& each : monitor(local).tombstones())
+    known.insert(absent_member_id(each));
+  for (const member& each : responses.members)
+    known.insert(absent_member_id(each));
+  for (const auto& [name, answer] : responses.answers) {
+    std::istringstream words(answer.absent_ids);
+    for (std::string id; words >> id;) {
+      if (id.starts_with('@') || known.contains(id)) continue;
+      throw http_error(503, base::quoted(name) +
+                                " misses a member that this one has never known; "
+                                "nothing was changed; rotate there");
+    }
+  }
+}
+
+/// Throws if nobody is known at the address of a seed, and no member answers there. When all
+/// members on one side of a partition have restarted at once, only their seeds tell of the other
+/// side.
+void require_all_seeds(const cluster& local, const member_list& members) {
+  constexpr std::size_t inspections_max = 8;
+  constexpr std::uint16_t default_port = 7946;
+  const auto gone = monitor(local).tombstones();
+  std::vector<std::pair<endpoint, std::future<result<inspection>>>> unknown;
+  const auto joined = extension(local).seeds();
+  std::set<std::string> seeds(joined.begin(), joined.end());
+  const auto& configured = monitor(local).settings().seeds;
+  seeds.insert(configured.begin(),
+               configured.end());  // Just after the start, only these are known.
+  for (const std::string& seed : seeds) {
+    const auto literal = endpoint::parse(seed, default_port);
+    for (const endpoint& address :
+         literal ? std::vector{*literal} : look_up(local, seed, default_port)) {
+      const bool is_known = std::ranges::count(members, address, &member::address) > 0 ||
+                            std::ranges::count(gone, address, &member::address) > 0;
+      if (!is_known && is_inspectable(address) && unknown.size() < inspections_max)
+        unknown.emplace_back(address, extension(local).inspect(address));
+    }
+  }
+  std::string absent;
+  for (auto& [address, pending] : unknown) {
+    if (!members.find(pending.get().or_throw().name))
+      absent += (absent.empty() ? "" : ", ") + address.to_string();
+  }
+  if (absent.empty()) return;
+  throw http_error(503, "no member answers at the seed " + absent +
+                            "; nothing was changed, since one that runs there would be locked out; "
+                            "if none does, rotate --without-left");
+}
+
 /// Throws unless the cluster is healthy and no member is absent, because a member that misses a key
-/// rotation is locked out permanently. A failed member counts as absent until a new one replaces
+/// rotation is locked out permanently. A failed member counts as absent until the operator forgets
 /// it, since it may still be running on the other side of a network partition.
 void require_whole_cluster(cluster& local, bool without_left) {
   const survey responses = take_survey(local, {}, survey_depth::with_all_absent);
-  verdict health = judge(local, responses, responses.members, absence_rule::not_replaced);
-  // Ignore the faults that are harmless for a key rotation: no member owns keys ("no_owners"), or
-  // data is moving between members ("unsettled"). With `without_left`, also ignore that the cluster
-  // has fewer members than expected ("bootstrap"). All other faults prevent the rotation, since
-  // they may hide a member that would miss the new key. For example, a degraded component may know
-  // of a member that gossip doesn't reach.
+  verdict health = judge(local, responses, responses.members, absence_rule::ever_failed);
+  // Ignore the faults that are harmless for a key rotation: those of the keys' owners and of the
+  // application, and that somebody is locked out already, as the holder of a leaked key should be.
+  // With `without_left`, also ignore that the cluster has fewer members than expected. All other
+  // faults prevent the rotation, since they may hide a member that would miss the new key. For
+  // example, a degraded component may know of a member that gossip doesn't reach.
   std::erase_if(health.faults, [without_left](const fault& each) {
-    return each.cause == "no_owners" || each.cause == "unsettled" ||
+    constexpr std::string_view harmless[] = {"no_owners", "unsettled", "unhealthy", "stalled",
+                                             "split"};
+    return std::ranges::count(harmless, each.cause) > 0 ||
            (each.cause == "bootstrap" && without_left);
   });
   if (!health.faults.empty()) {
@@ -225,6 +280,8 @@ void require_whole_cluster(cluster& local, bool without_left) {
     throw http_error(503, base::name_list(health.left) +
                               ": left, and could not return with the old key; nothing was changed; "
                               "wait, or rotate --without-left");
+  require_no_unknown_absence(local, responses);
+  if (!without_left) require_all_seeds(local, responses.members);
 }
 
 }  // namespace
@@ -238,8 +295,14 @@ void peer_service::answer_keys(const incoming_query& query) {
   if (std::ranges::count(changing_steps, step) > 0) log_change(query, "keys " + std::string(step));
   std::string problem;
   try {
-    if (step != "list")
+    if (step != "list") {
+      // A step writes the key file. If the disk hangs, later steps must not pile up behind it. The
+      // deadline is on the system clock, because older ThreadSanitizers know no other timed lock.
+      const std::unique_lock lock(rotation_mutex_,
+                                  std::chrono::system_clock::now() + query_timeout(cluster_, 0));
+      if (!lock) throw std::runtime_error("is still writing its key file; check its disk");
       take_step(keys, step, payload.substr(std::min(step.size() + 1, payload.size())), new_key_id_);
+    }
   } catch (const std::runtime_error& error) {
     problem = error.what();
   }

@@ -1,6 +1,7 @@
 #include "control/peer_service.hpp"
 
 #include <algorithm>
+#include <functional>
 
 #include "base/text.hpp"
 
@@ -9,19 +10,22 @@ namespace lifering::control {
 peer_service::peer_service(cluster& member) : cluster_(member) {
   extension(cluster_).attach(*this);
   const auto serve = [this](const char* name, auto answer) {
-    listeners_.push_back(messenger(cluster_).on_query(name, std::bind_front(answer, this)));
+    extension(cluster_).on_operator_query(*this, name, std::bind_front(answer, this));
   };
-  serve(topic::view, &peer_service::answer_view);
-  serve(topic::confirmed, &peer_service::answer_confirmed);
-  serve(topic::phase, &peer_service::answer_phase);
-  serve(topic::keys, &peer_service::answer_keys);
-  serve(topic::reach, &peer_service::answer_reach);
-  serve(topic::rejections, &peer_service::answer_rejections);
+  try {
+    serve(topic::view, &peer_service::answer_view);
+    serve(topic::confirmed, &peer_service::answer_confirmed);
+    serve(topic::phase, &peer_service::answer_phase);
+    serve(topic::keys, &peer_service::answer_keys);
+    serve(topic::reach, &peer_service::answer_reach);
+    serve(topic::rejections, &peer_service::answer_rejections);
+  } catch (...) {  // No thread could be started.
+    extension(cluster_).detach(*this);
+    throw;
+  }
 }
 
 peer_service::~peer_service() {
-  for (const auto& each : listeners_)
-    each.remove();
   extension(cluster_).detach(*this);
 }
 
@@ -56,13 +60,8 @@ std::chrono::milliseconds query_timeout(const cluster& local) {
   return query_timeout(local, local.members().size());
 }
 
-std::future<result<inspection>> begin_inspection(const cluster& local, const endpoint& address) {
-  std::promise<result<inspection>> inspected;
-  auto pending = inspected.get_future();
-  extension(local).inspect(address, [inspected = std::move(inspected)](auto found) mutable {
-    inspected.set_value(std::move(found));
-  });
-  return pending;
+bool is_inspectable(const endpoint& address) {
+  return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
 }
 
 const member& member_after(const member_list& members, const std::string& name) {

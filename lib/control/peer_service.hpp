@@ -3,15 +3,13 @@
 
 #include <atomic>
 #include <chrono>
-#include <functional>
-#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/messenger.hpp>
 #include <lifering/cluster/monitor.hpp>
 #include <lifering/detail/extension.hpp>
-#include <memory>
+#include <mutex>
+#include <optional>
 #include <string>
-#include <vector>
 
 namespace lifering::control {
 
@@ -32,9 +30,9 @@ inline constexpr char balancer[] = "lifering.balancer.operator";
 /// In the other answers, a dash replaces each protocol that fails, as in "udp -".
 inline constexpr char udp_and_tcp_work[] = "udp tcp";
 
-/// Answers the queries of other members for as long as it exists, on the thread that runs the
-/// cluster's listeners. Each answer_ function is defined in the source file of the route that sends
-/// the query.
+/// Answers the queries of other members for as long as it exists, concurrently, and
+/// on threads that the application can't block. Each answer_ function is defined in the source file
+/// of the route that sends the query.
 class peer_service : part {
  public:
   explicit peer_service(cluster& member);
@@ -43,8 +41,6 @@ class peer_service : part {
   peer_service& operator=(const peer_service&) = delete;
 
  private:
-  using atomic_time = std::atomic<std::chrono::steady_clock::time_point>;
-
   /// Whether such a query alters this member's state, and so must not be accepted from a datagram
   /// that could be forged.
   bool changes_member(std::string_view query_topic, std::string_view payload) const override;
@@ -60,22 +56,20 @@ class peer_service : part {
   void answer_reach(const incoming_query& query);
   /// Lists the senders whose packets or joins we have refused recently.
   void answer_rejections(const incoming_query& query);
-  /// Tests UDP and TCP to the named member. Calls `done` with "udp tcp", in which a dash replaces
-  /// each protocol that failed. Never calls `done` if that member is unknown or can't be tested
-  /// now.
-  void try_to_reach(const std::string& name, std::function<void(std::string)> done);
+  /// Tests UDP and TCP to the named member. Returns "udp tcp", in which a dash replaces each
+  /// protocol that failed, or nothing if that member is unknown or can't be tested now.
+  std::optional<std::string> try_to_reach(const std::string& name) const;
   /// Logs which member has asked us to make the change that `description` names.
   void log_change(const incoming_query& query, const std::string& description) const;
 
   cluster& cluster_;
+  /// Held during a step of a key rotation. It guards `new_key_id_`.
+  std::timed_mutex rotation_mutex_;
   /// The id of the encryption key that the most recent rotation has installed on this member.
   std::string new_key_id_;
   /// Until this time, routine health checks skip the test of UDP and TCP to our successor in the
-  /// sorted member list, because that test has succeeded recently. The value is in a shared_ptr
-  /// because the callback that sets it may outlive this object.
-  const std::shared_ptr<atomic_time> skip_path_test_until_ = std::make_shared<atomic_time>();
-  /// Our registrations for the queries of other members.
-  std::vector<lifering::listener> listeners_;
+  /// sorted member list, because that test has succeeded recently.
+  std::atomic<std::chrono::steady_clock::time_point> skip_path_test_until_{};
 };
 
 /// How long it takes to send a query once to each of that many members, since queries are
@@ -87,9 +81,8 @@ std::chrono::milliseconds time_to_query_all(const cluster& local, std::size_t me
 std::chrono::milliseconds query_timeout(const cluster& local, std::size_t members);
 std::chrono::milliseconds query_timeout(const cluster& local);
 
-/// Asks over UDP and TCP which process listens at that address. Wait for the future with a timeout:
-/// it is set on the thread that also runs the application's callbacks, and those may block.
-std::future<result<inspection>> begin_inspection(const cluster& local, const endpoint& address);
+/// Whether this is the address of a single process, to which we can send a test packet.
+bool is_inspectable(const endpoint& address);
 
 /// The member whose name comes next after `name`, wrapping around to the first member. The list
 /// must not be empty.

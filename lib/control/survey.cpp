@@ -1,10 +1,7 @@
 #include "control/survey.hpp"
 
-#include <sys/eventfd.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <cerrno>
+#include <future>
 #include <iterator>
 #include <lifering/ring/hash.hpp>
 #include <sstream>
@@ -22,16 +19,6 @@ constexpr std::string survey_answer::*answer_lines[] = {
     &survey_answer::view_checksum, &survey_answer::flags, &survey_answer::absent_ids,
     &survey_answer::next_member_reach, &survey_answer::balancer_status};
 
-/// Tests whether this process has run out of file descriptors. Such a process still gossips, but
-/// accepts no TCP connection. To its peers that looks like a firewall, so it must report the cause
-/// itself.
-bool is_out_of_descriptors() {
-  const int opened = ::eventfd(0, EFD_CLOEXEC);
-  if (opened < 0) return errno == EMFILE || errno == ENFILE;
-  ::close(opened);
-  return false;
-}
-
 /// A checksum of the member list, to find out whether two members have the same list. It covers
 /// each member's name and epoch, a number that changes with each restart. The ring's checksum can't
 /// be used for this, because it ignores restarts and members that own no keys.
@@ -40,6 +27,39 @@ std::string view_checksum(const member_list& members) {
   for (const auto& each : members)
     text += each.name + '\n' + std::to_string(each.epoch) + '\n';
   return std::to_string(crc32(text));
+}
+
+/// The addresses at which the other side of a cluster that is split by its encryption key may be,
+/// the latest evidence first. They are those of absent members and of seeds, so that a stranger
+/// can't make the cluster unhealthy. The evidence may be old, and needs confirmation.
+std::vector<endpoint> suspects_of_other_key(const cluster& local) {
+  // A seed is tried again every few minutes, but an absent member that has refused us is not.
+  constexpr std::chrono::minutes seed_evidence_age_max{10};
+  auto evidence = extension(local).rejections();
+  std::erase_if(evidence, [](const rejection& each) { return !each.is_over_tcp; });
+  if (evidence.empty()) return {};
+  std::ranges::reverse(evidence);
+  const auto gone = monitor(local).tombstones();
+  // A member that is alone already reports why its seeds refuse it.
+  const auto seeds =
+      local.members().size() > 1 ? extension(local).failing_seeds() : std::vector<endpoint>();
+  std::vector<endpoint> suspects;
+  const auto add = [&suspects](const endpoint& address) {
+    if (std::ranges::count(suspects, address) == 0) suspects.push_back(address);
+  };
+  for (const rejection& each : evidence) {
+    for (const member& absent : gone) {
+      // After `lifering forget`, only a process that connects to us counts. Another cluster that
+      // has merely got the address doesn't do that. The port of such a process is unknown.
+      const bool has_connected =
+          each.address.port == 0 && each.address.bytes == absent.address.bytes;
+      if (has_connected || (absent.state == member_state::failed && each.address == absent.address))
+        add(absent.address);
+    }
+    const bool is_recent = std::chrono::steady_clock::now() - each.time < seed_evidence_age_max;
+    if (is_recent && std::ranges::count(seeds, each.address) > 0) add(each.address);
+  }
+  return suspects;
 }
 
 /// Asks the members about their health. The constructor does all the work, and fills in `results`.
@@ -53,6 +73,7 @@ class surveyor {
     };
     const auto initial_state = local_state();
     const bool tries_paths = depth != survey_depth::with_all_absent;
+    auto held_down = inspect_held_down();
     ask(names, depth, tries_paths);
     const auto deadline = steady_clock::now() + query_timeout(local, 0) + extension::ring_gather();
     while (!results.differing.empty() &&
@@ -62,16 +83,85 @@ class surveyor {
     }
     results.is_changing = local_state() != initial_state;
 
+    ask_for_conditions();
     if (tries_paths) describe_balancers();
+    confirm_other_keys();
+    for (auto& [gone, pending] : held_down) {
+      const inspection found = await(pending, steady_clock::now() + 2 * query_timeout(local, 0));
+      if (found.name == gone.name && found.epoch == gone.epoch) results.held_down.insert(gone.name);
+    }
     if (results.members.size() > 1) return;
-    auto self_inspection = begin_inspection(local, local.self().address);
-    if (self_inspection.wait_for(query_timeout(local, 0)) == std::future_status::ready)
-      results.join_problem = self_inspection.get().value.join_problem;
+    auto pending = extension(local).inspect(local.self().address);
+    results.join_problem =
+        await(pending, steady_clock::now() + query_timeout(local, 0)).join_problem;
   }
 
   survey results;
 
  private:
+  using pending_inspection = std::future<result<inspection>>;
+
+  /// How many absent processes of each kind a survey contacts. A member has only 16 inspections
+  /// under way, and one of a vanished host takes seconds.
+  static constexpr std::size_t inspections_max = 3;
+
+  static inspection await(pending_inspection& pending,
+                          std::chrono::steady_clock::time_point deadline) {
+    if (pending.wait_until(deadline) == std::future_status::ready) return pending.get().value;
+    return {errc::timed_out, errc::timed_out};
+  }
+
+  /// To gossip, a member under flap damping looks the same whether or not its host still exists.
+  std::vector<std::pair<member, pending_inspection>> inspect_held_down() const {
+    std::vector<std::pair<member, pending_inspection>> all;
+    const auto hold_downs = extension(local_).hold_downs();
+    if (hold_downs.empty()) return all;
+    for (const member& each : monitor(local_).tombstones()) {
+      if (all.size() < inspections_max && hold_downs.contains(each.name))
+        all.emplace_back(each, extension(local_).inspect(each.address));
+    }
+    return all;
+  }
+
+  void confirm_other_keys() {
+    auto suspects = suspects_of_other_key(local_);
+    suspects.resize(std::min(suspects.size(), inspections_max - 1));  // Leave room for the peers'.
+    for (const auto& [name, answer] : results.answers) {
+      const auto mark = answer.absent_ids.find('@');
+      if (mark == std::string::npos) continue;
+      const auto address = endpoint::parse(std::string_view(answer.absent_ids).substr(mark + 1));
+      if (address && std::ranges::count(suspects, *address) == 0) suspects.push_back(*address);
+    }
+    std::vector<std::pair<endpoint, pending_inspection>> all;
+    for (const endpoint& address : suspects) {
+      const auto present = std::ranges::find(results.members, address, &member::address);
+      if (present != results.members.end() && !results.silent.contains(present->name)) continue;
+      if (all.size() < inspections_max && is_inspectable(address))
+        all.emplace_back(address, extension(local_).inspect(address));
+    }
+    // A refusal takes only a round trip, so there is no need to wait long for a vanished host.
+    const auto deadline = std::chrono::steady_clock::now() + query_timeout(local_, 0) / 2;
+    for (auto& [address, pending] : all)
+      if (await(pending, deadline).tcp == errc::wrong_key)
+        results.with_other_key.push_back(address);
+  }
+
+  /// Members without lifering::control decline a survey, but still say how they are.
+  void ask_for_conditions() {
+    for (const auto& [name, answer] : results.answers)
+      results.conditions[name] = {answer.flags, answer.component_reports};
+    if (declined_.empty()) return;
+    const question query{member_condition::topic, "", {declined_.begin(), declined_.end()}};
+    const query_result replies =
+        messenger(local_).query(query, query_timeout(local_, declined_.size())).or_throw();
+    results.silent.insert(replies.silent.begin(), replies.silent.end());
+    for (const auto& [name, text] : replies.answers) {
+      std::istringstream lines(text);
+      std::getline(lines, results.conditions[name].flags);
+      std::getline(lines, results.conditions[name].component_reports, '\0');
+    }
+  }
+
   void ask(member_names names, const std::string& payload, bool tries_paths) {
     auto timeout = names.empty() ? query_timeout(local_) : query_timeout(local_, names.size());
     // A member that tests a blocked network path needs most of a query timeout to give up on it, so
@@ -159,80 +249,57 @@ std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path) {
   return path;
 }
 
-bool components_are_stable(const cluster& member) {
-  return std::ranges::all_of(extension(member).component_reports(), [&member](const auto& each) {
-    return each.second.available && each.second.settled_in == member.self().phase;
-  });
-}
-
-survey_answer own_condition(const cluster& member) {
-  survey_answer condition;
-  if (!components_are_stable(member)) condition.flags += survey_answer::rebalancing_flag;
-  if (is_out_of_descriptors()) condition.flags += survey_answer::no_descriptors_flag;
-  std::string& text = condition.component_reports;
-  for (const auto& [name, report] : extension(member).component_reports()) {
-    if (report.degraded) condition.flags += survey_answer::degraded_flag;
-    if (report.summary.empty()) continue;
-    text += (text.empty() ? "" : "; ") + name + ": " + report.summary;
-    if (!report.available) text += ", not serving";
-    if (!report.waiting_for.empty()) text += ", waiting for " + base::name_list(report.waiting_for);
-  }
-  return condition;
-}
-
 std::string absent_member_id(const member& gone) {
   return std::to_string(crc32(gone.name));
 }
 
 std::vector<member> absent_members(const cluster& local, absence_rule counted) {
   auto absent = extension(local).missing();
-  if (counted == absence_rule::not_replaced) {
+  if (counted == absence_rule::ever_failed) {
     const auto is_failed = [](const member& each) { return each.state == member_state::failed; };
     std::erase_if(absent, is_failed);
-    std::ranges::copy_if(extension(local).unreplaced(), std::back_inserter(absent), is_failed);
+    std::ranges::copy_if(monitor(local).tombstones(), std::back_inserter(absent), is_failed);
   }
   std::ranges::stable_sort(absent, {}, &member::state);
   return absent;
 }
 
 void peer_service::answer_view(const incoming_query& query) {
-  // Two parts of the answer arrive asynchronously: the load balancer's status, and the result of a
-  // network test. Their callbacks share the answer through a shared_ptr, whose deleter sends the
-  // answer when the last callback has finished.
-  const auto send = [query](survey_answer* finished) {
-    const std::unique_ptr<survey_answer> owned(finished);
-    std::string text;
-    for (const auto field : answer_lines)
-      text += finished->*field + '\n';
-    query.respond((text + finished->component_reports).substr(0, query.answer_max));
-  };
-  const std::shared_ptr<survey_answer> answer(new survey_answer(own_condition(cluster_)), send);
+  const auto [flags, reports] = extension(cluster_).condition();
   const member_list members = cluster_.members();
-  answer->view_checksum = view_checksum(members);
+  survey_answer answer;
+  answer.view_checksum = view_checksum(members);
+  answer.flags = flags;
   constexpr std::size_t absent_ids_max = 16;  // This many ids fit into any datagram.
   const bool wants_all = query.payload == survey_depth::with_all_absent;
   const auto absent = absent_members(
-      cluster_, wants_all ? absence_rule::not_replaced : absence_rule::recently_failed);
+      cluster_, wants_all ? absence_rule::ever_failed : absence_rule::recently_failed);
   for (std::size_t i = 0; i < std::min(absent.size(), absent_ids_max); ++i)
-    answer->absent_ids += absent_member_id(absent[i]) + ' ';
-  if (query.payload != survey_depth::full && query.payload != survey_depth::routine) return;
-  messenger(cluster_).query({topic::balancer, "status", {cluster_.name()}},
-                            query_timeout(cluster_, 0) / 2,
-                            [answer](const result<query_result>& replies) {
-                              for (const auto& [name, status] : replies.value.answers)
-                                answer->balancer_status = status;
-                            });
-  const auto now = std::chrono::steady_clock::now();
-  if (members.size() < 2 ||
-      (query.payload == survey_depth::routine && now < skip_path_test_until_->load())) {
-    answer->next_member_reach = udp_and_tcp_work;
-    return;
+    answer.absent_ids += absent_member_id(absent[i]) + ' ';
+  if (const auto suspects = suspects_of_other_key(cluster_); !suspects.empty())
+    answer.absent_ids += '@' + suspects.front().to_string();
+
+  if (query.payload == survey_depth::full || query.payload == survey_depth::routine) {
+    const auto now = std::chrono::steady_clock::now();
+    const bool may_skip =
+        query.payload == survey_depth::routine && now < skip_path_test_until_.load();
+    if (members.size() < 2 || may_skip) {
+      answer.next_member_reach = udp_and_tcp_work;
+    } else if (const auto reach = try_to_reach(member_after(members, cluster_.name()).name)) {
+      answer.next_member_reach = *reach;
+      skip_path_test_until_ = now + std::chrono::seconds(*reach == udp_and_tcp_work ? 10 : 0);
+    }
+    // Without a balancer this query goes to the listeners, so it would wait for one that hangs.
+    if (flags.find(member_condition::stalled_flag) == std::string::npos) {
+      const question status{topic::balancer, "status", {cluster_.name()}};
+      auto replies = messenger(cluster_).query(status, query_timeout(cluster_, 0) / 4);
+      answer.balancer_status = replies.value.answers[cluster_.name()];
+    }
   }
-  try_to_reach(member_after(members, cluster_.name()).name,
-               [answer, now, open_until = skip_path_test_until_](const std::string& reach) {
-                 answer->next_member_reach = reach;
-                 *open_until = now + std::chrono::seconds(reach == udp_and_tcp_work ? 10 : 0);
-               });
+  std::string text;
+  for (const auto field : answer_lines)
+    text += answer.*field + '\n';
+  query.respond((text + reports).substr(0, query.answer_max));
 }
 
 }  // namespace lifering::control

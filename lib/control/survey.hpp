@@ -3,6 +3,7 @@
 #pragma once
 
 #include <lifering/cluster.hpp>
+#include <lifering/detail/diagnostics.hpp>
 #include <map>
 #include <optional>
 #include <set>
@@ -15,30 +16,25 @@ namespace lifering::control {
 /// unhealthy.
 enum class absence_rule {
   recently_failed,  ///< Members that have failed recently.
-  /// All failed members for which no new member has joined, however long ago they failed. This
-  /// stricter rule is used before steps that can't be undone, such as a key rotation.
-  not_replaced,
+  /// All failed members that are remembered. A key rotation needs this stricter rule: a failed
+  /// member may be running behind a partition, whoever has joined or restarted since.
+  ever_failed,
 };
 
 /// One member's answer to a survey. It is sent as lines of text, in the order of the fields, and is
-/// truncated to fit into a datagram.
+/// truncated to fit into a datagram. Only members with lifering::control give such an answer.
 struct survey_answer {
   std::string view_checksum;  ///< A checksum of the member's list of members.
-  std::string flags;          ///< Any of the three flag characters below.
+  std::string flags;          ///< See member_condition.
   /// The failed and left members that the answering member still expects back, each as its
-  /// absent_member_id(), separated by spaces.
+  /// absent_member_id(), separated by spaces. A word that begins with '@' is instead an address at
+  /// which it has met another encryption key; see suspects_of_other_key().
   std::string absent_ids;
   /// Whether the answering member reaches the member that follows it in the order of names: "udp
   /// tcp", with a dash in place of each protocol that fails.
   std::string next_member_reach;
   std::string balancer_status;    ///< What its balancer reports, if it has one.
-  std::string component_reports;  ///< The status texts of its components.
-
-  /// A component of the member is still moving data, or can't serve requests.
-  static constexpr char rebalancing_flag = '!';
-  /// A component of the member works only in a reduced way.
-  static constexpr char degraded_flag = '?';
-  static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
+  std::string component_reports;  ///< See member_condition.
 };
 
 /// A network path on which `protocol` doesn't get through, although both members answer queries.
@@ -52,10 +48,16 @@ struct blocked_path {
 struct survey {
   member_list members;  ///< Our member list at the time of the last answer.
   std::map<std::string, survey_answer> answers;
+  /// What each member has said about its own health, in its answer or when we asked only for that.
+  std::map<std::string, member_condition> conditions;
   std::set<std::string> silent;     ///< The members that did not answer.
   std::set<std::string> differing;  ///< The members whose ring or member list differs from ours.
   bool is_changing = false;         ///< Our ring or member list changed during the survey.
   std::optional<blocked_path> blocked;
+  /// The members that flap damping keeps out of the ring, and that have shown that they still run.
+  std::set<std::string> held_down;
+  /// The addresses of absent members and of seeds at which our encryption key was just refused.
+  std::vector<endpoint> with_other_key;
   /// What the members' load balancers are doing, as sentences for the operator.
   std::vector<std::string> balancers;
   std::string join_problem;  ///< If this member is alone, why its last join failed.
@@ -63,8 +65,8 @@ struct survey {
 
 /// How much a survey asks of each member. The value is the payload of the query.
 namespace survey_depth {
-/// Each member reports its health, a checksum of its member list, and every failed member that no
-/// new member has replaced, however old the failure. No network path is tested.
+/// Each member reports its health, a checksum of its member list, and every failed member,
+/// however old the failure. No network path is tested.
 inline constexpr char with_all_absent[] = "any";
 /// Each member reports its health, a checksum of its member list, recent failures, and the status
 /// of its load balancer. It also tests UDP and TCP to its successor in the sorted member list.
@@ -82,16 +84,7 @@ survey take_survey(cluster& local, const member_names& names, const std::string&
 /// the path with the failing protocol filled in.
 std::optional<blocked_path> confirm_blocked(cluster& local, blocked_path path);
 
-/// Describes this member's own health, in the form of an answer to a health query. Only `flags` and
-/// `component_reports` are filled in.
-survey_answer own_condition(const cluster& member);
-
-/// Whether every component of this member can serve requests, and has finished moving its data
-/// after the latest drain or return to serving.
-bool components_are_stable(const cluster& member);
-
-/// The members that have failed or left and are still expected back, since no new member has
-/// replaced them. The failed ones come first.
+/// The members that have failed or left and are still expected back. The failed ones come first.
 std::vector<member> absent_members(const cluster& local, absence_rule counted);
 
 /// A short hash of the name of a member that has failed or left. Answers to a survey carry it in

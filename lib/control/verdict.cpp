@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <cctype>
 #include <iterator>
+#include <lifering/cluster/keyring.hpp>
 #include <sstream>
 
 #include "base/integer_log.hpp"
@@ -64,6 +65,12 @@ std::map<member_state, member_names> absent_by_state(const cluster& local, const
   return absent;
 }
 
+/// Whether this very process has said in the survey how it is.
+bool has_spoken(const survey& responses, const member& subject) {
+  const member* asked = responses.members.find(subject.name);
+  return asked && asked->epoch == subject.epoch && responses.conditions.contains(subject.name);
+}
+
 /// Records a fault, and marks `members` as unhealthy. The first fault also becomes the headline.
 void add_fault(verdict& health, const char* cause, member_names members, const std::string& phrase,
                const std::string& detail = {}) {
@@ -85,37 +92,65 @@ void add_members_fault(verdict& health, const char* cause, const member_names& m
     health.headline = std::to_string(members.size()) + " members" + plural + '.';
 }
 
+/// Adds the fault that absent members or seeds are running, but with another encryption key.
+void add_split(verdict& health, const cluster& local, const survey& responses) {
+  if (responses.with_other_key.empty()) return;
+  std::vector<member> known(health.members.begin(), health.members.end());
+  std::ranges::copy(monitor(local).tombstones(), std::back_inserter(known));
+  member_names names;
+  std::string places;
+  for (const endpoint& address : responses.with_other_key) {
+    const auto found = std::ranges::find(known, address, &member::address);
+    if (found != known.end()) names.push_back(found->name);
+    places += (places.empty() ? "" : ", ") + address.to_string();
+    if (found != known.end()) places += " for " + base::quoted(found->name);
+  }
+  const auto& keys = monitor(local).settings().keys;
+  const auto ids = keys ? keys->ids() : std::vector<std::string>();
+  add_fault(health, "split", names, "the cluster is split by its encryption key",
+            (ids.empty() ? "we have none" : "ours is " + ids.front()) +
+                ", and another answers at " + places + "; give all members the same key file");
+}
+
 /// Adds the faults that members report about themselves. This member's own condition is read now,
 /// and not taken from the survey.
 void add_self_reported_faults(verdict& health, const cluster& local, const survey& responses) {
-  const survey_answer own_answer = own_condition(local);
+  const member_condition own_condition = extension(local).condition();
   const auto add = [&](char flag, const char* cause, const char* singular, const char* plural) {
     constexpr std::size_t reports_max = 3;
+    const bool is_about_components =
+        flag == member_condition::degraded_flag || flag == member_condition::rebalancing_flag;
     member_names names;
     std::set<std::string_view> quoted;
     std::string reports;
     for (const member& each : health.members) {
-      const auto surveyed = responses.answers.find(each.name);
-      if (surveyed == responses.answers.end() && each.name != local.name()) continue;
-      const survey_answer& answer = each.name == local.name() ? own_answer : surveyed->second;
-      if (answer.flags.find(flag) == std::string::npos) continue;
+      const auto surveyed = responses.conditions.find(each.name);
+      const bool is_self = each.name == local.name();
+      if (!is_self && !has_spoken(responses, each)) continue;
+      const member_condition& answer = is_self ? own_condition : surveyed->second;
+      if (!answer.has(flag)) continue;
       names.push_back(each.name);
       // Quote the member's status text in the fault's description. To keep that short, we quote at
       // most `reports_max` texts, none twice, and none of a member that already has another fault.
-      if (quoted.size() == reports_max || answer.component_reports.empty() ||
-          health.unhealthy.contains(each.name) || !quoted.insert(answer.component_reports).second)
+      if (!is_about_components || quoted.size() == reports_max ||
+          answer.component_reports.empty() || health.unhealthy.contains(each.name) ||
+          !quoted.insert(answer.component_reports).second)
         continue;
       reports += (reports.empty() ? "" : "; ") + base::quoted(each.name) + " reports " +
                  base::in_one_line(answer.component_reports);
     }
     add_members_fault(health, cause, names, singular, plural, reports);
   };
-  add(survey_answer::no_descriptors_flag, "exhausted",
+  add(member_condition::no_descriptors_flag, "exhausted",
       " is out of file descriptors, so raise its limit or restart it",
       " are out of file descriptors, so raise their limits or restart them");
-  add(survey_answer::degraded_flag, "degraded", " has a degraded component",
+  add(member_condition::unhealthy_flag, "unhealthy", " has an application that reports a fault",
+      " have applications that report a fault");
+  add(member_condition::stalled_flag, "stalled", " hangs in a listener or callback",
+      " hang in a listener or callback");
+  add(member_condition::degraded_flag, "degraded", " has a degraded component",
       " have degraded components");
-  add(survey_answer::rebalancing_flag, "unsettled", " is moving data or can't serve it",
+  add(member_condition::rebalancing_flag, "unsettled", " is moving data or can't serve it",
       " are moving data or can't serve it");
 }
 
@@ -144,8 +179,10 @@ void write_summary(verdict& health, const survey& responses) {
     for (const fault& each : health.faults)
       text += (&each == health.faults.data() ? ": " : "; ") + each.text;
     text += '.';
-  } else if (responses.members.empty()) {
-    health.headline = text = "No fault is known, but the members have yet to answer.";
+  } else if (!health.unheard.empty()) {
+    const std::string heard = std::to_string(health.members.size() - health.unheard.size());
+    health.headline = "No fault is known of " + heard + " of the " + count + " members.";
+    text = health.headline + " Not heard: " + base::name_list(health.unheard) + '.';
   } else {
     health.headline = (count == "2" ? "Both" : "All " + count) + " members agree.";
     text = "Healthy: all " + count + " members answer, and agree on the ring " + health.fingerprint;
@@ -174,15 +211,19 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
   health.fingerprint = fingerprint_text(ring.fingerprint());
   health.advice = advise_on_rings(settings.placement, members);
 
+  add_split(health, local, responses);
   const std::string isolation = extension(local).reason_to_distrust_ring();
   const bool is_out_of_touch = !isolation.empty() && isolation != "alone";
   const std::string join_problem = base::in_one_line(responses.join_problem);
   if (is_out_of_touch)
     add_fault(health, "out_of_touch", {local.name()}, "this member is " + isolation, join_problem);
 
-  for (const auto& [name, remaining] : extension(local).hold_downs())
+  for (const auto& [name, remaining] : extension(local).hold_downs()) {
+    // One that doesn't answer is a failed member like any other, which a new one can replace.
+    if (name != local.name() && !responses.held_down.contains(name)) continue;
     add_fault(health, "held_down", {name},
               base::quoted(name) + " is " + describe_flap_damping(remaining));
+  }
   auto absent = absent_by_state(local, responses, counted);
   health.left = absent[member_state::left];
   add_members_fault(health, "failed", absent[member_state::failed], " has failed", " have failed");
@@ -212,6 +253,13 @@ verdict judge(cluster& local, const survey& responses, const member_list& member
                   " members that bootstrap_expect names are present");
   }
   if (ring.size() == 0) add_fault(health, "no_owners", {}, "no member owns keys");
+  if (health.faults.empty() && responses.members.empty())
+    add_fault(health, "unasked", {}, "the members have yet to answer");
+  for (const member& each : members) {
+    if (each.name != local.name() && !has_spoken(responses, each) &&
+        !health.unhealthy.contains(each.name))
+      health.unheard.push_back(each.name);
+  }
   write_summary(health, responses);
   return health;
 }

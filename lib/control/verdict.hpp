@@ -31,6 +31,9 @@ struct verdict {
 
   /// The members whose health was judged.
   member_list members;
+  /// The members that have said nothing about their health, although that is no fault: they were
+  /// not asked, have joined or restarted since, or have a version that can't tell.
+  member_names unheard;
   member_names left;        ///< The members that have left recently and have not been replaced.
   std::string ring;         ///< The name of the default ring.
   std::string fingerprint;  ///< The checksum of that ring.

@@ -255,7 +255,7 @@ response get_metrics(context& shared, const request& asked) {
   const auto add_gauge = [&all](const char* name, const char* help, bool is_set) {
     all.push_back({name, help, {}, false, is_set ? 1.0 : 0.0});
   };
-  add_gauge("cluster_healthy", "1 if lifering status at this member finds no fault.",
+  add_gauge("cluster_healthy", "1 if members have answered, and lifering status finds no fault.",
             health.faults.empty());
   add_gauge("member_healthy", "1 if no fault of lifering status names this member.",
             !health.unhealthy.contains(shared.cluster.name()));

@@ -74,33 +74,11 @@ std::optional<member> find_known(const cluster& local, Value member::*field, con
 /// Resolves an IP address, HOST:PORT, or a host name that contains a dot. The address family, and
 /// the port if none is given, are those of our own address.
 std::optional<endpoint> resolve_target(const std::string& text, const cluster& local) {
-  const endpoint own = local.self().address;
-  if (const auto address = endpoint::parse(text, own.port)) return address;
+  const std::uint16_t own_port = local.self().address.port;
+  if (const auto address = endpoint::parse(text, own_port)) return address;
   if (text.find_first_of(".:") == std::string::npos) return std::nullopt;
-  const auto colon = text.find(':');
-  std::uint16_t port = own.port;
-  if (colon != text.npos && !base::parse_number(std::string_view(text).substr(colon + 1), port))
-    return std::nullopt;
-  // The DNS lookup can't be interrupted, so it runs on a detached thread. Otherwise it would delay
-  // stopping the member, which waits for the thread of this request.
-  std::packaged_task<base::resolved_host()> lookup([host = text.substr(0, colon), port, own] {
-    return base::resolve_host(host, port, own.is_v4() ? AF_INET : AF_INET6);
-  });
-  auto pending = lookup.get_future();
-  base::start_thread("lifering-dns", std::move(lookup)).detach();
-  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
-  while (pending.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
-    if (monitor(local).running() && std::chrono::steady_clock::now() < deadline) continue;
-    throw http_error(503,
-                     "looking up " + base::quoted(text) + " takes too long; ask with its IP:PORT");
-  }
-  const base::resolved_host found = pending.get();
-  return found.addresses.empty() ? std::nullopt : std::optional(found.addresses.front());
-}
-
-/// Whether this is the address of a single process, to which we can send a test packet.
-bool is_inspectable(const endpoint& address) {
-  return address.port != 0 && !address.is_unspecified() && !address.is_multicast();
+  const auto found = look_up(local, text, own_port);
+  return found.empty() ? std::nullopt : std::optional(found.front());
 }
 
 /// Returns the network path to or from the examined process on which UDP or TCP has failed. The
@@ -139,7 +117,7 @@ class investigation {
  private:
   inspection await_inspection(std::future<result<inspection>> pending) {
     if (pending.wait_for(2 * query_timeout(cluster_)) != std::future_status::ready)
-      throw http_error(503, "a callback of this member is blocked; ask another member");
+      throw http_error(503, "this member is stuck; ask another member");
     auto found = pending.get().or_throw();
     if (found.udp == errc::busy || found.udp == errc::stopped) throw std::system_error(found.udp);
     return found;
@@ -173,7 +151,7 @@ class investigation {
     explained_.push_back(address);
     for (const auto& each : monitor(cluster_).tombstones())
       if (each.state == member_state::failed && each.address != address) ++evidence.other_failures;
-    auto pending = begin_inspection(cluster_, address);
+    auto pending = extension(cluster_).inspect(address);
     if (listed_member) {
       auto peers = checking_peers_for(listed_member->name);
       if (listed_member->present()) peers.push_back(listed_member->name);
@@ -195,7 +173,8 @@ class investigation {
     if (inspected.advertised != address) {
       evidence.answers_as_advertised =
           is_inspectable(inspected.advertised) &&
-          await_inspection(begin_inspection(cluster_, inspected.advertised)).name == inspected.name;
+          await_inspection(extension(cluster_).inspect(inspected.advertised)).name ==
+              inspected.name;
     }
     evidence.peers_to_us = ask_peers(evidence.self.name, checking_peers_for(inspected.name));
     if (!evidence.member_with_name) return evidence;
@@ -311,21 +290,43 @@ class investigation {
 
 }  // namespace
 
+std::vector<endpoint> look_up(const cluster& local, const std::string& host,
+                              std::uint16_t default_port) {
+  const auto colon = host.find(':');
+  std::uint16_t port = default_port;
+  if (colon != host.npos && !base::parse_number(std::string_view(host).substr(colon + 1), port))
+    return {};
+  // The DNS lookup can't be interrupted, so it runs on a detached thread. Otherwise it would delay
+  // stopping the member, which waits for the thread of this request.
+  const int family = local.self().address.is_v4() ? AF_INET : AF_INET6;
+  std::packaged_task<base::resolved_host()> lookup([name = host.substr(0, colon), port, family] {
+    return base::resolve_host(name, port, family);
+  });
+  auto pending = lookup.get_future();
+  base::start_thread("lifering-dns", std::move(lookup)).detach();
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(20);
+  while (pending.wait_for(std::chrono::milliseconds(100)) != std::future_status::ready) {
+    if (monitor(local).running() && std::chrono::steady_clock::now() < deadline) continue;
+    throw http_error(503, "looking up " + base::quoted(host) + " takes too long; check the DNS");
+  }
+  return pending.get().addresses;
+}
+
 /// Tests whether we reach the member that the query names over UDP and TCP, and answers with the
 /// result. If the query names this member, tests the path to the query's sender instead. The query
 /// carries a name and not an address, so that a forged query can't make us contact arbitrary hosts.
 void peer_service::answer_reach(const incoming_query& query) {
-  try_to_reach(query.payload == cluster_.name() ? query.from : query.payload, query.respond);
+  if (auto reach = try_to_reach(query.payload == cluster_.name() ? query.from : query.payload))
+    query.respond(*std::move(reach));
 }
 
-void peer_service::try_to_reach(const std::string& name, std::function<void(std::string)> done) {
+std::optional<std::string> peer_service::try_to_reach(const std::string& name) const {
   const auto known = find_known(cluster_, &member::name, name);
-  if (!known) return;
-  extension(cluster_).inspect(known->address, [name, done](const result<inspection>& found) {
-    if (!found || found.value.udp == errc::busy) return;
-    const auto reached = found.value.name == name ? reachability_of(found.value) : reachability{};
-    done(std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -"));
-  });
+  if (!known) return std::nullopt;
+  const auto found = extension(cluster_).inspect(known->address).get();
+  if (!found || found.value.udp == errc::busy) return std::nullopt;
+  const auto reached = found.value.name == name ? reachability_of(found.value) : reachability{};
+  return std::string(reached.udp ? "udp" : "-") + (reached.tcp ? " tcp" : " -");
 }
 
 /// Answers with our recent rejections, as a JSON array of [reason, address, name, age in seconds].

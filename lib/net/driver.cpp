@@ -492,6 +492,7 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
       apply(swim::stream_ended{from.id(), {}});
       break;
     case step::refuse:
+      rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
       apply(swim::stream_ended{from.id(), errc::wrong_key,
                                "it lacks our key, or requires encryption that we don't apply; " +
                                    codec_.describe_keys()});
@@ -505,6 +506,8 @@ void driver::frame_received(stream& from, wire::bytes_view frame) {
 void driver::frame_refused(stream& from, wire::decode_error error, wire::bytes_view bytes) {
   ++count_.streams_failed;
   const auto code = report_dropped(error, bytes, from.peer(), !swim::is_accepted(from.id()));
+  if (code == errc::wrong_key)
+    rejections_.add_key_mismatch(from.peer(), !swim::is_accepted(from.id()));
   if (code == errc::wrong_key && swim::is_accepted(from.id())) {
     send_handshake(from, wire::stream_handshake::key_mismatch());
     from.close();

@@ -2,8 +2,10 @@
 // that an operator can find out why a process doesn't become a member.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <lifering/detail/diagnostics.hpp>
+#include <lifering/error.hpp>
 #include <utility>
 #include <vector>
 
@@ -20,18 +22,31 @@ class rejection_log {
   void add(std::error_code reason, endpoint address, bool is_listening_port,
            std::string name = {}) {
     if (!is_listening_port) address.port = 0;
-    rejection latest{reason, address, std::chrono::steady_clock::now(), std::move(name)};
-    std::erase_if(entries_, [&latest](const rejection& each) {
-      return each.address == latest.address && each.reason == latest.reason &&
-             each.name == latest.name;
-    });
-    if (entries_.size() == entries_max) entries_.erase(entries_.begin());
-    entries_.push_back(std::move(latest));
+    add({reason, address, std::chrono::steady_clock::now(), std::move(name)});
+  }
+
+  /// Records that the other end of a TCP connection has another encryption key.
+  void add_key_mismatch(endpoint peer, bool is_listening_port) {
+    if (!is_listening_port) peer.port = 0;
+    add({errc::wrong_key, peer, std::chrono::steady_clock::now(), {}, /*is_over_tcp=*/true});
   }
 
   const std::vector<rejection>& entries() const noexcept { return entries_; }
 
  private:
+  void add(rejection latest) {
+    const auto earlier = std::ranges::find_if(entries_, [&latest](const rejection& each) {
+      return each.address == latest.address && each.reason == latest.reason &&
+             each.name == latest.name;
+    });
+    if (earlier != entries_.end()) {
+      latest.is_over_tcp = latest.is_over_tcp || earlier->is_over_tcp;
+      entries_.erase(earlier);
+    }
+    if (entries_.size() == entries_max) entries_.erase(entries_.begin());
+    entries_.push_back(std::move(latest));
+  }
+
   std::vector<rejection> entries_;
 };
 

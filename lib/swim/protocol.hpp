@@ -132,6 +132,8 @@ class protocol {
   /// may have accepted it.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
+  /// The seeds of all joins so far.
+  const std::vector<std::string>& seeds() const noexcept { return joiner_.seeds(); }
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
   /// The error with which a seed has recently refused our join, such as wrong_key, if there is one.

@@ -18,15 +18,13 @@ struct evidence {
   void resize(std::size_t count) {
     members.resize(count);
     for (std::size_t i = 0; i < count; ++i)
-      answers.answers[members[i].name = std::string(1, static_cast<char>('a' + i))];
+      answers.conditions[members[i].name = std::string(1, static_cast<char>('a' + i))];
     answers.members = lifering::member_list(members);
   }
 
   void report(const std::string& names, const char* flags, const char* text) {
-    for (const char name : names) {
-      answers.answers[{name}].flags = flags;
-      answers.answers[{name}].component_reports = text;
-    }
+    for (const char name : names)
+      answers.conditions[{name}] = {flags, text};
   }
 
   void share_shards(std::size_t count, std::uint8_t bits) {
@@ -59,12 +57,21 @@ TEST_CASE("each kind of fault has its own headline and sentence, and marks its o
   };
   const std::string unhealthy = "Unhealthy, with 5 present: ";
   const std::string see_guide = R"( would suit them; see "Large clusters" in the guide.)";
-  const char* const unasked = "No fault is known, but the members have yet to answer.";
+  const char* const unheard = "No fault is known of 4 of the 5 members.";
   // clang-format off
   const row rows[] = {
       {[](evidence&) {}, "All 5 members agree.", healthy(5)},
       {[](evidence& e) { e.resize(2); }, "Both members agree.", healthy(2)},
-      {[](evidence& e) { e.answers = {}; }, unasked, unasked},
+      {[](evidence& e) { e.answers = {}; }, "The members have yet to answer.", unhealthy + "the members have yet to answer."},
+      {[](evidence& e) { e.answers.conditions.erase("b"); }, unheard, unheard + std::string(R"( Not heard: "b".)")},
+      {[](evidence& e) { e.report("b", "-", ""), ++e.members[1].epoch; }, unheard, unheard + std::string(R"( Not heard: "b".)")},
+      {[](evidence& e) { e.report("b", "-", "x"), e.report("cd", "~", "y"); },
+       R"("b" has an application that reports a fault.)",
+       unhealthy + R"("b" has an application that reports a fault; "c" and "d" hang in a listener or callback.)",
+       "b unhealthy c stalled d stalled "},
+      {[](evidence& e) { e.answers.with_other_key = {*lifering::endpoint::parse("10.0.0.9:1")}; },
+       "The cluster is split by its encryption key.",
+       unhealthy + "the cluster is split by its encryption key (we have none, and another answers at 10.0.0.9:1; give all members the same key file)."},
       {[](evidence& e) { e.resize(1), e.answers.join_problem = "x\n"; },
        "This member is alone.", R"(Unhealthy, with 1 present: this member is alone (x\x0a).)", "a alone "},
       {[](evidence& e) { e.answers.silent = {"b", "gone"}; },

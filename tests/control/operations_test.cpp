@@ -6,6 +6,8 @@
 #include <lifering/cluster/keyring.hpp>
 #include <lifering/control.hpp>
 #include <lifering/detail/extension.hpp>
+#include <lifering/testing.hpp>
+#include <map>
 
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
@@ -67,19 +69,69 @@ struct operated_trio {
     }
   }
 
-  /// Runs `fault` when c has taken a step of a rotation, and before it takes the next.
-  void after_step(const std::string& step, const std::function<void()>& fault) {
-    lifering::messenger(c.member).on_query(
-        "lifering.keys", [=, done = false](const lifering::incoming_query& query) mutable {
-          if (query.payload.starts_with(step) && !std::exchange(done, true)) fault();
-        });
+  /// Runs `fault` when c is asked for a step of a rotation, and before it takes that step.
+  void before_step(const std::string& step, const std::function<void()>& fault) {
+    const lifering::extension host(c.member);
+    c.routes.reset();  // Components get a query in the order in which they were attached.
+    host.attach(store);
+    host.on_operator_query(store, "lifering.keys", [=, this](const auto& query) {
+      if (query.payload.starts_with(step) && !has_caused_fault.exchange(true)) fault();
+    });
+    c.routes.emplace(c.member);
   }
 
+  std::atomic<bool> has_caused_fault = false;
   lifering::part store;  ///< A service that a case may attach to a member.
   operated_member a{operated_options("a")};
   operated_member b{operated_options("b")};
   operated_member c{operated_options("c")};
   const std::vector<std::string> first_key = a.keys->ids();
+};
+
+/// "a" and "b" are cut off from "c", "d" and "e", and go on running.
+struct partitioned_five {
+  partitioned_five() {
+    for (const char name : std::string("abcde"))
+      start(name);
+    REQUIRE(comes_to_say('c', "all 5 members"));
+    network.partition({"a", "b"});
+    await_sizes("ab", 2);
+    await_sizes("cde", 3);
+  }
+
+  /// Starts a member, or replaces its process without a leave.
+  void start(char name, std::vector<std::string> seeds = {}) {
+    all.erase(name);
+    auto options = member_options({name});
+    options.placement.segments = 10;
+    options.protocol.missing_time = 0s;
+    options.seeds = std::move(seeds);
+    all.try_emplace(name, network.attach(options));
+  }
+
+  void await_sizes(const std::string& names, std::size_t size) {
+    for (const char name : names)
+      REQUIRE(eventually([&] { return all.at(name).member.members().size() == size; }));
+  }
+
+  bool comes_to_say(char name, const std::string& part,
+                    const lifering::control::request& asked = {"GET", "/status"}) {
+    std::string body;
+    const auto& routes = *all.at(name).routes;
+    if (eventually([&] { return (body = routes(asked).body).find(part) != body.npos; }))
+      return true;
+    UNSCOPED_INFO(body << " lacks " << part);
+    return false;
+  }
+
+  void overrule_and_rotate() {
+    for (const char* name : {"a", "b"})
+      static_cast<void>(lifering::monitor(all.at('c').member).forget(name));
+    REQUIRE(comes_to_say('c', R"({"key":)", {"POST", "/keys/rotate", {{"without_left", ""}}}));
+  }
+
+  lifering::testing::network network;
+  std::map<char, operated_member> all;
 };
 
 }  // namespace
@@ -196,13 +248,13 @@ TEST_CASE_METHOD(operated_trio, "a rotation that one member can't follow changes
     make_read_only();
   }
   SECTION("a file that becomes read-only") {
-    after_step("check", make_read_only);
+    before_step("install", make_read_only);
   }
   SECTION("plain packets are accepted") {
     c.keys->set_mode(lifering::encryption_mode::accept);
   }
   SECTION("the key is taken away again") {
-    after_step("install", [this] {
+    before_step("verify", [this] {
       std::ofstream(c.file) << std::string(64, 'a');
       c.keys->reload().or_throw();
     });
@@ -228,7 +280,7 @@ TEST_CASE_METHOD(operated_trio, "a degraded component stops a rotation, but movi
 }
 
 TEST_CASE_METHOD(operated_trio, "a rotation that stops halfway can be repeated", "[operations]") {
-  after_step("verify", [this] { c.scratch.set_mode(0400); });
+  before_step("use", [this] { c.scratch.set_mode(0400); });
   CHECK_THAT(a.rotate().body, ContainsSubstring("go back to the old key"));
   CHECK(b.keys->ids().front() == first_key.front());
   c.keys->reload().or_throw();  // As a restart would.
@@ -252,6 +304,95 @@ TEST_CASE_METHOD(operated_trio, "a rotation does not wait for a member that was 
   operated_member d(operated_options("d"));
   d.member.join(seeds_of(a.member)).or_throw();
   CHECK_THAT(a.rotate().body, ContainsSubstring(R"("members":3,"left":["c"])"));
+}
+
+TEST_CASE_METHOD(partitioned_five, "a newcomer or a restart is no proof that a member is gone",
+                 "[operations][long]") {
+  std::string reason = R"(\"a\" and \"b\" have failed)";
+  SECTION("newcomers") {
+    start('f');
+    start('g');
+    await_sizes("cdefg", 5);
+  }
+  SECTION("one restart after the other") {
+    for (const char name : std::string("cde")) {
+      start(name);
+      REQUIRE(comes_to_say(name, "all 3 members"));
+    }
+  }
+  SECTION("all restart at once, and so remember nobody") {
+    for (const char name : std::string("cde"))
+      all.erase(name);
+    for (const char name : std::string("cde"))
+      start(name);
+    reason = "no member answers at the seed 10.0.0.1:7946, 10.0.0.2:7946;";
+  }
+  REQUIRE(comes_to_say('c', R"("well":true)"));
+  const auto first_key = all.at('c').keys->ids();
+  CHECK(comes_to_say('c', reason, {"POST", "/keys/rotate"}));
+  CHECK(all.at('c').keys->ids() == first_key);
+
+  overrule_and_rotate();
+  network.heal();
+  for (const char name : std::string("abcde")) {
+    const std::string own_key = all.at(name).keys->ids().front();
+    CHECK(comes_to_say(name, "split by its encryption key (ours is " + own_key));
+  }
+}
+
+TEST_CASE_METHOD(partitioned_five, "a split is a fault only while the other side runs",
+                 "[operations][long]") {
+  for (const char name : std::string("cde")) {  // The seeds don't reveal this split.
+    start(name, {name == 'c' ? "10.0.0.4" : "10.0.0.3"});
+    REQUIRE(comes_to_say(name, "all 3 members"));
+  }
+  overrule_and_rotate();
+  network.heal();
+  CHECK(comes_to_say('c', R"(at 10.0.0.1:7946 for \"a\")"));
+  CHECK(comes_to_say('c', "\nlifering_cluster_healthy 0", {"GET", "/metrics"}));
+  CHECK(comes_to_say('a', "split by its encryption key"));
+  overrule_and_rotate();  // The holder of a leaked key can't hold up the next rotation.
+  all.erase('a');
+  all.erase('b');
+  CHECK(comes_to_say('c', R"("well":true)"));
+}
+
+TEST_CASE_METHOD(operated_trio, "a silent seed of any join stops a rotation until it is overruled",
+                 "[operations][long]") {
+  static_cast<void>(a.member.join({own_host() + ":1"}, 1s));
+  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().empty(); }));
+  CHECK_THAT(a.rotate().body, ContainsSubstring("no member answers at the seed " + own_host()));
+  check_keys(first_key);
+  CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
+}
+
+TEST_CASE_METHOD(operated_trio, "a stranger with another key is no fault of the cluster",
+                 "[operations]") {
+  operated_member stranger(operated_options("stranger"), 'b');
+  CHECK(stranger.member.join(seeds_of(a.member)).error == lifering::errc::wrong_key);
+  CHECK_THAT(a.why(seeds_of(stranger.member)[0]), ContainsSubstring("wrong_key"));
+  CHECK(eventually([this] { return a.status().find(R"("well":true)") != std::string::npos; }));
+}
+
+TEST_CASE_METHOD(operated_trio, "a rotation stops for a member that only a peer misses",
+                 "[operations]") {
+  c.routes.reset();
+  lifering::messenger(c.member).on_query("lifering.view", [this](const auto& query) {
+    auto replies = messenger(c.member).query({"lifering.view", "", {"b"}}, patience);
+    const std::string& answer = replies.value.answers["b"];
+    query.respond(answer.substr(0, answer.find('\n')) + "\n\n12345 \n");
+  });
+  CHECK(eventually([this] { return a.rotate().body.find("rotate there") != std::string::npos; }));
+  c.member.stop();
+}
+
+TEST_CASE_METHOD(operated_trio, "a member whose disk hangs in a rotation can still be drained",
+                 "[operations][long]") {
+  std::promise<void> mended;
+  before_step("check", [disk = mended.get_future().share()] { disk.wait(); });
+  CHECK(eventually([this] { return a.rotate().status != 200 && has_caused_fault; }));
+  (*a.routes)({"POST", "/phase", {{"name", "c"}, {"phase", "draining"}}});
+  CHECK(eventually([this] { return c.member.self().phase == lifering::member_phase::draining; }));
 }
 
 TEST_CASE_METHOD(operated_trio, "two rotations at once don't split the cluster", "[operations]") {

@@ -1,6 +1,7 @@
 // What each route answers and changes, on members in memory. The fields are those of the guide's
 // page on HTTP, on which `lifering` and the status page rely.
 #include <deque>
+#include <future>
 #include <lifering/control.hpp>
 #include <lifering/ring/hash.hpp>
 #include <lifering/testing.hpp>
@@ -41,6 +42,7 @@ struct trio {
     auto given = network.attach(never_failing_options(name));
     given.placement.segments = 10;
     given.log = log.sink();
+    given.health = {.bad_for = 0s, .good_for = 0s};
     if (name != "a") given.services = {{"db", name + ":5432"}};
     return given;
   }
@@ -272,7 +274,8 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   CHECK(stream.more(0ms).empty());
 }
 
-TEST_CASE("status and why name a member under flap damping", "[long]") {
+TEST_CASE("a member under flap damping is a fault only while it runs, or until it is replaced",
+          "[long]") {
   lifering::testing::network network;
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefghi")) {
@@ -293,10 +296,22 @@ TEST_CASE("status and why name a member under flap damping", "[long]") {
     network.heal();
   }
   const lifering::control::handler handle(a);
-  CHECK_THAT(handle({"GET", "/status"}).body, ContainsSubstring(R"(\"i\" is held down for)"));
+  const auto status_says = [&](const char* part) {
+    return handle({"GET", "/status"}).body.find(part) != std::string::npos;
+  };
+  CHECK(eventually([&] { return status_says(R"(\"i\" is held down for)"); }));
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
   }));
+  // Once its host is gone, it is a failed member, which a new one replaces.
+  network.partition({"i"});
+  CHECK(eventually([&] { return status_says(R"("held_down":[])"); }));
+  auto options = network.attach(member_options("j"));
+  options.placement.segments = 10;
+  cluster j(options);
+  j.start();
+  CHECK(eventually([&] { return status_says(R"("well":true)"); }));
+  CHECK(lifering::extension(a).hold_downs().contains("i"));
 }
 
 TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second", "[long]") {
@@ -306,16 +321,17 @@ TEST_CASE("scrapes find any member's fault, and ask at most 32 members a second"
     lifering::control::handler routes{member};
   };
   std::atomic<int> questions = 0;
-  lifering::part store;
+  lifering::part store, counter;
   lifering::testing::network network;
   std::deque<watched> all;
   for (int i = 10; i < 50; ++i) {
     auto options = network.attach(never_failing_options(std::to_string(i)));
     options.placement.segments = 12;
     cluster& added = all.emplace_back(options).member;
-    messenger(added).on_query("lifering.view", [&](const lifering::incoming_query& asked) {
-      questions += asked.payload == "routine";
-    });
+    lifering::extension(added).attach(counter);
+    lifering::extension(added).on_operator_query(
+        counter, "lifering.view",
+        [&](const lifering::incoming_query& asked) { questions += asked.payload == "routine"; });
     added.start();
   }
   for (watched& each : all)
@@ -510,6 +526,65 @@ TEST_CASE("a survey asks again while a view differs, and keeps what only the fir
   all.c.stop();
 }
 
+TEST_CASE("an application's fault is the cluster's, with or without routes, but a drain is not") {
+  trio all;
+  all.c.drain();
+  CHECK(all.comes_to_say({"GET", "/status"}, "Healthy: all 3 members"));
+  for (cluster* sick : {&all.a, &all.b, &all.c}) {
+    INFO(sick->name());
+    monitor(*sick).set_health(false);
+    CHECK(all.comes_to_say({"GET", "/status"}, R"("unhealthy":[")" + sick->name() + "\"]"));
+    CHECK(all.comes_to_say({"GET", "/overview"}, "has an application that reports a fault"));
+    CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 0"));
+    CHECK(all.comes_to_say({"GET", "/metrics"}, std::string("\nlifering_member_healthy ") +
+                                                    (sick == &all.a ? '0' : '1')));
+    CHECK(all.comes_to_find(sick->name(), {"unhealthy"}));
+    monitor(*sick).set_health(true);
+    CHECK(all.comes_to_say({"GET", "/status"}, R"("well":true)"));
+  }
+}
+
+TEST_CASE("the cluster is not healthy before a member has answered") {
+  trio all;
+  CHECK_THAT(all.of_a({"GET", "/metrics"}).body, ContainsSubstring("\nlifering_cluster_healthy 0"));
+  CHECK(all.comes_to_say({"GET", "/metrics"}, "\nlifering_cluster_healthy 1"));
+}
+
+TEST_CASE("the operator's commands work on members whose listeners and callbacks hang", "[long]") {
+  trio all;
+  std::promise<void> mended;  // Its destructor lets the members go on.
+  const auto hang = [disk = mended.get_future().share()](const auto&) { disk.wait(); };
+  const bool is_listener = GENERATE(true, false);
+  CAPTURE(is_listener);
+  for (cluster* each : {&all.a, &all.b}) {
+    if (is_listener) {
+      messenger(*each).on_query("work", hang);
+      continue;
+    }
+    const freezer frozen(*each);  // So the result comes later, on the thread of the callbacks.
+    each->update({.metadata = "x"}, hang);
+  }
+  // These are more than a member lets wait for its application.
+  for (cluster* asker : {&all.b, &all.c}) {
+    for (int i = 0; i < 100 && is_listener; ++i)
+      lifering::extension(*asker).notify({"work", "", {"a", "b"}}, 1s);
+  }
+  CHECK(all.comes_to_say({"GET", "/status"}, R"("stalled":["a","b"])"));
+  CHECK(all.comes_to_find("b", {"stalled"}));
+  for (const std::string phase : {"draining", "serving"}) {
+    all.ask("POST", "/phase", {{"name", "b"}, {"phase", phase}});
+    CHECK(all.ask("GET", "/confirmed", {{"name", "b"}})["phase"].text() == phase);
+    CHECK(all.c.ring().size() == (phase == "serving" ? 3 : 2));
+  }
+  CHECK(all.ask("POST", "/pin", {{"key", "k"}, {"member", "b"}})["owner"].text() == "b");
+  CHECK(all.comes_to_say({"GET", "/keys"}, R"({"name":"b","encryption":"off")"));
+  CHECK(all.ask("POST", "/drain", {{"wait", ""}})["phase"].text() == "draining");
+  CHECK(all.of_b({"POST", "/leave"}).status == 200);
+  CHECK(all.comes_to_say({"GET", "/status"}, R"("stalled":["a"])"));
+  mended.set_value();
+  CHECK(all.comes_to_say({"GET", "/status"}, R"("well":true)"));
+}
+
 TEST_CASE("a member declines a query that it can't carry out") {
   trio all;
   const std::tuple<const char*, const char*, bool> rows[] = {
@@ -646,9 +721,6 @@ TEST_CASE("members that failed long ago stay listed, and stop a rotation", "[lon
   cluster& a = all.at('a');
   const lifering::control::handler routes(a);
   REQUIRE(eventually([&] { return a.ring().size() == 7; }));
-  // Now "a" hears from everybody. A member that was last heard before another one joined would
-  // count as replaced by it.
-  REQUIRE(a.agreed(patience));
   for (const char name : std::string("efg"))
     all.erase(name);
   REQUIRE(eventually([&] { return a.members().size() == 4; }));
@@ -737,7 +809,7 @@ TEST_CASE("status and overview have the fields that `lifering` and the status pa
       '{' + verdict + self +
           R"("fingerprint":true,"balancer":[],"advice":[],"services":[],"failed":[],"held_down":[],)"
           R"("silent":[],"differing":[],"unsettled":[],"degraded":[],"exhausted":[],"blocked":[],)"
-          R"("members":3})");
+          R"("unhealthy":[],"stalled":[],"split":[],"unheard":[],"members":3})");
   CHECK(whole("/overview") ==
         '{' + self + R"("running":true,"members":3,)" + verdict +
             R"("ring":"","fingerprint":true,"rings":["db"],"matches":0,"others":[]})");

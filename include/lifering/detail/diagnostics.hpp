@@ -1,4 +1,5 @@
-// Internal, and not installed. What a member knows about processes that are not members.
+// Internal, and not installed. What a member knows about its own health, and about processes that
+// are not members.
 #pragma once
 
 #include <chrono>
@@ -8,6 +9,27 @@
 #include <system_error>
 
 namespace lifering {
+
+/// What a member says about its own health. Every member answers a query of `topic` with `flags`, a
+/// line break and as much of `component_reports` as fits, whatever its application is doing.
+struct member_condition {
+  std::string flags;              ///< Any of the characters below. Empty for a healthy member.
+  std::string component_reports;  ///< The status texts of its components.
+
+  static constexpr char topic[] = "lifering.condition";  ///< The topic of that query.
+
+  /// A component is still moving data, or can't serve requests.
+  static constexpr char rebalancing_flag = '!';
+  static constexpr char degraded_flag = '?';        ///< A component works only in a reduced way.
+  static constexpr char no_descriptors_flag = '#';  ///< The member can't open a file descriptor.
+  static constexpr char unhealthy_flag = '-';       ///< See monitor::set_health().
+  /// One call of a listener or a callback has been running for longer than `call_time_max`.
+  static constexpr char stalled_flag = '~';
+  static constexpr std::chrono::seconds call_time_max{3};  ///< See `stalled_flag`.
+
+  /// Whether `flags` has this character.
+  bool has(char flag) const noexcept { return flags.find(flag) != std::string::npos; }
+};
 
 /// What extension::inspect() found at an address. If nothing could be tried, `udp` and `tcp` are
 /// both `busy` (16 inspections were under way) or both `stopped` (this member has left).
@@ -34,8 +56,8 @@ struct inspection {
   std::string join_problem{};
 };
 
-/// A sender that this member has rejected. If `name` is empty, only the source address of its
-/// packets is known, which anybody can forge.
+/// A sender that this member has rejected, or a process that has refused our encryption key.
+/// If `name` is empty, only the source address of its packets is known, which anybody can forge.
 struct rejection {
   /// `wrong_version`, `wrong_cluster` or `wrong_key` for unreadable packets;
   /// `wrong_placement`, `invalid_address`, `name_in_use` or `too_many_members` for a refused join.
@@ -43,6 +65,7 @@ struct rejection {
   endpoint address;  ///< Its advertised or source address. The port is 0 if it is unknown.
   std::chrono::steady_clock::time_point time;  ///< When it last tried.
   std::string name{};                          ///< Empty for unreadable packets.
+  bool is_over_tcp = false;  ///< A connection has shown this, so the IP address is not forged.
 };
 
 }  // namespace lifering

@@ -6,6 +6,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <future>
 #include <lifering/cluster.hpp>
 #include <lifering/cluster/message.hpp>
 #include <lifering/cluster/metrics.hpp>
@@ -123,6 +124,9 @@ class LIFERING_API extension {
   /// Why nobody should follow this member's ring, such as "isolated". Empty if it can be trusted.
   std::string reason_to_distrust_ring() const;
 
+  /// What this member says about its own health.
+  member_condition condition() const;
+
   /// Whether `options::warm_up` is still raising this member's weight. Takes no lock.
   bool warming_up() const noexcept;
 
@@ -158,10 +162,18 @@ class LIFERING_API extension {
 
   /// Asks the process at an address who it is, over UDP and TCP, to reveal a firewall or a
   /// differing setting. Takes at most 14 probe timeouts. Throws invalid_address.
+  /// The future doesn't depend on the thread of the callbacks, which the application may block.
+  std::future<result<inspection>> inspect(const endpoint& address) const;
   pending_call inspect(const endpoint& address, callback<result<inspection>> done) const;
 
   /// The last 32 rejected senders, oldest first. At most a second old.
   std::vector<rejection> rejections() const;
+
+  /// The seeds of all joins so far, as they were given. At most a second old.
+  std::vector<std::string> seeds() const;
+
+  /// The addresses of the seeds whose last attempt has failed. At most a second old.
+  std::vector<endpoint> failing_seeds() const;
 
   /// Like messenger::query(), but doesn't wait, and ignores the replies.
   void notify(question asked, std::chrono::milliseconds timeout) const;
@@ -169,13 +181,17 @@ class LIFERING_API extension {
   /// Waits until all peers have confirmed this member's own changes. Unlike cluster::agreed(), it
   /// doesn't need equal rings, so it succeeds even while other members keep changing.
   result<member_names> confirmed(std::chrono::milliseconds timeout) const;
-  pending_call confirmed(std::chrono::milliseconds timeout,
-                         callback<result<member_names>> done) const;
 
   // Components.
 
   /// Registers a component. If it calls report(), component_reports() lists it under `name`.
   void attach(part& added, std::string name = {}) const;
+
+  /// Makes an attached component answer the queries of a topic, in place of the application's
+  /// listeners. It is for the operator's commands, which are needed most when the application
+  /// hangs. So each call of `answer` has a thread to itself, and may block for a bounded time.
+  void on_operator_query(const part& component, std::string topic,
+                         std::function<void(const incoming_query&)> answer) const;
 
   /// Withdraws a component and its report, if it is attached, and waits until its functions have
   /// returned on other threads.

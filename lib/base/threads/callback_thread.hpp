@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <deque>
@@ -61,6 +62,13 @@ class callback_thread {
     return queue_->thread_id_.load() == std::this_thread::get_id();
   }
 
+  /// For how long the current task has been running. Zero if there is none.
+  std::chrono::steady_clock::duration time_in_call() const {
+    const unique_lock lock(queue_->mutex_);
+    if (queue_->running_ticket_ == 0) return {};
+    return std::chrono::steady_clock::now() - queue_->running_since_;
+  }
+
   /// Waits until the tasks that were posted so far have ended, and those that they have posted.
   /// In a task, or in a forked child, it returns at once.
   void flush() {
@@ -92,6 +100,7 @@ class callback_thread {
           has_task_.wait(lock);
         if (tasks_.empty()) return;
         running_ticket_ = tasks_.front().first;
+        running_since_ = std::chrono::steady_clock::now();
         std::function<void()> task = std::move(tasks_.front().second);
         tasks_.pop_front();
         lock.unlock();
@@ -120,6 +129,7 @@ class callback_thread {
     std::uint64_t last_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
     /// The sequence number (ticket) of the running task, or 0 if none is running.
     std::uint64_t running_ticket_ LIFERING_GUARDED_BY(mutex_) = 0;
+    std::chrono::steady_clock::time_point running_since_ LIFERING_GUARDED_BY(mutex_);
     bool is_closed_ LIFERING_GUARDED_BY(mutex_) = false;
   };
 

@@ -151,6 +151,7 @@ void dispatcher::deliver(unique_lock& lock, const Value& value, listener_id afte
     LIFERING_CHECK(calling_thread_ == std::thread::id());
     calling_thread_ = std::this_thread::get_id();
     called_listener_ = next->first;
+    call_began_ = std::chrono::steady_clock::now();
     auto listener = next->second;
     lock.unlock();
     try {
@@ -166,6 +167,12 @@ void dispatcher::deliver(unique_lock& lock, const Value& value, listener_id afte
     state_changed_.notify_all();
     next = all.upper_bound(called_listener_);
   }
+}
+
+std::chrono::steady_clock::duration dispatcher::time_in_call() const {
+  const base::unique_lock lock(mutex_);
+  if (calling_thread_ == std::thread::id()) return {};
+  return std::chrono::steady_clock::now() - call_began_;
 }
 
 void dispatcher::report_exception(std::exception_ptr thrown) {

@@ -3,6 +3,7 @@
 
 #include <asio/any_io_executor.hpp>
 #include <asio/strand.hpp>
+#include <chrono>
 #include <condition_variable>
 #include <cstdint>
 #include <exception>
@@ -87,6 +88,9 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   /// since it would wait for itself; an assertion checks that.
   void await_idle();
 
+  /// For how long the current call of a listener has been running. Zero if there is none.
+  std::chrono::steady_clock::duration time_in_call() const;
+
   /// Counts and logs an exception that the application threw.
   void report_exception(std::exception_ptr thrown);
 
@@ -163,6 +167,7 @@ class dispatcher : public std::enable_shared_from_this<dispatcher> {
   std::thread::id calling_thread_ LIFERING_GUARDED_BY(mutex_);
   /// The listener that `calling_thread_` is running.
   listener_id called_listener_ LIFERING_GUARDED_BY(mutex_){};
+  std::chrono::steady_clock::time_point call_began_ LIFERING_GUARDED_BY(mutex_);
   counts counts_ LIFERING_GUARDED_BY(mutex_);  ///< The statistics of deliveries, for the metrics.
 };
 

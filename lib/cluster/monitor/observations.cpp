@@ -28,6 +28,7 @@ void observations::advance(net::driver& driver, bool is_unhealthy, base::time_po
   refresh_tombstones(driver.protocol());
   refresh_measurements(driver, is_unhealthy);
   refresh_peers(driver.protocol(), now);
+  refresh_seeds(driver.protocol());
   // The next refresh is in about a second. It is aligned to 100 ms, so that several members on one
   // machine wake the processor at the same time.
   due_ = base::round_up(now + std::chrono::milliseconds(950), std::chrono::milliseconds(100));
@@ -87,6 +88,14 @@ void observations::refresh_peers(const swim::protocol& protocol, base::time_poin
   peers_compared_with_ = announced_rings_;
 }
 
+void observations::refresh_seeds(const swim::protocol& protocol) {
+  const base::unique_lock lock(mutex_);
+  seeds_ = protocol.seeds();
+  failing_seeds_.clear();
+  for (const auto& report : protocol.seed_reports())
+    if (const auto address = endpoint::parse(report.seed)) failing_seeds_.push_back(*address);
+}
+
 std::vector<swim::view_row> observations::tombstone_rows() const {
   const base::unique_lock lock(mutex_);
   return tombstones_;
@@ -125,6 +134,21 @@ bool observations::is_missing(const swim::view_row& unreplaced) const {
 std::vector<rejection> observations::rejections() const {
   const base::unique_lock lock(mutex_);
   return rejections_;
+}
+
+std::vector<std::string> observations::seeds() const {
+  const base::unique_lock lock(mutex_);
+  return seeds_;
+}
+
+std::vector<endpoint> observations::failing_seeds() const {
+  const base::unique_lock lock(mutex_);
+  return failing_seeds_;
+}
+
+bool observations::is_unhealthy() const {
+  const base::unique_lock lock(mutex_);
+  return measurements_.unhealthy;
 }
 
 std::map<std::string, std::chrono::milliseconds> observations::hold_downs(

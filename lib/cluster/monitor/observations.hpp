@@ -69,6 +69,10 @@ class observations {
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
+  std::vector<std::string> seeds() const;
+  std::vector<endpoint> failing_seeds() const;
+  /// Whether the application's reports of bad health are keeping this member's keys away.
+  bool is_unhealthy() const;
   /// Reports which of `members` have the same ring as `ring`, which differ, and which are unknown.
   ring_agreement agreement(const ring_table& ring, const record_list& members,
                            base::time_point now) const;
@@ -85,6 +89,7 @@ class observations {
     friend bool operator==(const ring_state&, const ring_state&) = default;
   };
 
+  void refresh_seeds(const swim::protocol& protocol);
   /// Whether this member used to own keys, and has been gone for less than `missing_time`.
   bool is_missing(const swim::view_row& unreplaced) const;
 
@@ -108,6 +113,8 @@ class observations {
   /// Each peer's ring checksum, round-trip time and last contact.
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<std::string> seeds_ LIFERING_GUARDED_BY(mutex_);
+  std::vector<endpoint> failing_seeds_ LIFERING_GUARDED_BY(mutex_);
   /// The state of our own rings at the time when `peers_` was copied. Where `peers_` says that a
   /// peer has the same rings as we do, it means this state, which may since have changed.
   ring_state peers_compared_with_ LIFERING_GUARDED_BY(mutex_);

@@ -155,13 +155,18 @@ void querier::on_request(row_id peer, const endpoint& source, const query_reques
     return;
   }
   const auto is_unanswered = [](const received_query& query) { return !query.reply; };
-  if (std::cmp_equal(std::ranges::count_if(received_, is_unanswered), unanswered_max))
+  const auto& is_operator_topic = shared_.settings.is_operator_topic;
+  const bool is_from_operator = is_operator_topic && is_operator_topic(request.topic);
+  const auto waiting = std::ranges::count_if(received_, [&](const received_query& query) {
+    return is_unanswered(query) && query.is_from_operator == is_from_operator;
+  });
+  if (std::cmp_equal(waiting, is_from_operator ? unanswered_of_operator_max : unanswered_max))
     return drop(shared_.counters.dropped_query_limit);
-  static_assert(unanswered_max < remembered_max);
+  static_assert(unanswered_max + unanswered_of_operator_max < remembered_max);
   if (received_.size() == remembered_max) {
     received_.erase(std::ranges::find_if_not(received_, is_unanswered));
   }
-  received_.push_back({shared_.next_sequence(), asker, request.sequence, stream});
+  received_.push_back({shared_.next_sequence(), asker, request.sequence, stream, is_from_operator});
   shared_.emit(query_received{received_.back().ticket, std::string(asker->name()), request.topic,
                               request.payload, source});
 }

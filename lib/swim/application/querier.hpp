@@ -49,6 +49,8 @@ class querier {
   static constexpr std::size_t queries_max = 128;
   /// The most questions of peers that may wait for our application's answer.
   static constexpr std::size_t unanswered_max = 128;
+  /// The same for the questions of config::is_operator_topic, which are counted apart.
+  static constexpr std::size_t unanswered_of_operator_max = 96;
   /// How many questions we remember, so that a repeated one gets the same answer without the
   /// application being asked again.
   static constexpr std::size_t remembered_max = 256;
@@ -79,7 +81,8 @@ class querier {
     std::uint64_t ticket;  ///< Identifies the query in the application's answer_command.
     record_ptr asker;
     std::uint64_t sequence;  ///< The asker's number for the query, which our reply repeats.
-    std::optional<stream_id> stream;     ///< The TCP connection that the query came on, if any.
+    std::optional<stream_id> stream;  ///< The TCP connection that the query came on, if any.
+    bool is_from_operator = false;
     std::optional<query_reply> reply{};  ///< Empty until our application has answered.
   };
 

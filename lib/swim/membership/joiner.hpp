@@ -103,6 +103,7 @@ class joiner {
 
   /// The seeds whose last attempt failed.
   const std::vector<seed_report>& reports() const noexcept { return reports_; }
+  const std::vector<std::string>& seeds() const noexcept { return seeds_; }
 
   /// The error with which a seed has recently refused our join, such as wrong_key. It is kept while
   /// that seed restarts, and cleared after five reconnects without another refusal.

@@ -62,6 +62,10 @@ struct config {
   /// datagram.
   std::function<bool(const query_request&)> needs_stream;
 
+  /// Whether the queries of this topic are the operator's. They have a limit of their own, so that
+  /// they still get through when the application has stopped answering. Empty means that none is.
+  std::function<bool(std::string_view topic)> is_operator_topic;
+
   /// Returns the oldest record of member `name` that the application's rings use or are about to
   /// use, or null. Rings are rebuilt with a delay, so it may be older than the member table's. If
   /// the function is empty, the rings count as always up to date.

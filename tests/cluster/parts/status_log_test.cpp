@@ -20,6 +20,17 @@ struct logged_status {
 
 }  // namespace
 
+TEST_CASE("a datagram neither proves nor hides that a process has another key") {
+  lifering::net::rejection_log rejected;
+  const auto address = *lifering::endpoint::parse("10.0.0.1:7946");
+  rejected.add(lifering::errc::wrong_key, address, true);
+  CHECK_FALSE(rejected.entries().at(0).is_over_tcp);
+  rejected.add_key_mismatch(address, true);
+  rejected.add(lifering::errc::wrong_key, address, true);
+  REQUIRE(rejected.entries().size() == 1);
+  CHECK(rejected.entries()[0].is_over_tcp);
+}
+
 TEST_CASE("a member that stays alone logs each seed's error once a minute", "[status_log]") {
   logged_status test;
   const std::vector<lifering::swim::seed_report> seeds{{"one", "no address"}, {"two", "refused"}};
