@@ -12,6 +12,7 @@
 #   base ring compat swim wire net client cluster control cache balancer ownership tenants stores    the headers of that layer of lib/
 #   swim_values swim_state swim_membership    the lower folders of lib/swim; part of `swim`
 #   cache_store cache_wire cache_group cache_shards cache_loading    the lower folders of lib/cache; part of `cache`
+#   cluster_life    lib/cluster/life, the pure machines of the facade; part of `cluster`
 #   compat_api      <lifering/compat.hpp>; part of `public`, except in lib/
 #   ring_interface  ring/foreign.hpp, the only header of the ring that lib/compat may include; part of `ring`
 #   ares asio protobuf spdlog sodium xxhash cli11    the libraries from outside
@@ -75,6 +76,7 @@ set(rules
   "lib/wire                      : std value base swim wire protobuf sodium"
   "lib/net/dns/queries.cpp       : std impure system value base net asio ares"
   "lib/net                       : std impure system value base swim wire net asio"
+  "lib/cluster/life              : std public base ring swim cluster_life"
   "lib/cluster                   : std impure system public base ring swim wire net cluster asio"
   "lib/programs/cache            : std impure system public base net cache asio local programs"
   "lib/programs/common/command_line.cpp : std system value programs cli11"
@@ -102,7 +104,7 @@ set(rules
   "tests/ownership               : std impure system public base ownership local support catch asio"
   "tests/tenants                 : std impure system public base tenants local support catch asio"
   "tests/cache                   : std impure system public base cache local support catch asio"
-  "tests/sim                     : std impure system value base ring swim wire sim programs local support catch"
+  "tests/sim                     : std impure system value base ring swim wire cluster_life sim programs local support catch"
   "tests/fuzz/ring_table.cpp     : std public base client local"
   "tests/fuzz/control.cpp        : std impure system public base local"
   "tests/fuzz                    : std impure system value base ring swim wire net cache sim local support catch"
@@ -150,6 +152,8 @@ function(kind_of include own_folder out)
     set(kind "catch")
   elseif(path MATCHES "^cache/(store|wire|group|shards|loading)/")
     set(kind cache_${CMAKE_MATCH_1})
+  elseif(path MATCHES "^cluster/life/")
+    set(kind cluster_life)
   elseif(path MATCHES "^swim/(values|state|membership)/")
     set(kind swim_${CMAKE_MATCH_1})
   elseif(include MATCHES "^\"(balancer|base|cache|ring|compat|swim|wire|net|client|cluster|control|ownership|tenants|stores|support|sim)/")
@@ -185,6 +189,9 @@ function(kinds_allowed_in file out)
       endif()
       if("swim" IN_LIST kinds)
         list(APPEND kinds swim_values swim_state swim_membership)
+      endif()
+      if("cluster" IN_LIST kinds)
+        list(APPEND kinds cluster_life)
       endif()
       if("cache" IN_LIST kinds)
         list(APPEND kinds cache_store cache_wire cache_group cache_shards cache_loading)

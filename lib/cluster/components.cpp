@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "base/check.hpp"
-#include "base/text.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -121,36 +120,6 @@ void components::close() {
   base::unique_lock lock(mutex_);
   const auto threads = std::move(query_threads_);
   lock.unlock();  // The pool's destructor waits for tasks that take the mutex.
-}
-
-void components::await_hand_over(base::time_point deadline, outcome result,
-                                 std::function<void(outcome)> then) {
-  waits_.push_back({deadline, std::move(result), std::move(then)});
-}
-
-void components::advance(const std::function<bool(const component_report&)>& is_done,
-                         base::time_point now) {
-  if (waits_.empty()) return;
-  member_names busy;
-  for (const auto& [name, report] : reports()) {
-    if (report.available && !is_done(report)) busy.push_back(name);
-  }
-  for (wait& each : std::exchange(waits_, {})) {
-    if (busy.empty()) {
-      each.then(std::move(each.result));
-    } else if (now < each.deadline) {
-      waits_.push_back(std::move(each));
-    } else {
-      each.result.error = errc::timed_out;
-      each.result.reason = base::name_list(busy) + " had not handed everything over";
-      each.then(std::move(each.result));
-    }
-  }
-}
-
-base::time_point components::next_deadline() const noexcept {
-  return waits_.empty() ? base::never
-                        : std::ranges::min_element(waits_, {}, &wait::deadline)->deadline;
 }
 
 }  // namespace lifering::cluster_detail

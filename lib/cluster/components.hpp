@@ -1,5 +1,5 @@
-// The components that are attached to this member, such as the cache: their reports, their answers
-// to the operator's queries, and the wait until they have handed their data over.
+// The components that are attached to this member, such as the cache: their reports, and their
+// answers to the operator's queries.
 #pragma once
 
 #include <condition_variable>
@@ -16,15 +16,13 @@
 
 #include "base/threads/mutex.hpp"
 #include "base/threads/thread_pool.hpp"
-#include "base/time.hpp"
-#include "cluster/outcome.hpp"
-#include "cluster/role/readiness.hpp"
+#include "cluster/life/readiness.hpp"
 
 namespace lifering::cluster_detail {
 
 /// The list of attached components. It never calls a component while it holds its mutex, so a
 /// component may call report() under a lock of its own, and a slow component delays only its
-/// caller. Thread-safe, except for the functions that wait for a hand-over.
+/// caller. Thread-safe.
 class components {
  public:
   using query_handler = std::function<void(const incoming_query&)>;
@@ -35,7 +33,7 @@ class components {
   void on_operator_query(const part& component, std::string topic, query_handler answer);
   void detach(const part& removed);
   /// Stores the component's status report. Returns whether it has changed in a way that matters to
-  /// the member's readiness or to await_hand_over().
+  /// the member's readiness or to a hand-over.
   bool report(const part& component, std::optional<component_report> report);
   std::map<std::string, component_report> reports() const;
 
@@ -53,20 +51,6 @@ class components {
   /// Ends the threads of deliver(). Call it when the protocol has stopped.
   void close();
 
-  // The following functions wait until the components have handed their data over to other members.
-  // Only the protocol's thread may use them.
-
-  /// Calls `then` from the first advance() in which all components have handed their data over.
-  /// `then` receives `result`, with the error timed_out if the deadline has passed first.
-  void await_hand_over(base::time_point deadline, outcome result,
-                       std::function<void(outcome)> then);
-
-  /// Ends the waits of await_hand_over() that are fulfilled or have timed out. `is_done` says
-  /// whether a component with this report has nothing left to hand over.
-  void advance(const std::function<bool(const component_report&)>& is_done, base::time_point now);
-  /// The earliest deadline of the pending calls of await_hand_over(), or `never`.
-  base::time_point next_deadline() const noexcept;
-
  private:
   struct entry {
     /// The component, or null once it is being detached.
@@ -75,12 +59,6 @@ class components {
     std::optional<component_report> report{};
     std::vector<std::thread::id> callers{};  ///< The threads that are calling the component.
     std::map<std::string, query_handler, std::less<>> handlers{};  ///< By topic.
-  };
-  /// A pending call of await_hand_over().
-  struct wait {
-    base::time_point deadline;
-    outcome result;  ///< The result to pass to `then`.
-    std::function<void(outcome)> then;
   };
 
   void answer(const incoming_query& query) const;
@@ -93,7 +71,6 @@ class components {
   mutable std::condition_variable call_ended_;
   /// The attached components. The mutex guards both this vector and the fields of its entries.
   std::vector<std::shared_ptr<entry>> entries_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<wait> waits_;  ///< The pending calls of await_hand_over().
   /// Started with the first handler and not with the first query, because a process that is sick
   /// may be unable to start a thread.
   std::unique_ptr<base::thread_pool> query_threads_ LIFERING_GUARDED_BY(mutex_);

@@ -1,5 +1,5 @@
-// The implementation of a cluster object: it connects the I/O driver and the protocol's state
-// machine to the application's threads.
+// The implementation of a cluster object: it drives the member's life_cycle, and connects that and
+// the I/O driver to the application's threads.
 #pragma once
 
 #include <asio/posix/basic_stream_descriptor.hpp>
@@ -22,17 +22,14 @@
 #include "base/threads/mutex.hpp"
 #include "cluster/components.hpp"
 #include "cluster/events/dispatcher.hpp"
-#include "cluster/events/present_members.hpp"
 #include "cluster/events/publisher.hpp"
 #include "cluster/files/peers_file.hpp"
 #include "cluster/leave_trigger.hpp"
+#include "cluster/life/life_cycle.hpp"
 #include "cluster/log_queue.hpp"
 #include "cluster/loop_thread.hpp"
 #include "cluster/monitor/observations.hpp"
 #include "cluster/monitor/status_log.hpp"
-#include "cluster/outcome.hpp"
-#include "cluster/role/own_role.hpp"
-#include "cluster/role/readiness.hpp"
 #include "cluster/routing/pins.hpp"
 #include "net/driver.hpp"
 
@@ -86,8 +83,6 @@ class engine : public std::enable_shared_from_this<engine> {
   const lifering::options& options() const noexcept { return options_; }
   cluster_detail::publisher& publisher() const noexcept { return *publisher_; }
   cluster_detail::dispatcher& dispatcher() const noexcept { return *dispatcher_; }
-  /// The object that decides this member's phase and weight.
-  const own_role& role_rules() const noexcept { return role_; }
   cluster_detail::components& components() noexcept { return components_; }
   /// Copies of the protocol's state that any thread may read.
   const observations& observed() const noexcept { return observed_; }
@@ -144,6 +139,7 @@ class engine : public std::enable_shared_from_this<engine> {
     std::size_t direct_payload_max = 0;
     std::size_t broadcast_payload_max = 0;
     std::size_t query_payload_max = 0;
+    life_status life{};
   };
   published_state state() const;
 
@@ -154,16 +150,19 @@ class engine : public std::enable_shared_from_this<engine> {
   // The following functions must be called on the protocol's strand. Where there is an `id`, it
   // identifies the pending operation (see begin()) that receives the function's result.
 
-  void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout);
-  /// Implements cluster::serve_when_joined(): the member begins to serve once its join has ended.
-  void serve_when_joined(swim::command_id id);
-  void leave(swim::command_id id, base::duration timeout);
-  /// Completes the operation once all peers have confirmed that they have the same rings as we do,
-  /// or that they know this member's latest change. `wanted` selects which of the two.
-  void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted);
+  void join(swim::command_id id, std::vector<std::string> seeds, base::duration timeout) {
+    life_.join(id, std::move(seeds), timeout);
+  }
+  void serve_when_joined(swim::command_id id) { life_.serve_when_joined(id); }
+  void set_phase(swim::command_id id, member_phase phase) { life_.set_phase(id, phase); }
+  void agree(swim::command_id id, base::duration timeout, swim::confirmation wanted) {
+    life_.agree(id, timeout, wanted, steady_now());
+  }
+  void leave(swim::command_id id, base::duration timeout) {
+    life_.leave(id, timeout, steady_now());
+  }
   /// Declares that the failed member `name` won't return.
   void forget(swim::command_id id, const std::string& name);
-  void set_phase(swim::command_id id, member_phase phase);
   /// Sends an application's message to the member `to`, or to all members if `to` is empty.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
   /// Passes a command to the protocol, without waiting for its result.
@@ -181,7 +180,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// exceeded.
   void change_claims(const claim_change& change, std::function<void(outcome)> done);
   /// Records the application's latest report of whether it is healthy.
-  void report_health(bool good) { role_.report_health(good, steady_now()); }
+  void report_health(bool good) { life_.report_health(good, steady_now()); }
 
   /// Completes an operation once all changes so far are published, so that its caller sees their
   /// effect in ring() and members().
@@ -191,7 +190,8 @@ class engine : public std::enable_shared_from_this<engine> {
   void complete(swim::command_id id, outcome result);
 
  private:
-  enum class lifecycle { created, starting, running, stopping, stopped };
+  /// The states of the threads and the sockets. The member's own stages are those of `life_`.
+  enum class run_state { created, starting, running, stopping, stopped };
   /// A function that receives the result of a command to the protocol.
   using continuation = std::function<void(const swim::completed&)>;
 
@@ -226,42 +226,34 @@ class engine : public std::enable_shared_from_this<engine> {
   swim::command_id new_id() { return swim::command_id{next_id_++}; }
   template <class Command>
   void run_command(Command command, continuation then);
-  /// Runs `work` once all changes so far are visible in ring() and members().
-  void post_when_published(task work);
-  /// Begins to join `options::seeds`, without a caller that waits for the result.
-  void join_in_background();
-  /// After a join, completes the calls of serve_when_joined(). The member begins to serve, or
-  /// leaves if the seeds have refused it.
-  void serve_unless_refused();
-  /// Completes all waiting calls of serve_when_joined() with this result.
-  void finish_serving_calls(const outcome& result);
   /// Begins a leave if begin_leave() has requested one, and waits for the next such request.
   void watch_leave_trigger();
-  /// Tells the peers that this member has left. `hand_over` is the result of handing over its data.
-  void announce_leave(outcome hand_over);
-  /// Reports the end of a leave, from the results of handing over the data and of telling the
-  /// peers.
-  void end_leave(const outcome& hand_over, const swim::completed& announcement);
-  /// Tells the protocol to gossip this phase and weight.
-  void gossip_role(role value);
 
   // Handlers for the protocol's notifications (effects), such as a member's change or a query.
   void on_effects(std::span<const swim::effect> effects);
-  void on_member_changed(const swim::member_changed& effect);
   void on_query(const swim::query_received& query);
   /// Whether the library answers such a query itself, without the application's threads.
   bool is_operator_topic(std::string_view topic) const;
   /// Runs once a second: refreshes `observed_`, logs lasting faults, and saves the peers file.
   void tick();
   /// Updates the copy of the counters and gauges that other threads read for the metrics.
-  void refresh_measurements() { observed_.refresh_measurements(*driver_, role_.is_unhealthy()); }
+  void refresh_measurements() { observed_.refresh_measurements(*driver_, life_.is_unhealthy()); }
 
   // Runs after every task, and publishes what the task has changed, using the functions below.
   void commit();
-  /// Adds an event to `batch_` if this member's connectivity has changed.
-  void collect_connectivity();
-  /// Updates this member's own entry in `members_` with its current state, phase and weight.
-  void collect_own_record();
+  void carry_out(life::command& effect) { commands_.push_back(std::move(effect.input)); }
+  void carry_out(life::member_changed& effect);
+  void carry_out(const swim::connectivity_changed& effect);
+  void carry_out(const life::publish& effect);
+  void carry_out(life::call_ended& effect);
+  void carry_out(const life::hand_over& effect);
+  void carry_out(const life::join_began&) { publisher_->expect_join(); }
+  void carry_out(const life::join_ended& effect);
+  void carry_out(const life::founded&) { log_(log_level::info, "Bootstrapped a new cluster."); }
+  void carry_out(const life::health_changed& effect);
+  void carry_out(const life::left& effect);
+  /// Copies what other threads read of `life_`.
+  void copy_life_state();
   /// Passes the changes collected in `batch_` to the publisher.
   void submit_batch();
   /// Completes the calls of await_members() whose condition holds or whose deadline has passed.
@@ -295,8 +287,8 @@ class engine : public std::enable_shared_from_this<engine> {
   leave_trigger leave_trigger_;
 
   mutable base::mutex mutex_;
-  std::condition_variable lifecycle_changed_;
-  lifecycle lifecycle_ LIFERING_GUARDED_BY(mutex_) = lifecycle::created;
+  std::condition_variable run_state_changed_;
+  run_state run_state_ LIFERING_GUARDED_BY(mutex_) = run_state::created;
   /// The thread that is inside start(), if any.
   std::thread::id starting_thread_ LIFERING_GUARDED_BY(mutex_);
   /// Keeps the HTTP control server running. Its type is erased, and it is null if there is none.
@@ -327,9 +319,11 @@ class engine : public std::enable_shared_from_this<engine> {
   std::optional<asio::posix::basic_stream_descriptor<net::io::executor>> leave_watch_;
   std::unique_ptr<peers_file> peers_file_;
   own_pins pins_{*this};  ///< The keys that are assigned to this member by hand.
-  present_members members_;
+  life_cycle life_{options_};
   /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
+  /// The commands of `life_`, which commit() passes to the protocol at its end.
+  std::vector<swim::any_input> commands_;
   /// The completion handlers of the operations that are in progress, such as join() or leave().
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   /// The function to call for each pending command of the protocol, when that command ends.
@@ -341,37 +335,6 @@ class engine : public std::enable_shared_from_this<engine> {
     base::time_point deadline;
   };
   std::vector<member_wait> member_waits_;
-  /// Decides this member's phase and weight. A change is passed to the protocol only after the ring
-  /// with that change has been published.
-  own_role role_{options_};
-  /// The id of the join that join_in_background() has begun, kept so that a call of join() can
-  /// cancel it. It stays set after that join has ended.
-  std::optional<swim::command_id> background_join_;
-  int joins_under_way_ = 0;
-  /// The outcome of the latest join that has ended.
-  std::optional<outcome> last_join_;
-  /// The calls of serve_when_joined() that are waiting for a join to end.
-  std::vector<swim::command_id> serving_calls_;
-  /// Set if the seeds have refused our join and we are leaving for that reason. The end_event then
-  /// reports this error.
-  std::optional<outcome> refusal_;
-  /// The state of a leave that has begun.
-  struct leave_progress {
-    std::vector<swim::command_id> calls;      ///< The calls of leave() that wait for the result.
-    base::time_point deadline = base::never;  ///< The earliest deadline of these calls.
-    base::time_point hand_over_deadline = base::never;  ///< When the wait for components ends.
-    bool is_announced = false;  ///< Whether we have begun to tell the peers that we have left.
-    /// The event for the application. Set once the leave has ended.
-    std::optional<end_event> end;
-  };
-  std::optional<leave_progress> leaving_;  ///< Never reset, because a leave is final.
-  /// Whether another process has taken this member's name, so that this member must stop.
-  bool superseded_ = false;
-  /// True while gossip_role() is updating our record, to suppress a duplicate `updated` event.
-  bool gossiping_role_ = false;
-  /// The connectivity (alone, joined, isolated or refused) in our latest connectivity_event. A new
-  /// event is sent only when the value differs from this one.
-  lifering::connectivity collected_connectivity_ = connectivity::alone;
   std::optional<readiness> reported_readiness_;  ///< The readiness in our latest readiness_event.
 };
 

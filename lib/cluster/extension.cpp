@@ -60,7 +60,8 @@ cluster_detail::request<result<inspection>> inspect_request(engine& impl, const 
 }  // namespace
 
 bool extension::may_bootstrap() const noexcept {
-  return engine::of(*cluster_).role_rules().may_bootstrap();
+  const engine& impl = engine::of(*cluster_);
+  return !impl.not_running_error() && impl.state().life.may_bootstrap;
 }
 
 member_condition extension::condition() const {
@@ -68,7 +69,7 @@ member_condition extension::condition() const {
 }
 
 bool extension::warming_up() const noexcept {
-  return engine::of(*cluster_).role_rules().is_warming_up();
+  return engine::of(*cluster_).state().life.is_warming_up;
 }
 
 std::string extension::default_ring() const {

@@ -1,6 +1,6 @@
 # The library within one process: the parts of lib/cluster, and the public interface on loopback and in memory.
 
-set(all_layers base swim ring wire net cluster)
+set(all_layers base swim ring wire net life cluster)
 
 if(LIFERING_COMPAT)
   set(compat parts/foreign_placement_test.cpp)
@@ -11,7 +11,7 @@ lifering_test(cluster_parts
     parts/dispatcher_test.cpp parts/event_queue_test.cpp parts/health_test.cpp parts/metrics_test.cpp
     parts/log_queue_test.cpp parts/frozen_test.cpp
     parts/options_test.cpp parts/peers_file_test.cpp parts/publisher_test.cpp parts/present_members_test.cpp
-    parts/own_role_test.cpp parts/status_log_test.cpp parts/warm_up_test.cpp
+    parts/life_cycle_test.cpp parts/status_log_test.cpp parts/warm_up_test.cpp
     ${compat}
   LAYERS ${all_layers}
   LABELS unit long)

@@ -11,6 +11,7 @@
 #include <tuple>
 #include <variant>
 
+#include "cluster/life/present_members.hpp"
 #include "swim/values/record.hpp"
 
 namespace lifering::cluster_detail {
@@ -23,13 +24,6 @@ struct member_change {
   swim::record_ptr after;
   std::uint32_t merged = 0;  ///< How many earlier changes were merged into this one.
 };
-
-/// Whether the event only informs this member about itself, and leaves the member list unchanged.
-/// Such an event is called a notice.
-constexpr bool is_notice(event_kind kind) noexcept {
-  return kind == event_kind::superseded || kind == event_kind::isolated ||
-         kind == event_kind::declared_failed;
-}
 
 /// An event about the state of this member. Only the latest event of each type matters.
 using own_event = std::variant<connectivity_event, readiness_event, end_event>;

@@ -80,25 +80,7 @@ void publisher::bind(environment dependencies) {
 void publisher::expect_join() {
   // Start to collect changes, so that the members that the join finds need only one ring build. If
   // a build is running or changes are already waiting, do nothing, so as not to delay them further.
-  if (!is_build_posted_ && !pending_) start_gathering({});
-}
-
-/// Starts a period in which changes are collected instead of published. Without it, hundreds of
-/// members that start on one machine would use all its processors for building rings.
-///
-/// The period lasts at least `gather_`. While changes keep coming, it is extended to ten times the
-/// duration of the last build, so that building takes about a tenth of the time. It never exceeds
-/// ten times `gather_`.
-void publisher::start_gathering(base::duration last_build) {
-  const auto now = environment_->now();
-  earliest_due_ = now + gather_;
-  latest_due_ = std::max(latest_due_, now + std::clamp(10 * last_build, gather_, 10 * gather_));
-}
-
-/// When to publish the collected changes: once the ring has had no further change for a third of
-/// `gather_`, but no earlier than `earliest_due_` and no later than `latest_due_`.
-base::time_point publisher::due() const {
-  return std::clamp(last_ring_change_ + gather_ / 3, earliest_due_, latest_due_);
+  if (!is_build_posted_ && !pending_) gathering_.start(environment_->now());
 }
 
 void publisher::submit(batch next) {
@@ -107,8 +89,8 @@ void publisher::submit(batch next) {
       service_rings_.in_use())
     ++next.ring_changes;
   const auto now = environment_->now();
-  if (next.ring_changes > 0) last_ring_change_ = now;
-  const bool too_soon = next.ring_changes > 0 && next.can_wait() && now < due();
+  if (next.ring_changes > 0) gathering_.on_ring_change(now);
+  const bool too_soon = now < gathering_.due(next.ring_changes, !next.can_wait());
   {
     const base::unique_lock lock(mutex_);
     if (too_soon || is_build_posted_ || pending_) ++counts_.gathered;
@@ -127,8 +109,9 @@ swim::record_ptr publisher::record_in_rings(std::string_view name) const {
 
 void publisher::advance() {
   if (is_closed_ || is_build_posted_ || !pending_) return;
+  const base::time_point due = gathering_.due(pending_->ring_changes, !pending_->can_wait());
+  if (environment_->now() < due) return environment_->wake_at(due);
   if (pending_->ring_changes > 0) {
-    if (pending_->can_wait() && environment_->now() < due()) return environment_->wake_at(due());
     const ring_snapshot current = ring_.view().keep();
     const ring_detail::placement_rule& rule = ring_detail::rule_of(current.placement());
     const std::chrono::nanoseconds estimate(rule.build_nanoseconds(
@@ -246,7 +229,8 @@ void publisher::finish_publication(const batch& done) {
   if (std::exchange(published_services_digest_, done.services_digest) != done.services_digest ||
       done.ring_changes > 0)
     environment_->on_ring(ring_.view(), done.services_digest);
-  if (done.ring_changes > 0 && done.can_wait()) start_gathering(environment_->now() - build_began_);
+  const auto now = environment_->now();
+  gathering_.on_published(done.ring_changes, !done.can_wait(), now, now - build_began_);
   for (const auto& each : done.when_published)
     each();
 }

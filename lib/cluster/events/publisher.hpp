@@ -10,7 +10,6 @@
 #include <cstdint>
 #include <functional>
 #include <lifering/cluster/options.hpp>
-#include <lifering/detail/extension.hpp>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -19,8 +18,9 @@
 #include "base/threads/mutex.hpp"
 #include "base/time.hpp"
 #include "cluster/events/dispatcher.hpp"
-#include "cluster/events/present_members.hpp"
 #include "cluster/events/service_rings.hpp"
+#include "cluster/life/gathering.hpp"
+#include "cluster/life/present_members.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -47,8 +47,8 @@ struct batch {
 /// for the writer must be called on the strand of the protocol.
 ///
 /// A ring that is quick to build is built on that strand, and any other on the thread of
-/// ring_builder. Batches that arrive during a build, or within `ring_gather` after one,
-/// are gathered: they are merged into one batch, which needs only one build.
+/// ring_builder. Batches that arrive during a build, or while they are gathered (see
+/// gathering.hpp), are merged into one batch, which needs only one build.
 class publisher : public std::enable_shared_from_this<publisher> {
  public:
   explicit publisher(const options& config)
@@ -85,7 +85,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   // Functions for the writer, which runs on the protocol's strand.
 
   /// For tests: overrides how long changes are collected for one ring build. Call it before bind().
-  void set_ring_gather(base::duration time) { gather_ = time; }
+  void set_ring_gather(base::duration time) { gathering_ = gathering(time); }
 
   /// What the publisher needs from the engine: its strand, clock and log, and the callbacks.
   struct environment {
@@ -128,10 +128,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   void close();
 
  private:
-  /// Starts a period in which ring changes are collected, so that they need only one build.
-  void start_gathering(base::duration last_build);
-  /// When the pending changes are to be published.
-  base::time_point due() const;
   /// Asks the thread of ring_builder to publish the pending changes. False if it can't be started.
   bool hand_to_builder();
   /// Publishes the pending changes. Runs on the thread of ring_builder.
@@ -143,8 +139,6 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// Notifies the engine of the published changes, and calls their `when_published` functions.
   void finish_publication(const batch& done);
 
-  /// For how long after a ring build further changes are collected for the next one.
-  base::duration gather_ = extension::ring_gather();
   published_ring ring_;  ///< The cluster ring, as opposed to the rings of named services.
   mutable service_rings service_rings_;
   std::optional<environment> environment_;
@@ -175,11 +169,7 @@ class publisher : public std::enable_shared_from_this<publisher> {
   /// That hash as of the last publication. When it changes, the services' rings must be rebuilt.
   std::uint64_t published_services_digest_ = 0;
   base::time_point build_began_{};  ///< When the latest ring build began.
-  /// When a change that affects the ring was last submitted.
-  base::time_point last_ring_change_{};
-  /// The earliest and the latest time at which the collected changes may be published.
-  base::time_point earliest_due_{};
-  base::time_point latest_due_{};
+  gathering gathering_;
 };
 
 }  // namespace lifering::cluster_detail

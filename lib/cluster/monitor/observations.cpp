@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "cluster/life/readiness.hpp"
+
 namespace lifering::cluster_detail {
 namespace {
 
@@ -12,14 +14,6 @@ std::vector<member> sorted_members(const std::vector<swim::view_row>& rows) {
     result.push_back(swim::to_member(*swim::with_state(row.subject, row.incarnation, row.state)));
   std::ranges::sort(result, {}, &member::name);
   return result;
-}
-
-/// Whether a member that has failed or left used to own keys. A failed member did if it had a
-/// weight and was serving. For a member that has left, only the weight counts, because every member
-/// stops serving just before it leaves.
-bool had_keys(const swim::view_row& gone) {
-  return !gone.subject->weight.owns_nothing() &&
-         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
 }
 
 }  // namespace
@@ -116,19 +110,9 @@ std::vector<member> observations::missing() const {
   base::unique_lock lock(mutex_);
   auto rows = unreplaced_;
   lock.unlock();
-  std::erase_if(rows, [this](const swim::view_row& each) { return !is_missing(each); });
+  std::erase_if(rows,
+                [this](const swim::view_row& each) { return !is_missing(each, missing_time_); });
   return sorted_members(rows);
-}
-
-bool observations::has_recently_failed_peers() const {
-  const base::unique_lock lock(mutex_);
-  return std::ranges::any_of(unreplaced_, [this](const swim::view_row& each) {
-    return each.state == member_state::failed && is_missing(each);
-  });
-}
-
-bool observations::is_missing(const swim::view_row& unreplaced) const {
-  return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time_;
 }
 
 std::vector<rejection> observations::rejections() const {

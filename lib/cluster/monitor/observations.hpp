@@ -13,7 +13,7 @@
 
 #include "base/threads/mutex.hpp"
 #include "base/time.hpp"
-#include "cluster/events/present_members.hpp"
+#include "cluster/life/present_members.hpp"
 #include "cluster/monitor/measurements.hpp"
 #include "net/driver.hpp"
 
@@ -64,7 +64,6 @@ class observations {
   /// The members that have failed or left within the last `missing_time`, used to own keys, and
   /// have not been replaced by a new member.
   std::vector<member> missing() const;
-  bool has_recently_failed_peers() const;
   /// The members that are kept out of the ring for failing repeatedly, and for how much longer.
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
@@ -90,8 +89,6 @@ class observations {
   };
 
   void refresh_seeds(const swim::protocol& protocol);
-  /// Whether this member used to own keys, and has been gone for less than `missing_time`.
-  bool is_missing(const swim::view_row& unreplaced) const;
 
   const std::string name_;  ///< This member's name.
   /// For how long a member that has failed or left counts as missing.

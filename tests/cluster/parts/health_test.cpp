@@ -1,5 +1,5 @@
 // When health reports take effect, with each time checked from both sides.
-#include "cluster/role/health.hpp"
+#include "cluster/life/health.hpp"
 
 #include "support/catch.hpp"
 

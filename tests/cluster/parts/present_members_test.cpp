@@ -1,5 +1,5 @@
 // The present members: immutable member lists, and which changes affect the ring.
-#include "cluster/events/present_members.hpp"
+#include "cluster/life/present_members.hpp"
 
 #include <lifering/cluster/member.hpp>
 

@@ -1,4 +1,4 @@
-#include "cluster/role/warm_up.hpp"
+#include "cluster/life/warm_up.hpp"
 
 #include <chrono>
 

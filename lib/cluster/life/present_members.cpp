@@ -1,4 +1,4 @@
-#include "cluster/events/present_members.hpp"
+#include "cluster/life/present_members.hpp"
 
 #include <algorithm>
 

@@ -8,11 +8,40 @@
 #include <string>
 
 #include "base/text.hpp"
+#include "base/time.hpp"
+#include "cluster/life/present_members.hpp"
+#include "swim/values/message.hpp"
 
 namespace lifering::cluster_detail {
 
 /// A protocol that is further behind its schedule than this counts as stuck.
 inline constexpr std::chrono::seconds protocol_lag_max{3};
+
+/// Whether a member that has failed or left used to own keys. A failed member did if it had a
+/// weight and was serving. For a member that has left, only the weight counts, because every member
+/// stops serving just before it leaves.
+inline bool had_keys(const swim::view_row& gone) {
+  return !gone.subject->weight.owns_nothing() &&
+         (gone.state == member_state::left || gone.subject->phase == member_phase::serving);
+}
+
+/// Whether a member that nobody has replaced used to own keys, and has gone only recently.
+inline bool is_missing(const swim::view_row& unreplaced, base::duration missing_time) {
+  return had_keys(unreplaced) && std::chrono::seconds(unreplaced.age_seconds) < missing_time;
+}
+
+/// What a life_cycle knows of its member beyond the published member list.
+struct life_status {
+  /// Whether the first join is still waiting for a seed's answer.
+  bool awaits_seeds = false;
+  /// The error with which the seeds are refusing this member's join, if they are.
+  std::error_code refusal{};
+  /// Whether this member is alone, and some of its former peers have failed and are missing.
+  bool has_recently_failed_peers = false;
+  bool is_leaving = false;
+  bool is_warming_up = false;  ///< Whether our weight is still reduced by the slow start.
+  bool may_bootstrap = false;  ///< See extension::may_bootstrap().
+};
 
 /// The published state of a member, from which its readiness is computed.
 struct readiness_inputs {
@@ -22,16 +51,24 @@ struct readiness_inputs {
   std::optional<member_phase> phase{};  ///< Empty if this member is out of the cluster.
   std::size_t members = 0;
   lifering::connectivity connectivity = connectivity::alone;
-  /// Whether the first join is still waiting for a seed's answer.
-  bool awaits_seeds = false;
-  /// The error with which the seeds are refusing this member's join, if they are.
-  std::error_code refusal{};
-  bool has_recently_failed_peers = false;
+  life_status life{};
   /// The attached components, such as the cache, that can't serve requests at present.
   member_names unavailable_components{};
   /// Whether a component holds keys by a lease, so that the member may serve without peers.
   bool holds_lease = false;
 };
+
+/// The inputs for the running member `name`, without those of its components.
+inline readiness_inputs inputs_of(std::string_view name, const record_list& published,
+                                  lifering::connectivity connectivity, const life_status& life) {
+  readiness_inputs inputs{
+      .is_running = true, .members = published.size(), .connectivity = connectivity, .life = life};
+  if (const auto self = find_member(published, name)) inputs.phase = self->phase;
+  // A leave counts at once, even if the published list still shows the member as serving.
+  if (life.is_leaving && inputs.phase == member_phase::serving)
+    inputs.phase = member_phase::draining;
+  return inputs;
+}
 
 /// Returns why this member's ring may be out of date, as words that follow "this member is ...", or
 /// an empty string if the ring can be trusted. A member that no peer answers (isolated) still
@@ -46,11 +83,11 @@ inline std::string reason_to_distrust_ring(const readiness_inputs& inputs, const
   if (inputs.connectivity == connectivity::isolated && (distrusts_isolation || !may_serve_alone))
     return "isolated";
   if (inputs.connectivity != connectivity::alone) return {};
-  if (inputs.refusal) return "turned away by its seeds: " + inputs.refusal.message();
+  if (inputs.life.refusal) return "turned away by its seeds: " + inputs.life.refusal.message();
   // If all peers seem to have failed, it may really be this member that is cut off, while the peers
   // have taken over its keys. So unless it is allowed to serve alone, it distrusts its ring until
   // the failures are older than `protocol.missing_time`.
-  return !may_serve_alone && inputs.has_recently_failed_peers ? "alone" : "";
+  return !may_serve_alone && inputs.life.has_recently_failed_peers ? "alone" : "";
 }
 
 inline readiness compute_readiness(const readiness_inputs& inputs, const options& config) {
@@ -59,7 +96,7 @@ inline readiness compute_readiness(const readiness_inputs& inputs, const options
   };
   if (const auto reason = reason_to_distrust_ring(inputs, config, false); !reason.empty())
     return not_ready(reason);
-  if (inputs.awaits_seeds && inputs.connectivity == connectivity::alone)
+  if (inputs.life.awaits_seeds && inputs.connectivity == connectivity::alone)
     return not_ready("joining: no seed has answered yet");
   if (!inputs.unavailable_components.empty()) {
     return not_ready("not able to serve requests: it waits for " +

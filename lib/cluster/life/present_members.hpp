@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <lifering/cluster/event.hpp>
 #include <lifering/ring.hpp>
 #include <memory>
 #include <string_view>
@@ -15,12 +16,23 @@ namespace lifering::cluster_detail {
 /// Member records with their current state, sorted by name.
 using record_list = std::vector<swim::record_ptr>;
 
+/// Whether the event only informs this member about itself, and leaves the member list unchanged.
+/// Such an event is called a notice.
+constexpr bool is_notice(event_kind kind) noexcept {
+  return kind == event_kind::superseded || kind == event_kind::isolated ||
+         kind == event_kind::declared_failed;
+}
+
 /// A published list is never modified, so other threads can read it without a lock. The first
 /// change after publish() copies the list, which holds only pointers, and later changes go to that
 /// copy. Not thread-safe.
 class present_members {
  public:
   using list = std::shared_ptr<const record_list>;
+
+  present_members() = default;
+  /// Begins with these members, which must offer no named services.
+  explicit present_members(list members) : published_(std::move(members)) {}
 
   /// Inserts, replaces or removes a member. Returns its previous record, or null.
   swim::record_ptr apply(swim::record_ptr subject);

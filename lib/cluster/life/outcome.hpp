@@ -1,4 +1,4 @@
-// How an operation of the engine has ended.
+// How an operation has ended.
 #pragma once
 
 #include <cstddef>
@@ -9,6 +9,8 @@
 #include <system_error>
 #include <type_traits>
 #include <utility>
+
+#include "swim/values/effect.hpp"
 
 namespace lifering::cluster_detail {
 
@@ -22,6 +24,13 @@ struct outcome {
   query_result replies{};
   /// What extension::inspect() has found out about the process at an address.
   inspection inspected{};
+
+  /// The outcome of a command to the protocol.
+  static outcome of(const swim::completed& done) {
+    const bool has_both = !done.lookups.empty() && !done.detail.empty();
+    return {done.error, done.lookups + (has_both ? "; " : "") + done.detail, done.count,
+            done.names};
+  }
 
   /// Converts to the public result type. `Value` selects the fields that become the result's value.
   template <class Value>
