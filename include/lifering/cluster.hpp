@@ -30,6 +30,7 @@
 //   - When a member joins or goes, only the keys that it gains or loses change their owner. No key
 //     moves when a member is merely suspected, or restarts before it is declared failed.
 //   - A member rejoins by itself after a pause, a partition, or a change of its host's address.
+//   - examples/guide/choosing.md says what holds during faults, and within which times.
 //
 // There is no consensus, so two members can both believe that they own a key: for tenths of a
 // second after a change, and throughout a partition. If a key must be on one member at a time, use
@@ -252,9 +253,8 @@ class LIFERING_API cluster {
   ///
   /// A member is ready if its phase is `serving` and components such as `ownership` can answer
   /// requests, except:
-  ///   - until its first join has ended, for at most 10 s after start(). If a seed of the same
-  ///     cluster refuses the join, as for a wrong encryption key, it stays unready until the
-  ///     refusals end;
+  ///   - until its first join has ended, for at most 10 s after start();
+  ///   - while it has never had a peer and its seeds refuse it, as for a wrong encryption key;
   ///   - while its peers refuse it, or its protocol is more than 3 s behind schedule;
   ///   - with `options::serve_alone` off, while it is isolated or all its peers have failed, unless
   ///     it holds keys by a lease of `ownership`.
@@ -268,7 +268,8 @@ class LIFERING_API cluster {
   void update(member_update change);
   pending_call update(member_update change, callback<result<>> done);
 
-  /// Changes the phase to `serving`, so that this member takes its share of the keys.
+  /// Changes the phase to `serving`, so that this member takes its share of the keys. This also
+  /// ends flap damping; see `protocol_options::hold_down`.
   void serve();
   pending_call serve(callback<result<>> done);
 

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <chrono>
 #include <condition_variable>
+#include <deque>
 #include <functional>
 #include <lifering/cluster.hpp>
 #include <map>
@@ -161,7 +162,7 @@ class engine : public std::enable_shared_from_this<engine> {
   void leave(swim::command_id id, base::duration timeout) {
     life_.leave(id, timeout, steady_now());
   }
-  /// Declares that the failed member `name` won't return.
+  /// Declares that the failed or suspected member `name` won't return.
   void forget(swim::command_id id, const std::string& name);
   /// Sends an application's message to the member `to`, or to all members if `to` is empty.
   void send(swim::command_id id, std::string to, bool reliable, std::string payload);
@@ -323,7 +324,7 @@ class engine : public std::enable_shared_from_this<engine> {
   /// The changes that the current task has made, which commit() passes to the publisher.
   batch batch_;
   /// The commands of `life_`, which commit() passes to the protocol at its end.
-  std::vector<swim::any_input> commands_;
+  std::deque<swim::any_input> commands_;
   /// The completion handlers of the operations that are in progress, such as join() or leave().
   std::map<swim::command_id, std::shared_ptr<operation>> operations_;
   /// The function to call for each pending command of the protocol, when that command ends.

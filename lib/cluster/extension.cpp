@@ -69,7 +69,8 @@ member_condition extension::condition() const {
 }
 
 bool extension::warming_up() const noexcept {
-  return engine::of(*cluster_).state().life.is_warming_up;
+  const engine& impl = engine::of(*cluster_);
+  return !impl.is_forked_child() && impl.state().life.is_warming_up;
 }
 
 std::string extension::default_ring() const {
@@ -117,7 +118,7 @@ pending_call extension::inspect(const endpoint& address, callback<result<inspect
   return inspect_request(engine::of(*cluster_), address).then(done);
 }
 
-std::vector<std::string> extension::seeds() const {
+seed_lookups extension::seeds() const {
   return engine::of(*cluster_).observed().seeds();
 }
 

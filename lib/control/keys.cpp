@@ -163,8 +163,12 @@ key_reports send_step_to_all(cluster& local, std::string step, std::chrono::mill
     reports[name].problem = "no control address, without which keys are not managed";
   for (const auto& name : replies.silent)
     reports[name].problem = "no answer";
-  for (const auto& each : monitor(local).tombstones())
-    if (each.state == member_state::failed) reports[each.name].problem = "failed";
+  const auto retired = retired_members(local);
+  for (const auto& each : monitor(local).tombstones()) {
+    if (each.state == member_state::failed &&
+        std::ranges::count(retired, each.name, &member::name) == 0)
+      reports[each.name].problem = "failed";
+  }
   return reports;
 }
 
@@ -218,25 +222,29 @@ void require_all_seeds(const cluster& local, const member_list& members) {
   constexpr std::uint16_t default_port = 7946;
   const auto gone = monitor(local).tombstones();
   std::vector<std::pair<endpoint, std::future<result<inspection>>>> unknown;
-  const auto joined = extension(local).seeds();
-  std::set<std::string> seeds(joined.begin(), joined.end());
-  const auto& configured = monitor(local).settings().seeds;
-  seeds.insert(configured.begin(),
-               configured.end());  // Just after the start, only these are known.
-  for (const std::string& seed : seeds) {
-    const auto literal = endpoint::parse(seed, default_port);
-    for (const endpoint& address :
-         literal ? std::vector{*literal} : look_up(local, seed, default_port)) {
+  std::string absent;
+  const auto add_absent = [&absent](const std::string& seed) {
+    absent += (absent.empty() ? "" : ", ") + seed;
+  };
+  auto seeds = extension(local).seeds().addresses;
+  for (const std::string& seed : monitor(local).settings().seeds) {
+    if (const auto literal = endpoint::parse(seed, default_port)) seeds[seed] = {*literal};
+    if (!seeds.contains(seed)) add_absent(seed);  // No name server has answered for it.
+  }
+  for (const auto& [seed, addresses] : seeds) {
+    for (const endpoint& address : addresses) {
       const bool is_known = std::ranges::count(members, address, &member::address) > 0 ||
                             std::ranges::count(gone, address, &member::address) > 0;
-      if (!is_known && is_inspectable(address) && unknown.size() < inspections_max)
-        unknown.emplace_back(address, extension(local).inspect(address));
+      if (is_known || !is_inspectable(address)) continue;
+      if (unknown.size() == inspections_max) {
+        add_absent(seed);
+        break;
+      }
+      unknown.emplace_back(address, extension(local).inspect(address));
     }
   }
-  std::string absent;
   for (auto& [address, pending] : unknown) {
-    if (!members.find(pending.get().or_throw().name))
-      absent += (absent.empty() ? "" : ", ") + address.to_string();
+    if (!members.find(pending.get().or_throw().name)) add_absent(address.to_string());
   }
   if (absent.empty()) return;
   throw http_error(503, "no member answers at the seed " + absent +

@@ -112,13 +112,17 @@ class surveyor {
   }
 
   /// To gossip, a member under flap damping looks the same whether or not its host still exists.
-  std::vector<std::pair<member, pending_inspection>> inspect_held_down() const {
+  std::vector<std::pair<member, pending_inspection>> inspect_held_down() {
     std::vector<std::pair<member, pending_inspection>> all;
     const auto hold_downs = extension(local_).hold_downs();
     if (hold_downs.empty()) return all;
     for (const member& each : monitor(local_).tombstones()) {
-      if (all.size() < inspections_max && hold_downs.contains(each.name))
+      if (!hold_downs.contains(each.name)) continue;
+      if (all.size() < inspections_max) {
         all.emplace_back(each, extension(local_).inspect(each.address));
+      } else {
+        results.held_down.insert(each.name);  // Nothing says that it has stopped.
+      }
     }
     return all;
   }
@@ -262,6 +266,17 @@ std::vector<member> absent_members(const cluster& local, absence_rule counted) {
   }
   std::ranges::stable_sort(absent, {}, &member::state);
   return absent;
+}
+
+std::vector<member> retired_members(const cluster& local) {
+  const auto withdrawn = extension(local).seeds().withdrawn;
+  const auto unreplaced = extension(local).unreplaced();
+  auto retired = monitor(local).tombstones();
+  std::erase_if(retired, [&](const member& each) {
+    return std::ranges::count(withdrawn, each.address) == 0 ||
+           std::ranges::count(unreplaced, each.name, &member::name) > 0;
+  });
+  return retired;
 }
 
 void peer_service::answer_view(const incoming_query& query) {

@@ -59,6 +59,10 @@ std::map<member_state, member_names> absent_by_state(const cluster& local, const
     std::istringstream words(answer.absent_ids);
     absent_ids.insert(std::istream_iterator<std::string>(words), {});
   }
+  if (counted == absence_rule::ever_failed) {
+    for (const member& each : retired_members(local))
+      absent_ids.erase(absent_member_id(each));
+  }
   std::map<member_state, member_names> absent;
   for (const auto& each : monitor(local).tombstones())
     if (absent_ids.contains(absent_member_id(each))) absent[each.state].push_back(each.name);

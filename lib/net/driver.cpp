@@ -1,6 +1,7 @@
 #include "net/driver.hpp"
 
 #include <algorithm>
+#include <asio/error.hpp>
 #include <chrono>
 #include <type_traits>
 #include <utility>
@@ -268,7 +269,8 @@ void driver::seed_resolved(const std::string& seed, std::vector<endpoint> found,
   const bool is_from_last_run = seed == last_run_seed;
   own_address_->remember_seed(found, now(), is_from_last_run);
   refresh_address();
-  apply(swim::seed_resolved{seed, std::move(found), error, is_from_last_run});
+  apply(swim::seed_resolved{seed, std::move(found), error, is_from_last_run,
+                            error == asio::error::host_not_found});
   batch_ended();
 }
 
@@ -334,14 +336,8 @@ void driver::datagram_received(const endpoint& from, wire::bytes_view bytes) {
   const bool is_member = !reply.empty() && protocol_->is_member_at(packet->from.name, from);
   if (is_member || (!reply.empty() && check_send_to_non_member(from))) {
     const base::scratch<base::byte_buffer> out;
-    // Check that the sender is really the member in our table, by comparing the epochs (an epoch
-    // identifies one run of a process). Name and address are not enough, because a process of
-    // another cluster could have the same ones.
-    swim::view_row known;
-    const bool is_known = is_member && protocol_->find_member(packet->from.name, known) &&
-                          swim::salt_of(known.subject->epoch) == swim::salt_of(packet->from.epoch);
-    if (handshake_.encode_reply(reply, from, is_known, bytes.size(), *protocol_, now(),
-                                out->bytes)) {
+    if (handshake_.encode_reply(reply, from, protocol_->is_member(packet->from, from), bytes.size(),
+                                *protocol_, now(), out->bytes)) {
       if (reply.challenge != 0) ++count_.challenges_sent;
       send_datagram(from, out->bytes);
     } else {

@@ -100,6 +100,13 @@ class protocol {
     return admission_.is_member_at(name, address);
   }
 
+  /// Whether that very process is in the member table, at that address. Name and address are not
+  /// enough, because a process of another cluster could have the same ones.
+  bool is_member(const sender& from, const endpoint& address) const noexcept {
+    return is_member_at(from.name, address) &&
+           shared_.addressee_of(shared_.table.find(from.name)) == salt_of(from.epoch);
+  }
+
   /// The number of alive and suspect members. It includes ourselves, unless we have left or are
   /// out_of_ring().
   std::size_t present_members() const noexcept { return shared_.table.present(); }
@@ -118,6 +125,7 @@ class protocol {
   /// keeps us out (state/flap_damping.hpp). The application gets a `failed` event about this member
   /// when that begins, and a `joined` event when it ends.
   bool out_of_ring() const noexcept { return shared_.out_of_ring(); }
+  bool is_damped() const noexcept { return shared_.is_damped; }
 
   /// The peers that were recently reachable by only one of UDP and TCP. An entry's time is updated
   /// whenever we observe the same problem again.
@@ -132,11 +140,13 @@ class protocol {
   /// may have accepted it.
   bool awaits_seed() const noexcept { return joiner_.is_joining() || joiner_.has_silent_seed(); }
 
-  /// The seeds of all joins so far.
-  const std::vector<std::string>& seeds() const noexcept { return joiner_.seeds(); }
+  /// Whether we have answered a ping. Until then, no member can have admitted us.
+  bool has_been_pinged() const noexcept { return shared_.has_been_pinged; }
+
+  const seed_lookups& seeds() const noexcept { return joiner_.seeds(); }
   /// The seeds whose last attempt failed, each with the reason.
   std::span<const seed_report> seed_reports() const noexcept { return joiner_.reports(); }
-  /// The error with which a seed has recently refused our join, such as wrong_key, if there is one.
+  /// The error with which the seeds refuse our join, such as wrong_key, if they do.
   std::error_code recent_refusal() const noexcept { return joiner_.recent_refusal(); }
 
   /// The other present members, in no particular order. O(members).
@@ -177,6 +187,7 @@ class protocol {
   void handle(const update_command& command);
   /// Marks a failed member as left, so that nobody tries to reconnect to it.
   void handle(const forget_command& command);
+  void handle(const resume_command& command);
   void handle(const probe_command& command);
   void handle(const send_command& command);
   void handle(const query_command& command) { querier_.ask(command); }

@@ -12,6 +12,7 @@
 #include "cluster/facade_support.hpp"
 #include "support/catch.hpp"
 #include "support/json.hpp"
+#include "support/name_server.hpp"
 #include "support/scratch.hpp"
 
 using namespace lifering_test;
@@ -360,7 +361,7 @@ TEST_CASE_METHOD(partitioned_five, "a split is a fault only while the other side
 TEST_CASE_METHOD(operated_trio, "a silent seed of any join stops a rotation until it is overruled",
                  "[operations][long]") {
   static_cast<void>(a.member.join({own_host() + ":1"}, 1s));
-  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().empty(); }));
+  REQUIRE(eventually([this] { return !lifering::extension(a.member).seeds().addresses.empty(); }));
   CHECK_THAT(a.rotate().body, ContainsSubstring("no member answers at the seed " + own_host()));
   check_keys(first_key);
   CHECK((*a.routes)({"POST", "/keys/rotate", {{"without_left", ""}}}).status == 200);
@@ -424,4 +425,49 @@ TEST_CASE_METHOD(operated_trio, "why names the setting that differs, and joins n
   check(options, 'a', "wrong_cluster");
   CHECK_THAT(a.why("b"),
              ContainsSubstring("in both directions") && ContainsSubstring(R"("well":true)"));
+}
+
+TEST_CASE("a failed member is gone once its seed's name has dropped it and another has joined",
+          "[operations][long]") {
+  name_server names;
+  std::map<char, operated_member> all;
+  const auto list = [&](const std::string& listed) {
+    names.clear();
+    names.add_v4("host.test", "127.0.0.1");
+    for (const char name : listed) {
+      names.add_service("_lifering._udp.shop.test", 0, 0,
+                        lifering::monitor(all.at(name).member).local_address().port, "host.test");
+    }
+  };
+  const auto start = [&](char name) {
+    auto options = member_options({name});
+    options.placement.segments = 10;
+    options.name_server = names.address();
+    lifering::cluster& member = all.try_emplace(name, options).first->second.member;
+    if (name != 'a') member.join(seeds_of(all.at('a').member)).or_throw();
+  };
+  for (const char name : std::string("abc"))
+    start(name);
+  operated_member& a = all.at('a');
+  list("abc");
+  a.member.join({"srv:_lifering._udp.shop.test"}).or_throw();
+  REQUIRE(eventually([&] {
+    const auto peers = lifering::monitor(a.member).agreement().peers;
+    return peers.size() == 2 && peers.back().heard_ago;
+  }));
+  all.at('c').member.stop();
+  const auto is_refused = [&] {
+    return a.rotate().body.find(R"(\"c\" has failed)") != std::string::npos;
+  };
+  const bool is_dropped_first = GENERATE(true, false);
+  if (is_dropped_first) {
+    list("ab");
+    REQUIRE(eventually([&] { return !lifering::extension(a.member).seeds().withdrawn.empty(); }));
+  }
+  REQUIRE(eventually([&] { return !lifering::monitor(a.member).tombstones().empty(); }));
+  if (!is_dropped_first) start('d');
+  CHECK(eventually(is_refused));
+  if (is_dropped_first) start('d');
+  list("abd");
+  CHECK(eventually([&] { return a.rotate().status == 200; }));
 }

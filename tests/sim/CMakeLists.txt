@@ -1,6 +1,6 @@
-# The simulator: the real protocol and the real codec in a world whose clock and network are simulated.
+# The simulator: the real protocol, life cycle and codec in a world whose clock and network are simulated.
 
-foreach(layer base ring swim wire)
+foreach(layer base ring swim wire life)
   if(NOT TARGET lifering_${layer})
     return()
   endif()
@@ -16,6 +16,7 @@ endif()
 
 add_library(lifering_sim OBJECT
   checks/checkers.cpp
+  checks/promises.cpp
   checks/run_history.cpp
   world/cluster.cpp
   crowd.cpp
@@ -24,6 +25,7 @@ add_library(lifering_sim OBJECT
   world/faults.cpp
   world/hosts.cpp
   language/line_reader.cpp
+  world/member_wire.cpp
   world/network.cpp
   world/simulated_member.cpp
   language/member_set.cpp
@@ -44,14 +46,14 @@ add_library(lifering_sim OBJECT
   world/world.cpp)
 target_include_directories(lifering_sim PUBLIC ${PROJECT_SOURCE_DIR}/tests)
 target_link_libraries(lifering_sim
-  PUBLIC lifering_base lifering_ring lifering_swim lifering_wire
+  PUBLIC lifering_base lifering_ring lifering_swim lifering_wire lifering_life
   PRIVATE nlohmann_json::nlohmann_json lifering_development)
 set_target_properties(lifering_sim PROPERTIES CXX_EXTENSIONS OFF)
 
 # Links the object libraries directly, since it uses symbols that aren't exported.
 add_executable(lifering-sim main.cpp)
 target_link_libraries(lifering-sim PRIVATE
-  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_command_line lifering_development)
+  lifering_sim lifering_base lifering_ring lifering_swim lifering_wire lifering_life lifering_command_line lifering_development)
 set_target_properties(lifering-sim PROPERTIES
   CXX_EXTENSIONS OFF
   RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR}/bin)
@@ -67,15 +69,16 @@ endif()
 
 # The simulator's own parts.
 lifering_test(sim
-  SOURCES self_tests/checkers_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
+  SOURCES self_tests/checkers_test.cpp self_tests/promises_test.cpp self_tests/query_test.cpp self_tests/scale_test.cpp
     self_tests/scenario_test.cpp self_tests/simulation_test.cpp self_tests/streams_test.cpp self_tests/world_test.cpp
-  LAYERS base ring swim wire sim
+  LAYERS base ring swim wire life sim
   LABELS unit long)
+target_compile_definitions(sim_test PRIVATE SIM_FOLDER="${CMAKE_CURRENT_SOURCE_DIR}")
 
 # It checks measurements. The sanitizers see the same code in the random runs of ../balancer.
 if(NOT LIFERING_SANITIZE)
   lifering_test_program(sim_balancing_test SOURCES balancing/balancing_test.cpp
-    LAYERS base ring swim wire sim sim_balancing balancer_machine)
+    LAYERS base ring swim wire life sim sim_balancing balancer_machine)
   lifering_add_test(sim_balancing COMMAND sim_balancing_test LABELS long TIMEOUT 1200)
 endif()
 
@@ -207,13 +210,25 @@ if(NOT LIFERING_SANITIZE)
   endforeach()
 endif()
 
-# Random scenarios. Sanitizers make a step an order of magnitude slower, so fewer seeds have to do there.
+# Each of these has broken a promise, some only with one seed in many. Sanitizers make a step an order of magnitude
+# slower, so fewer seeds have to do there.
+set(last_seed 50)
+if(LIFERING_SANITIZE)
+  set(last_seed 1)
+endif()
+file(GLOB promise_files scenarios/promises/*.scenario)
+foreach(file IN LISTS promise_files)
+  cmake_path(GET file STEM scenario)
+  lifering_add_test(sim.${scenario} COMMAND lifering-sim sweep ${file} --seeds 1..${last_seed} --jobs 1 LABELS long)
+endforeach()
+
+# Random scenarios.
 lifering_add_test(sim.sweep
-  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..10 --jobs 1
+  COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 1..30 --jobs 1
   LABELS long)
 if(NOT LIFERING_SANITIZE)
   lifering_add_test(sim.sweep.long
-    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 11..200 --jobs 1
+    COMMAND lifering-sim sweep ${CMAKE_CURRENT_SOURCE_DIR}/scenarios/mixed/random.scenario --seeds 31..3000 --jobs 1
     LABELS long)
 endif()
 

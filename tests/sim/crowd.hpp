@@ -1,9 +1,5 @@
-// Thousands of protocol state machines in the simulator's world. The checkers of a scenario are
-// left out, so that 10,000 members fit into 8 GiB.
-//
-// A crowd stands in for each member's engine: rings are published some time after the view has
-// changed, and a member leaves as cluster::leave() does. It drains, waits for its peers to confirm
-// that, and only then says goodbye.
+// Thousands of members in the simulator's world, and a rollout among them. The checkers of a
+// scenario are left out, so that 10,000 members fit into memory.
 #pragma once
 
 #include <cstddef>
@@ -11,6 +7,7 @@
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <vector>
 
 #include "sim/world/cluster.hpp"
@@ -20,14 +17,14 @@ namespace lifering::sim {
 class crowd final : observer {
  public:
   /// Begins with a formed cluster. A member publishes its rings at most once in `ring_gather`.
-  crowd(member_id size, std::uint64_t seed, duration ring_gather = std::chrono::milliseconds(300));
+  crowd(member_id size, std::uint64_t seed, duration ring_gather = extension::ring_gather());
 
   sim::cluster all;
 
   struct counts {
-    std::vector<duration> leaves;  ///< How long each leave has waited for its peers.
+    std::vector<duration> leaves;  ///< How long each leave has taken.
     std::size_t leaves_timed_out = 0;
-    /// How often a leave has ended while a peer of the leaver had it in a ring, or was about to.
+    /// How often a leave has ended while a peer of the leaver had it in its ring.
     std::size_t leaves_too_early = 0;
     std::size_t false_failures = 0;
     std::size_t whole_views = 0;  ///< Exchanges of whole views, without those of joins.
@@ -48,41 +45,19 @@ class crowd final : observer {
 
   /// Whether all running members have the same view, which lists exactly the running members.
   bool views_agree() const;
-  /// Whether all running members have published the same ring as well.
+  /// Whether all running members have published the ring of that view as well.
   bool rings_agree() const;
-  std::size_t leaving() const noexcept { return leaving_; }
+  std::size_t leaving() const noexcept { return leaving_since_.size(); }
 
  private:
-  struct engine {
-    /// The published records, where they differ from `formed_`. A record is null if it is absent.
-    std::map<member_id, swim::record_ptr> published;
-    std::map<member_id, swim::record_ptr> unpublished;
-    bool is_newcomer = false;  ///< It has published nothing of `formed_`.
-    std::uint64_t fingerprint = 0;
-    time_point may_publish{};
-    bool is_due = false;
-    bool restarts = false;
-    std::optional<swim::command_id> leave;
-    time_point leave_began{};
-  };
-
-  cluster_options options_for(member_id size, std::uint64_t seed);
-  swim::record_ptr published(member_id at, member_id subject) const;
-  swim::record_ptr in_view(member_id at, member_id subject) const;
-  void publish(member_id at);
-
-  void on_started(member_id which) override;
   void on_stopped(member_id which) override;
   void on_event(member_id at, const swim::member_changed& what) override;
-  void on_step(member_id at, const swim::packet* heard) override;
-  void on_completed(member_id at, const swim::completed& what) override;
+  void on_left(member_id which, const cluster_detail::outcome& result) override;
   void on_sent(member_id from, const swim::packet& what, std::size_t bytes, bool stream) override;
 
-  const duration ring_gather_;
   base::rng random_;
-  std::vector<engine> engines_;           // By member_id.
-  std::vector<swim::record_ptr> formed_;  // The records at the start of the run, by member_id.
-  std::size_t leaving_ = 0;
+  std::map<member_id, time_point> leaving_since_;
+  std::set<member_id> restarting_;
   member_id last_rolled_ = 1;  ///< The first member is the seed, and stays.
 };
 

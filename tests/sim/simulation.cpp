@@ -4,8 +4,6 @@
 #include <set>
 #include <utility>
 
-#include "sim/language/random_scenario.hpp"
-
 namespace lifering::sim {
 namespace {
 
@@ -16,7 +14,7 @@ double in_seconds(duration time) {
 }
 
 cluster_options options_of(const scenario& given, std::uint64_t seed) {
-  return {given.member_count, seed, given.profile, given.seeds};
+  return {given.member_count, seed, given.profile, given.seeds, given.is_encrypted};
 }
 
 std::string plural_of(kind what) {
@@ -28,6 +26,8 @@ std::string plural_of(kind what) {
       return "cuts";
     case kind::refuse:
       return "refusals";
+    case kind::unroute:
+      return "lost_routes";
     case kind::loss_out:
     case kind::loss_in:
       return "member_losses";
@@ -66,29 +66,42 @@ simulation::simulation(const scenario& given, std::uint64_t seed)
       views_(cluster_),
       history_(cluster_, views_),
       checkers_(cluster_, views_),
-      disagreement_(cluster_, views_),
+      disagreement_(cluster_),
       traffic_(cluster_),
       tally_(cluster_),
+      promises_(cluster_, views_, tally_),
       expectations_(given, {cluster_, views_, history_, disagreement_, traffic_, tally_},
                     disturbances()),
       loss_changes_(given.member_count + std::size_t{1}) {
   // The views come first: the others read them.
-  for (observer* watcher : std::initializer_list<observer*>{
-           &views_, &checkers_, &history_, &disagreement_, &traffic_, &expectations_, &tally_}) {
+  for (observer* watcher :
+       std::initializer_list<observer*>{&views_, &checkers_, &history_, &disagreement_, &traffic_,
+                                        &promises_, &expectations_, &tally_}) {
     cluster_.watch(*watcher);
   }
 }
 
 result simulation::run() {
   begin();
-  schedule();
-  cluster_.world.run_until(world_begin + scenario_.until);
+  time_point last_action = world_begin + scenario_.start_apart * scenario_.member_count;
+  for (const scenario_action& what : scenario_.actions) {
+    cluster_.world.at(world_begin + what.at, [this, &what] { perform(what); });
+    last_action = std::max(last_action, world_begin + what.at);
+  }
+  const time_point end = world_begin + scenario_.until;
+  while (cluster_.world.now() < end) {
+    cluster_.world.run_until(std::min(end, cluster_.world.now() + std::chrono::seconds(1)));
+    if (scenario_.ends_when_settled && cluster_.world.now() > last_action &&
+        promises_.settled_for() >= std::chrono::seconds(2))
+      break;
+  }
   return report();
 }
 
 void simulation::begin() {
   for (member_id which = 1; which <= scenario_.member_count; ++which) {
-    if (scenario_.joining.contains(which)) cluster_.initial(which).phase = member_phase::joining;
+    if (scenario_.joining.contains(which) || scenario_.serving_when_joined.contains(which))
+      cluster_.initial(which).phase = member_phase::joining;
     if (scenario_.zones > 0) {
       cluster_.initial(which).zone = "zone-" + std::to_string(which % scenario_.zones + 1);
     }
@@ -99,21 +112,21 @@ void simulation::begin() {
     if (scenario_.absent.contains(which)) continue;
     // A restart before its turn has started it already.
     cluster_.world.after(wait, [this, which] {
-      if (!cluster_.running(which)) cluster_.start(which);
+      if (!cluster_.running(which)) start(which);
     });
     wait += scenario_.start_apart;
   }
 }
 
-void simulation::schedule() {
-  for (const scenario_action& what : scenario_.actions)
-    cluster_.world.at(world_begin + what.at, [this, &what] { perform(what); });
-  check_agreement_bound();
+void simulation::start(member_id which, bool moved, bool misconfigured) {
+  cluster_.start(which, moved, misconfigured);
+  if (scenario_.serving_when_joined.contains(which)) cluster_.serve_when_joined(which);
 }
 
 void simulation::perform(const scenario_action& what) {
   if (cluster_.trace.prints()) cluster_.trace.line(0, to_text(what));
-  if (what.what == kind::cut || what.what == kind::refuse) return cut(what);
+  if (what.what == kind::cut || what.what == kind::refuse || what.what == kind::unroute)
+    return cut(what);
   if (what.what == kind::link)
     return cluster_.network.add_link(what.targets, what.other, what.link);
   if (what.what == kind::heal) {
@@ -132,6 +145,8 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
   const bool starts = what.what == kind::restart || what.what == kind::start;
   if (runs == starts) return;
   tally_.add(plural_of(what.what));
+  if (what.disturbs() && what.what != kind::crash && what.what != kind::vanish)
+    promises_.on_command();
   swim::update_command change{};
   switch (what.what) {
     case kind::crash:
@@ -151,28 +166,30 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
       return cluster_.block(which, *what.length);
     case kind::start:
     case kind::restart:
-      return cluster_.start(which, what.flag);
+      return start(which, what.flag, what.is_misconfigured);
     case kind::readdress:
+      cluster_.faults.disturb(cluster_.world.now(), which);
       return cluster_.readdress(which, !what.flag);
     case kind::stale_flows:
+      cluster_.faults.disturb(cluster_.world.now(), which);
       return cluster_.network.make_flows_stale(which, cluster_.size());
     case kind::leave:
       return cluster_.leave(which);
     case kind::set_weight:
-      change.weight = what.weight;
-      return cluster_.update(which, std::move(change));
+      return cluster_.set_weight(which, what.weight);
     case kind::metadata:
       change.metadata = what.text;
       return cluster_.update(which, std::move(change));
     case kind::ready:
+      return cluster_.set_phase(which, member_phase::serving);
     case kind::drain:
-      change.phase = what.what == kind::ready ? member_phase::serving : member_phase::draining;
-      return cluster_.update(which, std::move(change));
+      return cluster_.set_phase(which, member_phase::draining);
     case kind::broadcast:
       return cluster_.broadcast(which, what.text);
     case kind::forget:
     case kind::cut:
     case kind::refuse:
+    case kind::unroute:
     case kind::link:
     case kind::heal:
       return;
@@ -181,6 +198,7 @@ void simulation::perform_on(const scenario_action& what, member_id which) {
 
 void simulation::forget(const member_set& by, member_id which) {
   checkers_.may_be_forgotten(which);
+  cluster_.faults.disturb(cluster_.world.now(), which);
   for (const member_id holder : by.members(scenario_.member_count)) {
     const auto held = views_.of(holder, which);
     if (held && held->state == member_state::failed) tally_.add("forgets");
@@ -191,7 +209,9 @@ void simulation::forget(const member_set& by, member_id which) {
 void simulation::cut(const scenario_action& what) {
   tally_.add(plural_of(what.what));
   auto& faults = cluster_.faults;
-  const passage instead = what.what == kind::cut ? passage::dropped : passage::refused;
+  const passage instead = what.what == kind::cut      ? passage::dropped
+                          : what.what == kind::refuse ? passage::refused
+                                                      : passage::no_route;
   const auto one_way = [&](const member_set& from, const member_set& to) {
     return faults.cut(cluster_.world.now(), from, to, what.protocol, instead);
   };
@@ -201,6 +221,7 @@ void simulation::cut(const scenario_action& what) {
   cluster_.world.after(*what.length, [this, made] {
     for (const auto handle : made)
       cluster_.faults.end_cut(cluster_.world.now(), handle);
+    promises_.on_cut_ended();
   });
 }
 
@@ -231,29 +252,6 @@ std::vector<base::duration> simulation::disturbances() const {
   std::sort(times.begin(), times.end());
   times.erase(std::unique(times.begin(), times.end()), times.end());
   return times;
-}
-
-/// After the last fault has ended, the cluster comes together within the bound.
-void simulation::check_agreement_bound() {
-  const auto times = disturbances();
-  const base::duration last = times.empty() ? base::duration::zero() : times.back();
-  const base::duration bound =
-      last + agreement_bound(scenario_.profile.machine, scenario_.member_count);
-  if (bound > scenario_.until) return;
-  cluster_.world.at(world_begin + bound, [this, last] {
-    if (!cluster_.faults.calm()) return;  // A fault that nothing ends.
-    const auto& agreement_changes = history_.agreement_changes();
-    const bool was =
-        views_.agreed() ||
-        std::any_of(agreement_changes.begin(), agreement_changes.end(),
-                    [&](auto& agreement_change) {
-                      return agreement_change.agreed && agreement_change.at >= world_begin + last;
-                    });
-    if (!was) {
-      cluster_.broken.add(
-          0, "no agreement within the bound after the last disturbance at " + to_string(last));
-    }
-  });
 }
 
 result simulation::report() {
@@ -287,7 +285,7 @@ result simulation::report() {
   }
   out.fingerprints_max = history_.distinct_rings_max();
   for (member_id which = 1; which <= scenario_.member_count; ++which)
-    if (cluster_.running(which)) out.ring_versions.add(views_.versions(which));
+    if (cluster_.running(which)) out.ring_versions.add(cluster_.at(which).published().versions);
   out.packets_per_s = traffic_.packets();
   out.bytes_per_s = traffic_.bytes();
   out.largest_datagram = cluster_.largest_datagram();

@@ -11,6 +11,7 @@
 #include "sim/checks/checkers.hpp"
 #include "sim/checks/disagreement.hpp"
 #include "sim/checks/expectations.hpp"
+#include "sim/checks/promises.hpp"
 #include "sim/checks/run_history.hpp"
 #include "sim/checks/tally.hpp"
 #include "sim/checks/views.hpp"
@@ -69,13 +70,12 @@ class simulation {
 
  private:
   void begin();
-  void schedule();
+  void start(member_id which, bool moved = false, bool misconfigured = false);
   void perform(const scenario_action& what);
   void perform_on(const scenario_action& what, member_id which);
   void forget(const member_set& by, member_id which);
   void cut(const scenario_action& what);
   void set_loss(const scenario_action& what, member_id which);
-  void check_agreement_bound();
   std::vector<base::duration> disturbances() const;
   result report();
 
@@ -88,6 +88,7 @@ class simulation {
   disagreement disagreement_;
   traffic traffic_;
   tally tally_;
+  promises promises_;
   expectations expectations_;
   std::vector<std::uint32_t> loss_changes_;  // By member_id: which change of its loss was the last.
 };

@@ -212,7 +212,7 @@ std::string unseen(const sweep_result& of, const random_part& drawn) {
   const auto masked = [&](std::string_view fault) {
     return std::find(drawn.masked.begin(), drawn.masked.end(), fault) != drawn.masked.end();
   };
-  const std::pair<const char*, const char*> needed[] = {
+  std::vector<std::pair<std::string, const char*>> needed{
       {"datagrams_lost", "loss"},
       {"datagrams_duplicated", "duplicate"},
       {"datagrams_held_back", "reorder"},
@@ -240,7 +240,12 @@ std::string unseen(const sweep_result& of, const random_part& drawn) {
       {"syncs_served", ""},
       {"stream_retries", "loss"},
       {"merges", "cut"},
+      {"refusals", "cut"},
+      {"lost_routes", "cut"},
   };
+  // A promise whose condition has never held has not been checked.
+  for (std::size_t i = 0; i < promise_names.size() && drawn.masked.empty(); ++i)
+    needed.emplace_back(counter_of(static_cast<promise>(i)), "");
   std::string missing;
   for (const auto& [name, fault] : needed) {
     const auto found = of.sums.find(name);

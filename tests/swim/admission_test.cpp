@@ -184,6 +184,26 @@ TEST_CASE("a failed member that returns by stream must first answer at its addre
   CHECK(welcomed(tested));
 }
 
+TEST_CASE("a restarted process gets our member list only once it is in that list", "[swim]") {
+  quiet_fixture tested;
+  const auto has_sent_view = [&] {
+    return std::ranges::any_of(tested.frames, [](const fixture::sent& each) {
+      return std::holds_alternative<view_rows>(each.content.body);
+    });
+  };
+  record_fields process = fields_of(*tested.record_of(2));
+  process.epoch = make_epoch(1, 1);  // Lower than the one that we remember.
+  request_by_stream(tested, process, true);
+  answer_ping(tested, process);
+  REQUIRE(first_reply(tested) != nullptr);
+  CHECK(std::get<sync_reply>(*first_reply(tested)).remembered_epoch == tested.record_of(2)->epoch);
+  CHECK_FALSE(has_sent_view());
+  process.epoch = make_epoch(2, 1);
+  tested.handle(stream_received{accepted_stream, own_row(tested, process)});
+  CHECK(tested.count(event_kind::updated, "m2") == 1);
+  CHECK(has_sent_view());
+}
+
 TEST_CASE("a process that another member vouches for needn't answer us", "[swim]") {
   quiet_fixture tested;
   const record_fields process = newcomer();

@@ -84,6 +84,34 @@ TEST_CASE("a member refutes its first failure, and stays out of the ring after t
   CHECK(tested.state(0) == member_state::alive);
 }
 
+TEST_CASE("flap damping ends when one of the member's rings can't spare it", "[swim][damping]") {
+  fixture tested(5);
+  const auto change = [&](std::size_t peer, std::uint64_t incarnation, auto edit) {
+    update item = tested.alive(peer, incarnation);
+    record_fields fields = fields_of(*item.subject);
+    edit(fields);
+    item.subject = make_record(fields);
+    tested.receive(peer, item);
+  };
+  const service_map database{{"db", "10.0.0.1:5432"}};
+  tested.handle(update_command{.id = command_id{1}, .services = database});
+  for (const std::size_t peer : {1u, 2u})
+    change(peer, 2, [&](record_fields& fields) { fields.services = database; });
+  tested.run_for(3s);
+  stall_and_fail(tested, 1);
+  stall_and_fail(tested, 2);
+  tested.receive(3, tested.left(3));
+  REQUIRE(tested.machine.is_damped());
+  const std::string how = GENERATE("leaves", "drains", "ends its service", "is dedicated");
+  if (how == "leaves") tested.receive(2, tested.left(2, 2));
+  change(2, 3, [&](record_fields& fields) {
+    if (how != "ends its service") fields.services = database;
+    if (how == "drains") fields.phase = member_phase::draining;
+    if (how == "is dedicated") fields.claims[""].dedicated = true;
+  });
+  CHECK_FALSE(tested.machine.out_of_ring());
+}
+
 TEST_CASE("a declared failure that was refuted already causes no flap damping", "[swim][damping]") {
   fixture tested(5);
   stall_and_fail(tested, 1);

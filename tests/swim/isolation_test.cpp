@@ -62,6 +62,32 @@ TEST_CASE("a failure that arrives during a merge is verified before it is applie
   CHECK(tested.count(event_kind::failed) == (is_running ? 0 : 1));
 }
 
+TEST_CASE("a failure without a closed port is applied at once only after a suspicion", "[swim]") {
+  fixture tested(20);
+  const auto suspected_for = GENERATE(0ms, 999ms, 1000ms);
+  tested.silent.insert(9);
+  if (suspected_for > 0ms) tested.receive(1, tested.suspect(9, 1));
+  tested.run_for(suspected_for);
+  update vanished = tested.failed(9, 2, 3);
+  vanished.refused = false;
+  tested.receive(2, vanished);
+  CHECK((tested.state(9) == member_state::failed) == (suspected_for == 1000ms));
+  tested.run_for(3s);
+  CHECK(tested.state(9) == member_state::failed);
+}
+
+TEST_CASE("a silent member fails only when somebody bears that out", "[swim][isolation]") {
+  fixture tested(9);
+  tested.silent.insert(9);
+  tested.run_for(10min);
+  CHECK(tested.state(9) == member_state::suspect);
+  CHECK(tested.machine.connectivity() == connectivity::joined);
+  tested.sends_nacks = GENERATE(true, false);
+  if (!tested.sends_nacks) tested.receive(1, tested.suspect(9, 1));
+  tested.run_for(30s);
+  CHECK(tested.state(9) == member_state::failed);
+}
+
 TEST_CASE("a failure declared by an absent member only has its subject notified and probed",
           "[swim]") {
   const bool is_running = GENERATE(true, false);
@@ -70,6 +96,7 @@ TEST_CASE("a failure declared by an absent member only has its subject notified 
   fixture tested(20);
   tested.receive(1, tested.failed(8, 1, 3));
   if (!is_running) tested.silent.insert(9);
+  tested.sends_nacks = true;
   if (is_suspected) tested.receive(1, tested.suspect(9, 1));
   tested.run_for(100ms);
   tested.events.clear();
@@ -281,6 +308,7 @@ TEST_CASE("with fewer accusers than needed, a suspicion lasts for its longest ti
           {{0, 29'999ms, 30'000ms}, {1, 29'999ms, 30'000ms}, {2, 10'187ms, 10'189ms}}));
   fixture tested(9);
   tested.silent.insert(9);
+  tested.sends_nacks = true;
   for (std::size_t by = 1; by <= others; ++by)
     tested.receive(by, tested.suspect(9, by));
   while (tested.state(9) != member_state::suspect)

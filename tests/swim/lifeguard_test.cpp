@@ -94,11 +94,10 @@ TEST_CASE("Lifeguard IV-A: interval and timeout are multiplied by the score plus
 TEST_CASE("Lifeguard IV-B: a suspicion starts long and is cut by each independent confirmation",
           "[swim][paper]") {
   // Ten members, alpha 5, beta 6, K 3: 5 s to 30 s, less 0, .5, .7925, 1 of the difference.
-  // Unlike in the paper, two accusers are too few to shorten it.
+  // Unlike in the paper, two accusers are too few to shorten it, and one is too few to end it.
   const auto [confirmations, before, after] =
       GENERATE(table<std::size_t, std::chrono::milliseconds, std::chrono::milliseconds>(
-          {{0, 29'999ms, 30'000ms},
-           {1, 29'999ms, 30'000ms},
+          {{1, 29'999ms, 30'000ms},
            {2, 10'187ms, 10'189ms},
            {3, 4'999ms, 5'000ms},
            {5, 4'999ms, 5'000ms}}));
@@ -145,7 +144,7 @@ TEST_CASE("Lifeguard IV-B: Min is alpha log10(n) probe intervals, Max is beta ti
   const bool confirmed = GENERATE(false, true);
   fixture tested(127, piggyback_only());  // 5 * 2.107 * 1 s = 10.535 s
   const auto start = tested.now();
-  for (std::size_t by = 1; by <= (confirmed ? 4u : 1u); ++by)
+  for (std::size_t by = 1; by <= (confirmed ? 4u : 2u); ++by)
     tested.receive(by, tested.suspect(9, by));
   const base::duration expected = confirmed ? 10'535ms : 63'210ms;
   run_suspicion_to(tested, 9, start + expected - 1ms);

@@ -211,6 +211,7 @@ TEST_CASE("SWIM 4.2: a suspicion that lasts for its timeout becomes a failure, w
           "[swim][paper]") {
   fixture tested(9, only_swim());  // ten members: 5 * log10(10) * 1 s
   tested.receive(1, tested.suspect(9, 1));
+  tested.receive(2, tested.suspect(9, 2));  // Unlike in the paper, one accuser is not enough.
   const auto start = tested.now();
   run_suspicion_to(tested, 9, start + 4999ms);
   CHECK(tested.state(9) == member_state::suspect);

@@ -32,6 +32,18 @@ TEST_CASE("a view that says failed at a higher incarnation revives no failed mem
   CHECK(tested.events.empty());
 }
 
+TEST_CASE("a peer's view bears our suspicion out only if its own has lasted", "[swim]") {
+  fixture tested(9);
+  tested.silent.insert(9);
+  tested.run_for(1min);
+  const std::uint32_t age = GENERATE(4u, 5u);  // The shortest suspicion lasts for 5 s.
+  packet listed = view(tested, 9, 1, member_state::suspect);
+  std::get<view_delta>(listed.body).rows.front().age_seconds = age;
+  tested.receive(1, listed);
+  tested.run_for(1min);
+  CHECK(tested.state(9) == (age == 5 ? member_state::failed : member_state::suspect));
+}
+
 TEST_CASE("a view that lists a failed member as left causes no joined event", "[swim]") {
   fixture tested(9);
   tested.receive(1, tested.failed(9, 1, 9));

@@ -80,9 +80,9 @@ class LIFERING_API monitor {
   /// suspected only if it doesn't answer. Errors: unknown_member.
   result<> suspect(std::string_view name) const;
 
-  /// Force-leave: tells the cluster that a failed member won't return, so that it counts as having
-  /// left. Waits until tombstones() shows that. Errors: unknown_member if no failed member has this
-  /// name.
+  /// Force-leave: tells the cluster that a failed or suspected member won't return, so that it
+  /// counts as having left. If it runs after all, it rejoins as after a restart. Waits until
+  /// tombstones() shows the change. Errors: unknown_member for any other name.
   result<> forget(std::string_view name) const;
   pending_call forget(std::string_view name, callback<result<>> done) const;
 

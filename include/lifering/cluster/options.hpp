@@ -78,7 +78,8 @@ struct protocol_options {
 
   /// Flap damping: how long a member that keeps failing stays out of the ring after it returns. It
   /// applies from the second failure within 5 x `hold_down`. Further failures double the time, up
-  /// to 16-fold. Restarts and mass failures don't count. 0 (off), or 1 s to 1 h.
+  /// to 16-fold. Restarts and mass failures don't count. The member returns early if fewer than
+  /// two others take keys, or on cluster::serve() or `lifering ready`. 0 (off), or 1 s to 1 h.
   std::chrono::milliseconds hold_down{std::chrono::minutes{1}};
 
   friend bool operator==(const protocol_options&, const protocol_options&) = default;
@@ -266,7 +267,8 @@ struct LIFERING_API options {
   health_options health{};  ///< When an unhealthy application gives its keys away.
 
   /// If true, a member that no peer answers declares them all failed after the longest suspicion
-  /// time, and owns every key. If false, it assumes a local fault and keeps its ring.
+  /// time, and owns every key. If false, it assumes a local fault and keeps its ring. A member with
+  /// a single peer always declares that one failed.
   bool take_all_when_isolated = false;
 
   /// Where this member serves HTTP to operators and probes: `IP:PORT`, or the path of a Unix

@@ -5,10 +5,20 @@
 #include <chrono>
 #include <cstdint>
 #include <lifering/cluster/endpoint.hpp>
+#include <map>
 #include <string>
 #include <system_error>
+#include <vector>
 
 namespace lifering {
+
+/// What the name servers have said about a member's seeds.
+struct seed_lookups {
+  /// The addresses of each seed, as of its last lookup that was answered.
+  std::map<std::string, std::vector<endpoint>> addresses;
+  /// The latest addresses that a seed's name used to have, and has no longer.
+  std::vector<endpoint> withdrawn;
+};
 
 /// What a member says about its own health. Every member answers a query of `topic` with `flags`, a
 /// line break and as much of `component_reports` as fits, whatever its application is doing.

@@ -118,7 +118,7 @@ class LIFERING_API extension {
   /// this member to own keys, the join has ended, and each seed has answered, refused or timed out.
   ///
   /// Call it before you read members(). It is false before start(), after stop() and during a later
-  /// join. No event reports a change, so poll it. Takes no lock.
+  /// join. No event reports a change, so poll it.
   bool may_bootstrap() const noexcept;
 
   /// Why nobody should follow this member's ring, such as "isolated". Empty if it can be trusted.
@@ -127,7 +127,7 @@ class LIFERING_API extension {
   /// What this member says about its own health.
   member_condition condition() const;
 
-  /// Whether `options::warm_up` is still raising this member's weight. Takes no lock.
+  /// Whether `options::warm_up` is still raising this member's weight.
   bool warming_up() const noexcept;
 
   /// The name of the ring that the balancer and the control server use. It is the service ring that
@@ -169,8 +169,8 @@ class LIFERING_API extension {
   /// The last 32 rejected senders, oldest first. At most a second old.
   std::vector<rejection> rejections() const;
 
-  /// The seeds of all joins so far, as they were given. At most a second old.
-  std::vector<std::string> seeds() const;
+  /// What the lookups of the seeds have found so far. At most a second old.
+  seed_lookups seeds() const;
 
   /// The addresses of the seeds whose last attempt has failed. At most a second old.
   std::vector<endpoint> failing_seeds() const;

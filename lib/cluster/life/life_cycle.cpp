@@ -67,7 +67,10 @@ void life_cycle::join(swim::command_id call, std::vector<std::string> seeds,
   // background join. The protocol still remembers that join's seeds.
   if (const auto earlier = std::exchange(background_join_, std::nullopt))
     send(swim::cancel_command{*earlier});
-  if (seed_wait_end_ != base::never) stage_ = life_stage::joining;
+  if (seed_wait_end_ != base::never) {
+    stage_ = life_stage::joining;
+    awaits_admission_ = true;
+  }
   gossip_role();  // The seeds must not learn an outdated phase or weight.
   effects_.emplace_back(life::join_began{});
   joins_.emplace(call, !seeds.empty());
@@ -116,6 +119,10 @@ void life_cycle::end_serving_calls(const outcome& result) {
 
 void life_cycle::set_phase(swim::command_id call, member_phase phase) {
   role_.request(phase);
+  if (phase == member_phase::serving && (protocol_->is_damped() || refusal_) && !is_leaving()) {
+    send(swim::resume_command{call});
+    return resuming_calls_.push_back(call);
+  }
   if (phase == member_phase::draining)
     end_serving_calls({errc::canceled, "this member was drained while it waited for its seeds"});
   end_call(call);
@@ -205,7 +212,11 @@ void life_cycle::leave(swim::command_id call, base::duration timeout, base::time
 }
 
 void life_cycle::advance_leave(const component_reports& components, base::time_point now) {
-  if (stage_ == life_stage::giving_up_keys && is_published(leave_.publication)) {
+  // A seed may have admitted us, although its member list has not arrived yet. We must learn who
+  // its members are, or they would go on sending us requests.
+  const bool is_half_joined = !joins_.empty() && connectivity_ == connectivity::alone &&
+                              protocol_->has_been_pinged() && now < leave_.hand_over_end;
+  if (stage_ == life_stage::giving_up_keys && is_published(leave_.publication) && !is_half_joined) {
     // Peers that don't count us as a member have nothing to confirm.
     stage_ = self_->present() ? life_stage::awaiting_peers : life_stage::handing_over;
     if (stage_ == life_stage::awaiting_peers) {
@@ -295,6 +306,7 @@ void life_cycle::on_member_changed(const swim::member_changed& change) {
 
 void life_cycle::on_completed(const swim::completed& done) {
   if (const auto join = joins_.extract(done.command)) return on_join_completed(done, join.mapped());
+  if (std::erase(resuming_calls_, done.command) > 0) return end_call(done.command);
   if (done.command == leave_.command && stage_ == life_stage::awaiting_peers) {
     leave_.hand_over.lagging = done.names;
     stage_ = life_stage::handing_over;
@@ -348,6 +360,8 @@ std::vector<life::effect> life_cycle::advance(const component_reports& component
 
 base::time_point life_cycle::next_deadline() const noexcept {
   base::time_point next = std::min(role_.next_deadline(), seed_wait_end_);
+  if (stage_ == life_stage::giving_up_keys && is_published(leave_.publication))
+    next = std::min(next, leave_.hand_over_end);
   if (stage_ == life_stage::handing_over) next = std::min(next, leave_.reports_end);
   for (const agreement& each : agreements_)
     if (each.at == agreement::step::handing_over) next = std::min(next, each.deadline);
@@ -357,16 +371,22 @@ base::time_point life_cycle::next_deadline() const noexcept {
 void life_cycle::follow_connectivity() {
   const auto current = protocol_->connectivity();
   const bool is_alone = current == connectivity::alone;
-  if (stage_ == life_stage::joining || refusal_)
-    refusal_ = is_alone ? protocol_->recent_refusal() : std::error_code();
-  const auto is_recent_failure = [this](const swim::view_row& gone) {
-    return gone.state == member_state::failed && is_missing(gone, options_.protocol.missing_time);
-  };
-  has_recently_failed_peers_ = is_alone && protocol_->tombstones() > 0 &&
-                               std::ranges::any_of(protocol_->unreplaced(), is_recent_failure);
-  if (std::exchange(connectivity_, current) == current) return;
-  effects_.emplace_back(swim::connectivity_changed{current});
-  publish_at_once();
+  if (std::exchange(connectivity_, current) != current) {
+    effects_.emplace_back(swim::connectivity_changed{current});
+    connectivity_publication_ = publish_at_once();
+  }
+  if (is_alone) {
+    const auto is_recent_failure = [this](const swim::view_row& gone) {
+      return gone.state == member_state::failed && is_missing(gone, options_.protocol.missing_time);
+    };
+    has_recently_failed_peers_ = protocol_->tombstones() > 0 &&
+                                 std::ranges::any_of(protocol_->unreplaced(), is_recent_failure);
+    refusal_ = awaits_admission_ ? protocol_->recent_refusal() : std::error_code();
+  } else if (published_ >= connectivity_publication_) {
+    // Not earlier, or the member would be ready with a ring that still lacks its peers.
+    has_recently_failed_peers_ = awaits_admission_ = false;
+    refusal_ = {};
+  }
 }
 
 /// Our own entry in the member list can't follow the protocol's effects as the peers' entries do.

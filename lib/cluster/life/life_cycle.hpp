@@ -236,6 +236,7 @@ class life_cycle {
   std::uint64_t published_ = 0;
   bool wants_publication_ = false;
   std::uint64_t role_publication_ = 0;  ///< The one that has our current phase and weight.
+  std::uint64_t connectivity_publication_ = 0;
   role gossiped_role_{};
 
   // Joining.
@@ -253,8 +254,12 @@ class life_cycle {
   std::optional<outcome> refused_join_;          ///< Set if we leave because of this result.
   /// Set while a new cluster may be assumed, to the publication after which components may know.
   std::optional<std::uint64_t> bootstrap_publication_;
+  /// The first join has begun, and we have had no peer since. Only then does a refusal count.
+  bool awaits_admission_ = false;
   bool has_recently_failed_peers_ = false;
 
+  /// The calls of set_phase() that wait for a resume_command.
+  std::vector<swim::command_id> resuming_calls_;
   std::vector<agreement> agreements_;
   leave_progress leave_;
 };

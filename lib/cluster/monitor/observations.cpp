@@ -120,7 +120,7 @@ std::vector<rejection> observations::rejections() const {
   return rejections_;
 }
 
-std::vector<std::string> observations::seeds() const {
+seed_lookups observations::seeds() const {
   const base::unique_lock lock(mutex_);
   return seeds_;
 }

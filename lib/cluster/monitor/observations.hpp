@@ -68,7 +68,7 @@ class observations {
   std::map<std::string, std::chrono::milliseconds> hold_downs(base::time_point now) const;
   /// The latest senders whose packets or joins this member has rejected.
   std::vector<rejection> rejections() const;
-  std::vector<std::string> seeds() const;
+  seed_lookups seeds() const;
   std::vector<endpoint> failing_seeds() const;
   /// Whether the application's reports of bad health are keeping this member's keys away.
   bool is_unhealthy() const;
@@ -110,7 +110,7 @@ class observations {
   /// Each peer's ring checksum, round-trip time and last contact.
   std::vector<swim::peer_observation> peers_ LIFERING_GUARDED_BY(mutex_);
   std::vector<rejection> rejections_ LIFERING_GUARDED_BY(mutex_);
-  std::vector<std::string> seeds_ LIFERING_GUARDED_BY(mutex_);
+  seed_lookups seeds_ LIFERING_GUARDED_BY(mutex_);
   std::vector<endpoint> failing_seeds_ LIFERING_GUARDED_BY(mutex_);
   /// The state of our own rings at the time when `peers_` was copied. Where `peers_` says that a
   /// peer has the same rings as we do, it means this state, which may since have changed.

@@ -58,6 +58,12 @@ void agreement_tracker::on_packet(row_id peer, const packet& content) {
   if (waiters_.empty() || peer == no_row) return;
   const auto* request = std::get_if<ping>(&content.body);
   if (request != nullptr && request->target_epoch != epoch_) return;
+  // A peer whose member list differs may know a newcomer that has us in its ring, and whose
+  // confirmation we need too before we stop. We give the lists a moment to converge.
+  if (shared_.self->phase == member_phase::draining &&
+      content.from.view_digest != shared_.table.digest() &&
+      shared_.now - record_asked_at_ < 2 * shared_.probe_interval())
+    return;
   confirmed_.resize(shared_.table.id_limit());
   confirmed_[peer] = std::max(confirmed_[peer], content.from.ring_incarnation);
 }
@@ -97,6 +103,8 @@ void agreement_tracker::complete_if(std::error_code error, Predicate should_comp
 
 void agreement_tracker::wait(const agree_command& command) {
   reset_if_our_epoch_changed();
+  if (waiters_.empty() || waiters_.back().incarnation != shared_.self->incarnation)
+    record_asked_at_ = shared_.now;
   waiters_.push_back(
       {command.id, shared_.now + command.deadline, command.wanted, shared_.self->incarnation});
   if (!shared_.active()) return stop();

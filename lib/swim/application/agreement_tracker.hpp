@@ -3,7 +3,8 @@
 //
 //  - Its rings have our current record. Each of its pings and acks says which incarnation of our
 //    record they have reached. That stays true whatever other members do, so this wait ends also in
-//    a cluster that never stops changing. A leave waits only for this.
+//    a cluster that never stops changing. A leave waits only for this. While we drain, a peer
+//    whose member list differs from ours counts only after two probe intervals.
 //  - Its rings are equal to ours. Every packet carries a checksum (`fingerprint`) of its sender's
 //    rings, and a peer agrees if its last packet had ours and arrived after our rings last changed.
 //    A command always waits for our record as well, because equal checksums can mislead: if we make
@@ -91,8 +92,9 @@ class agreement_tracker {
   std::vector<std::uint64_t> confirmed_;
   std::uint64_t epoch_ = 0;  ///< Our own epoch when the entries of `confirmed_` were collected.
   base::time_point ring_changed_ = shared_.now;  ///< When the checksum of our rings last changed.
-  base::time_point waiting_since_{};  ///< When the first of the current commands began to wait.
-  base::time_point last_round_{};     ///< When we last sent a round of extra pings.
+  base::time_point waiting_since_{};    ///< When the first of the current commands began to wait.
+  base::time_point record_asked_at_{};  ///< When a command began to wait for our latest record.
+  base::time_point last_round_{};       ///< When we last sent a round of extra pings.
   std::uint64_t sequence_ = 0;  ///< The sequence number that all pings of the last round share.
   /// How many more background pings may ask peers whether their rings equal ours. The limit exists
   /// because a peer may never answer. It doesn't apply while the application waits for agreement.

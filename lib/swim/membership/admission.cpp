@@ -61,7 +61,10 @@ judged_sender admission::receive(const packet& content, bool has_key, bool is_re
                              from.has_view() ? from.ring_fingerprint : last);
     if (const auto* answer = std::get_if<ack>(&content.body))
       shared_.table.mark_denial(sent_by.row, answer->not_a_member);
-    if (sent_by.state == sender_state::member) detector_.on_heard(sent_by.row);
+    const bool is_answer = is_reply || std::holds_alternative<ack>(content.body) ||
+                           std::holds_alternative<nack>(content.body);
+    if (sent_by.state == sender_state::member)
+      is_answer ? detector_.on_answer(sent_by.row) : detector_.on_heard(sent_by.row);
   }
   const auto* refused = std::get_if<refusal>(&content.body);
   for (const update& item : content.updates) {

@@ -72,6 +72,10 @@ class anti_entropy {
   void advance();
   base::time_point next_deadline() const noexcept;
 
+  /// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
+  /// exchange is running.
+  void exchange_whole_views(row_id peer);
+
  private:
   /// Fetches the whole member list of a peer that knows many more members than we do. It uses TCP,
   /// which is much cheaper for that than datagrams, and sends only our own record.
@@ -96,9 +100,6 @@ class anti_entropy {
   /// Sends the peer these rows of our table, and asks for its rows with the name hashes `wanted`.
   void send_delta(row_id peer, const std::vector<row_id>& rows,
                   const std::vector<std::uint64_t>& wanted);
-  /// Exchanges whole member tables over TCP. That is expensive, so it does nothing while another
-  /// exchange is running.
-  void exchange_whole_views(row_id peer);
   /// Counts one more request of a peer. Returns false if we must not answer it, because the limits
   /// for this probe interval are reached or our member list is outdated.
   bool take_answer_quota();

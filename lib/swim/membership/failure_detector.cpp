@@ -10,12 +10,25 @@ namespace lifering::swim {
 
 // Accusations.
 
-void failure_detector::accuse(row_id id, bool refused, bool unreachable) {
+void failure_detector::accuse(row_id id, bool refused, bool unreachable, bool nacked) {
   LIFERING_CHECK(id != shared_.self_row);
   if (!shared_.running()) return;
   ++shared_.counters.suspicions_raised;
-  suspect(id, shared_.table.at(id).incarnation,
-          {std::string(shared_.self->name()), shared_.self->epoch, refused, unreachable});
+  const accuser own{std::string(shared_.self->name()), shared_.self->epoch, refused, unreachable};
+  const suspicion* earlier = find(id);
+  const bool is_repeated = earlier != nullptr && earlier->accused_by(own.name);
+  suspicion& running = suspect(id, shared_.table.at(id).incarnation, own);
+  if (nacked) ++running.nacked_probes;
+  if (!has_closed_port(running)) return;
+  if (is_last_survivor()) {
+    for (suspicion& each : suspicions_)
+      set_deadline(each);
+  } else if (running.accuser_count() < accusers_needed(id)) {
+    // When several members have crashed, much gossip goes to the dead, and the accusers may not
+    // hear of each other. So we repeat our probe and our accusation until they have.
+    if (is_repeated) gossip_suspicion(id, own);
+    set_deadline(running);
+  }
 }
 
 void failure_detector::on_suspect(row_id id, const update& item, row_id from) {
@@ -61,8 +74,8 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
     // We check this accusation ourselves, because our table lists the accuser as failed. The
     // accuser was probably cut off by a partition, and has then declared healthy members failed.
     verify_accusation(id, item.incarnation);
-  } else if (!known.alive() || shared_.now >= healing_until_) {
-    declare_failed(id, item.incarnation, item.accuser_count, item.failures);
+  } else if (is_expected_failure(id, item)) {
+    declare_failed(id, item.incarnation, item.accuser_count, item.failures, item.refused);
   } else if (try_count_accuser(id, item)) {
     // A partition may have just ended, so the report may be outdated. We only suspect the member,
     // with a short timeout, which gives it a chance to refute the report.
@@ -74,14 +87,26 @@ void failure_detector::on_failed(row_id id, const update& item, row_id from) {
   }
 }
 
+/// When a partition ends, each side tells the other of failures among that side's healthy members.
+/// Those reports come out of the blue. A true failure follows a suspicion that the member has had
+/// time to refute, or else it rests on a closed port.
+bool failure_detector::is_expected_failure(row_id id, const update& item) noexcept {
+  const suspicion* running =
+      item.incarnation == shared_.table.at(id).incarnation ? find(id) : nullptr;
+  if (item.refused) return running != nullptr || shared_.now >= healing_until_;
+  return running != nullptr && shared_.now - running->started >= shared_.probe_interval();
+}
+
 void failure_detector::on_accusing_row(row_id id, const view_row& incoming, row_id from) {
   const row& known = shared_.table.at(id);
   request_refutation(id, known.subject, incoming.incarnation);
-  if (incoming.state != member_state::failed) return;
+  // A fresh suspicion may be only the echo of our own accusation, and is about to be refuted.
+  const bool is_lasting = std::chrono::seconds(incoming.age_seconds) >= shortest_suspicion();
+  if (incoming.state != member_state::failed && !is_lasting) return;
   shared_.urgent_probes.push_back(id);
   const bool we_suspect = !known.alive() && known.incarnation == incoming.incarnation;
   if (we_suspect && shared_.is_present(from)) {
-    // The peer lists as failed a member that we only suspect, so we count the peer as one more
+    // The peer can't reach the member either, so we count the peer as one more
     // accuser. We mark its accusation as "host unreachable". Any other mark would cancel the
     // shorter timeout that applies when all accusers found the host unreachable.
     const record& accused_by = shared_.record_of(from);
@@ -167,6 +192,9 @@ suspicion& failure_detector::suspect(row_id id, std::uint64_t incarnation,
   shared_.set_row(id, nullptr, incarnation, member_state::suspect);
   suspicions_.push_back({.subject = id, .started = shared_.now, .accusers = {accused_by}});
   set_deadline(suspicions_.back());
+  // A suspect is no possible accuser, so the earlier suspicions may have enough accusers now.
+  for (suspicion& each : suspicions_)
+    if (each.refusals() >= accusers_needed(each.subject)) set_deadline(each);
   if (was_alive) shared_.notify(event_kind::suspected, id);
   shared_.gossip.remove(id);  // Any queued suspicion is about an older incarnation.
   gossip_suspicion(id, accused_by);
@@ -223,6 +251,10 @@ void failure_detector::set_deadline(suspicion& running) {
   const base::duration tolerated = shared_.timing.tolerated_outage - interval + margin;
   if (running.reported_accusers >= needed || running.refusals() >= needed) {
     running.deadline = running.started + shortest / 4;
+  } else if (is_last_survivor()) {
+    // Either all our peers have crashed, or a firewall rejects our packets. We wait as for an
+    // outage, in which time running peers would ping us.
+    running.deadline = running.started + std::max(tolerated, shortest / 4);
   } else if (running.host_vanished()) {
     // The suspect's host seems to be gone, so the shorter timeout `tolerated` applies. If that has
     // passed already, we still wait a moment for a report that somebody has reached the host.
@@ -241,7 +273,9 @@ void failure_detector::set_deadline(suspicion& running) {
   // Schedule a last ping shortly before the deadline, since the suspect may be reachable again and
   // not know that it is suspected. If too few members have accused it, we schedule a full probe
   // instead, whose failure makes us one more accuser.
-  if (running.accuser_count() < needed) {
+  if (running.accuser_count() < needed && has_closed_port(running)) {
+    running.final_probe = shared_.now + interval;
+  } else if (running.accuser_count() < needed) {
     running.final_probe = running.started + std::max(tolerated, longest_suspicion()) - 2 * interval;
   } else {
     running.final_probe =
@@ -254,7 +288,7 @@ void failure_detector::postpone(base::duration delay) noexcept {
   // Isolation moves by the same delay as the suspicions. If it moved further, they would expire
   // first, and a member that is cut off would declare all of its peers failed.
   if (suspicions_.empty() || isolation_postponed_.allow_another())
-    shared_.last_heard = std::min(shared_.last_heard + delay, shared_.now);
+    shared_.last_answered = std::min(shared_.last_answered + delay, shared_.now);
   for (suspicion& running : suspicions_) {
     if (!running.postponed.allow_another()) continue;
     // The start must not move into the future, because expire() looks for packets that the suspect
@@ -273,6 +307,7 @@ void failure_detector::restart(base::duration paused_for) noexcept {
 
 void failure_detector::advance() {
   if (!shared_.running()) return;
+  peers_when_answered_ = std::max(peers_when_answered_, shared_.peer_count());
   for (std::size_t i = suspicions_.size(); i-- > 0;) {  // Backwards, since expire() erases.
     suspicion& running = suspicions_[i];
     if (running.final_probe <= shared_.now) {
@@ -303,6 +338,7 @@ void failure_detector::expire(suspicion& running) {
   const base::time_point latest = running.started + longest_suspicion();
   // On a slow link, the suspicion and its refutation may both still be on their way.
   const base::time_point refutation_due = running.started + 2 * shared_.ping_timeout(id);
+  const bool takes_all = isolated() && shared_.settings.take_all_when_isolated;
   if (known.ever_heard && known.heard > running.started &&
       running.extensions++ < suspicion::extensions_max) {
     // The suspect has sent us packets during the suspicion, so it is running. We extend the
@@ -313,36 +349,67 @@ void failure_detector::expire(suspicion& running) {
     running.deadline = shared_.now + shortest_suspicion();
   } else if (running.refusals() == 0 && shared_.now < refutation_due) {
     running.deadline = refutation_due;
-  } else if (isolated() && !shared_.settings.take_all_when_isolated) {
+  } else if (isolated() && !takes_all) {
     if (!std::exchange(isolation_reported_, true)) {
       ++shared_.counters.isolations;
       shared_.notify(event_kind::isolated, shared_.self_row);
     }
     running.deadline = shared_.now + longest_suspicion();
-  } else if (running.accuser_count() < accusers_needed(id) && shared_.now < latest) {
+  } else if (running.accuser_count() < accusers_needed(id) && shared_.now < latest &&
+             !is_last_survivor()) {
     running.deadline = latest;
     running.final_probe = latest - 2 * shared_.probe_interval();
+  } else if (!has_witness(running) && !is_one_of_pair() && !takes_all) {
+    // We ask again. Either a peer bears us out, or it tells the suspect, which then refutes.
+    // Gossip and nacks are datagrams, which may be blocked, so we also ask for a peer's view.
+    wants_view_ = true;
+    gossip_suspicion(id, running.accusers.front());
+    shared_.urgent_probes.push_back(id);
+    running.deadline = shared_.now + shared_.probe_duration() + shared_.probe_timeout();
   } else {
     ++shared_.counters.failures_declared;
     declare_failed(id, known.incarnation, static_cast<std::uint32_t>(running.accuser_count()),
-                   running.reported_accusers > 0 ? running.reported_failures : failure_count(id));
+                   running.reported_accusers > 0 ? running.reported_failures : failure_count(id),
+                   running.refusals() > 0);
   }
+}
+
+bool failure_detector::has_witness(const suspicion& running) const noexcept {
+  if (has_closed_port(running) || running.refusals() >= 2) return true;
+  // One nack is not enough, since an indirect prober sends only two pings.
+  return shared_.last_answered > running.started &&
+         (running.accuser_count() >= 2 || running.nacked_probes >= 2);
+}
+
+bool failure_detector::has_closed_port(const suspicion& running) const noexcept {
+  return !is_behind_firewall() && running.refused_to(shared_.self->name());
+}
+
+bool failure_detector::is_last_survivor() const noexcept {
+  return suspicions_.size() == shared_.peer_count() &&
+         std::ranges::all_of(suspicions_,
+                             [this](const auto& each) { return has_closed_port(each); });
 }
 
 // Failures.
 
 void failure_detector::declare_failed(row_id id, std::uint64_t incarnation,
-                                      std::uint32_t accuser_count, std::uint32_t failures) {
+                                      std::uint32_t accuser_count, std::uint32_t failures,
+                                      bool has_crashed) {
   LIFERING_CHECK(shared_.is_present(id));
+  const suspicion* running = find(id);
+  if (running != nullptr && has_closed_port(*running) && peers_when_answered_ > 0)
+    --peers_when_answered_;
   dismiss(id);
   shared_.set_row(id, nullptr, incarnation, member_state::failed);
   shared_.table.mark_failures(id, failures, shared_.now);
   shared_.notify(event_kind::failed, id);
-  gossip_failure(id, accuser_count);
+  gossip_failure(id, accuser_count, has_crashed);
 }
 
-void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count) {
+void failure_detector::gossip_failure(row_id id, std::uint32_t accuser_count, bool has_crashed) {
   update item = shared_.update_of(id);
+  item.refused = has_crashed;
   item.accuser_count = accuser_count;
   shared_.gossip.put(id, gossip_class::failure, item);
 }
@@ -367,22 +434,43 @@ std::uint32_t failure_detector::failure_count(row_id id) const {
 // Isolation.
 
 bool failure_detector::isolated() const noexcept {
-  // With a single peer, its failure and our isolation cannot be told apart.
-  return shared_.peer_count() >= 2 && shared_.now - shared_.last_heard >= longest_suspicion();
+  return !is_one_of_pair() && shared_.now - shared_.last_answered >= longest_suspicion();
 }
 
 void failure_detector::on_heard(row_id id) {
-  // This is the first packet after we were cut off from all peers. We could not have heard the
-  // other suspects either, so we restart their timeouts.
+  const suspicion* running = find(id);
+  // A packet that comes soon after the suspicion may be the last one of a process that has crashed.
+  const bool belies_closed_port =
+      running != nullptr && has_closed_port(*running) &&
+      shared_.now >= std::max(running->started + shared_.probe_timeout(), shared_.stale_until);
+  if (belies_closed_port || is_behind_firewall())
+    behind_firewall_until_ = shared_.now + 60 * shared_.probe_interval();
+  // Among many dead peers, our regular probes may take long to find the one that runs.
+  if (!suspicions_.empty() && shared_.now - shared_.last_answered >= longest_suspicion() / 2)
+    shared_.urgent_probes.push_back(id);
+}
+
+void failure_detector::on_answer(row_id id) {
+  end_silence();
+  shared_.last_answerer = id;
+  behind_firewall_until_ = base::time_point::min();
+}
+
+void failure_detector::on_port_closed() {
+  if (!is_behind_firewall()) end_silence();
+}
+
+void failure_detector::end_silence() {
+  // While we were cut off, the suspects could not refute, so we restart their timeouts.
   if (!suspicions_.empty() && isolated()) {
     for (suspicion& running : suspicions_) {
       running.postponed = {};
-      if (running.subject == id) continue;
       running.started = shared_.now;
       set_deadline(running);
     }
   }
-  shared_.last_heard = shared_.now;
+  shared_.last_answered = shared_.now;
+  peers_when_answered_ = shared_.peer_count();
   isolation_postponed_ = {};
   isolation_reported_ = false;
 }

@@ -3,8 +3,12 @@
 // `failed` updates.
 //
 // A member whose own probe of the suspect has failed is an accuser. We go beyond the papers in two
-// ways. First, a failure normally needs three different accusers, so that one sick member cannot
-// remove a healthy one. Second, the timeout depends on what the accusers found:
+// ways. First, silence alone proves nothing, since the fault may be ours. So that one sick member
+// cannot remove a healthy one, a failure normally needs three different accusers, and at least a
+// witness: another member that can't reach the suspect either, or the suspect's host, which reports
+// the closed port. A member does without one only in a cluster of two, and when the option
+// `take_all_when_isolated` applies. Second, the timeout depends on what
+// the accusers found:
 //
 //   - The suspect's port is closed. The process is dead, so a quarter of the shortest suspicion is
 //     enough.
@@ -14,8 +18,10 @@
 //     each accuser, but we wait at least as long as for a host that is gone.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <map>
+#include <utility>
 #include <vector>
 
 #include "swim/state/shared_state.hpp"
@@ -29,20 +35,25 @@ class failure_detector {
   explicit failure_detector(shared_state& shared) noexcept : shared_(shared) {}
 
   /// Suspects this member because our own probe of it has failed. `refused` says that its port was
-  /// closed, and `unreachable` that its host did not react at all.
-  void accuse(row_id id, bool refused, bool unreachable);
+  /// closed, `unreachable` that its host did not react at all, and `nacked` that an indirect prober
+  /// has reported the same silence.
+  void accuse(row_id id, bool refused, bool unreachable, bool nacked);
 
   /// A `suspect` or `failed` update about row `id`. `from` is the sender's row, or no_row.
   void on_suspect(row_id id, const update& item, row_id from);
   void on_failed(row_id id, const update& item, row_id from);
 
-  /// Called when the member list of peer `from` shows member `id` as suspect or failed, which is
-  /// news to us. That list may be old, so we only ask the member to refute. The peer counts as an
+  /// Called when the member list of peer `from` shows member `id` as suspect or failed. That
+  /// list may be old, so we only ask the member to refute. The peer counts as an
   /// accuser only if we suspect the member already.
   void on_accusing_row(row_id id, const view_row& incoming, row_id from);
 
   /// A packet of this present member has arrived.
   void on_heard(row_id id);
+  /// This present member has answered a request of ours. With no_row: we have no peers.
+  void on_answer(row_id id);
+  /// Our probe of a member has found its port closed.
+  void on_port_closed();
 
   /// A failed member has come back. That may mean that a partition is healing, so for a while we
   /// are more careful with `failed` updates.
@@ -52,8 +63,9 @@ class failure_detector {
   void dismiss(row_id id) noexcept;
 
   /// Marks a present member as failed, notifies the application and gossips it.
+  /// `has_crashed` says that an accuser has found its port closed.
   void declare_failed(row_id id, std::uint64_t incarnation, std::uint32_t accuser_count,
-                      std::uint32_t failures);
+                      std::uint32_t failures, bool has_crashed = false);
 
   /// Tells member `id` that it is suspected, so that it proves to be alive by announcing a higher
   /// incarnation or epoch. `subject` is the record that the suspicion refers to.
@@ -66,12 +78,16 @@ class failure_detector {
   /// a suspect needs to answer.
   void restart(base::duration paused_for) noexcept;
 
+  /// Whether a suspicion has lacked a witness since the last call, so that we should fetch the view
+  /// of a peer that answers.
+  bool take_wish_for_view() noexcept { return std::exchange(wants_view_, false); }
+
   /// Sends suspects their last ping, and handles the suspicions whose timeout has passed.
   void advance();
   base::time_point next_deadline() const noexcept;
 
-  /// Whether we seem to be cut off: we have at least two peers, and have heard from none of them
-  /// for as long as the longest suspicion lasts.
+  /// Whether we seem to be cut off: we are not one of a pair, and no peer has answered us for as
+  /// long as the longest suspicion lasts.
   bool isolated() const noexcept;
   /// The bounds of a suspicion's timeout, as in the Lifeguard paper. The shortest applies once all
   /// expected members have confirmed the suspicion, and the longest while none has.
@@ -90,7 +106,9 @@ class failure_detector {
   /// exception, a process that keeps pausing would never collect enough accusers.
   bool accusation_may_be_stale(row_id id) noexcept;
   void gossip_suspicion(row_id id, const accuser& accused_by);
-  void gossip_failure(row_id id, std::uint32_t accuser_count);
+  void gossip_failure(row_id id, std::uint32_t accuser_count, bool has_crashed = false);
+  /// Whether we may adopt this `failed` update without giving the member a chance to refute it.
+  bool is_expected_failure(row_id id, const update& item) noexcept;
   /// Checks a doubtful accusation: asks the accused member to refute it, and probes that member.
   void verify_accusation(row_id id, std::uint64_t incarnation);
   /// Tells a peer how a suspicion that it still gossips has ended, so that it does not wrongly
@@ -107,8 +125,22 @@ class failure_detector {
   /// unreachable host, or mere silence (see the top of failure_detector.hpp).
   void set_deadline(suspicion& running);
   /// The suspicion's timeout has passed. The member is declared failed, unless we have heard from
-  /// it meanwhile, are cut off ourselves, or can still wait for more accusers.
+  /// it meanwhile, are cut off ourselves, can still wait for more accusers, or lack a witness.
   void expire(suspicion& running);
+  /// Whether somebody else bears out that the suspect's silence is its own fault, and not ours.
+  bool has_witness(const suspicion& running) const noexcept;
+  /// Whether we have found the suspect's port closed ourselves, and believe it.
+  bool has_closed_port(const suspicion& running) const noexcept;
+  /// Whether the ports of all our peers are closed, so that nobody is left to confirm it.
+  bool is_last_survivor() const noexcept;
+  /// Whether we had only one peer when we were last answered. Its failure and our isolation then
+  /// cannot be told apart.
+  bool is_one_of_pair() const noexcept {
+    return std::max(shared_.peer_count(), peers_when_answered_) <= 1;
+  }
+  bool is_behind_firewall() const noexcept { return shared_.now < behind_firewall_until_; }
+  /// Notes evidence that our packets arrive somewhere.
+  void end_silence();
   /// How often the member has failed recently, including this time. Returns 0 if this failure is
   /// not to count towards flap damping, because many members have failed together (see
   /// flap_damping.hpp).
@@ -119,13 +151,21 @@ class failure_detector {
   /// How many suspicions each accuser has raised in the period that ends at `quota_period_end_`.
   std::map<row_id, unsigned> accusations_;
   base::time_point quota_period_end_{};  ///< When the counts in `accusations_` are reset.
-  /// Counts the pauses of our process during suspicions, since we last heard a peer. Only the first
+  /// Counts the pauses of our process during suspicions, since a peer last answered. Only the first
   /// few postpone the timer that detects isolation, so that a process that keeps pausing still
   /// notices it.
   postponements isolation_postponed_;
   /// Until this time a partition may be healing. A `failed` update may then come from the other
   /// side of it and be about a healthy member.
   base::time_point healing_until_{};
+  /// The most peers that we have had since we were last answered, less those whose ports have
+  /// closed.
+  std::size_t peers_when_answered_ = 0;
+  /// A member has sent us packets although its port was reported as closed. So a firewall rejects
+  /// what we send, and such reports mean nothing. That ends with an answer, or at this time if we
+  /// hear nothing more, since the peers may really have crashed by then.
+  base::time_point behind_firewall_until_ = base::time_point::min();
+  bool wants_view_ = false;
   /// We have told the application that we are cut off from all peers.
   bool isolation_reported_ = false;
 };

@@ -34,6 +34,11 @@ bool is_refusal(const stream_outcome& outcome) noexcept {
          (error == errc::invalid_address && !outcome.detail.empty());
 }
 
+/// Whether the outcome says nothing about who is at that address.
+bool is_silence(const stream_outcome& outcome) noexcept {
+  return outcome.error == errc::timed_out || outcome.error == errc::busy || outcome.had_no_route;
+}
+
 }  // namespace
 
 // Joining.
@@ -85,17 +90,21 @@ void joiner::on_resolved(const seed_resolved& answer) {
     if (attempt_) std::erase(attempt_->resolving, answer.seed);
     return try_more_addresses();
   }
+  const bool is_definite = !answer.error || answer.is_unknown_name;
+  if (is_definite && !answer.is_remembered) remember_lookup(answer);
   std::vector<endpoint> addresses = answer.addresses;
   const bool leads_to_self = std::erase(addresses, shared_.self->address) > 0;
   const std::string why = answer.error                          ? ": " + answer.error.message()
                           : addresses.empty() && !leads_to_self ? " has no address"
                                                                 : "";
+  if (leads_to_self) is_own_seed_ = true;
   report_seed(answer.seed, why.empty() ? why : "seed" + why);
   const bool is_awaited = lookups_pending_.erase(answer.seed) > 0;
   if (attempt_) {
     join_attempt& join = *attempt_;
     // Ignore the answer if this join is not waiting for it; the lookup began before the join.
     if (std::erase(join.resolving, answer.seed) == 0) return;
+    if (!is_definite) join.has_unanswered_lookup = true;
     join.first_lookup = std::min(join.first_lookup, shared_.now);
     if (!why.empty()) append(join.lookup_errors, "seed " + answer.seed + why);
     for (const endpoint& address : addresses) {
@@ -116,10 +125,29 @@ void joiner::on_resolved(const seed_resolved& answer) {
 }
 
 void joiner::report_seed(const endpoint& address, const stream_outcome& outcome) {
+  if (outcome.met_ourselves) is_own_seed_ = true;
   report_seed(address.to_string(), outcome.error && !outcome.met_ourselves ? outcome.why() : "");
-  if (outcome.met_ourselves || !is_refusal(outcome)) return;
-  refusal_ = outcome.error;
-  reconnects_since_refusal_ = 0;
+  if (!outcome.met_ourselves && is_refusal(outcome)) {
+    const bool is_second = refusal_.error && (refusal_.has_second_seed || refusal_.seed != address);
+    refusal_ = {outcome.error, address, is_second};
+  } else if (address == refusal_.seed) {
+    refusal_.is_current = false;
+    if (!is_silence(outcome) || outcome.ended_unanswered()) doubt_refusal();
+  }
+}
+
+void joiner::remember_lookup(const seed_resolved& answer) {
+  auto& withdrawn = lookups_.withdrawn;
+  std::erase_if(withdrawn, [&](const endpoint& each) { return contains(answer.addresses, each); });
+  for (const endpoint& earlier : std::exchange(lookups_.addresses[answer.seed], answer.addresses)) {
+    if (contains(answer.addresses, earlier) || contains(withdrawn, earlier)) continue;
+    if (withdrawn.size() == withdrawn_max) withdrawn.erase(withdrawn.begin());
+    withdrawn.push_back(earlier);
+  }
+}
+
+void joiner::doubt_refusal() noexcept {
+  if (++refusal_.doubts == doubts_needed) refusal_ = {};
 }
 
 /// Records why a seed failed. An empty reason removes the seed's report.
@@ -176,9 +204,7 @@ void joiner::try_address(const endpoint& address) {
   attempt_->trying.push_back(address);
   attempt_->introduce_at = shared_.now + shared_.probe_timeout();
   const auto done = [this, number = attempt_->number, address](const stream_outcome& outcome) {
-    const bool is_silent =
-        outcome.error == errc::timed_out || outcome.error == errc::busy || outcome.had_no_route;
-    if (!is_silent) std::erase(silent_seeds_, address);
+    if (!is_silence(outcome)) std::erase(silent_seeds_, address);
     if (attempt_ && attempt_->number == number) on_exchange_ended(address, outcome);
   };
   if (!streams_.exchange(address, 0, done)) {
@@ -335,6 +361,11 @@ void joiner::finish(std::error_code error, std::uint32_t contacted) {
   }
   if (error) lookups_pending_.insert(ended.resolving.begin(), ended.resolving.end());
   if (!error && contacted > 0) local_.on_answer(true);
+  const bool has_found_nobody = error ? error == errc::no_seed_answered : contacted == 0;
+  if (ended.id && has_found_nobody && (is_own_seed_ || ended.seeds.empty()) &&
+      silent_seeds_.empty() && ended.resolving.empty() && !ended.has_unanswered_lookup &&
+      !refusal_.error)
+    was_first_ = true;
   backoff_doublings_ = 0;
   next_reconnect_ = shared_.now + reconnect_pause();
 }
@@ -423,9 +454,11 @@ void joiner::advance() {
 }
 
 void joiner::reconnect() {
-  // We forget a seed's refusal after five reconnects without a new one. We count reconnects and not
-  // time, because no seed is asked while our process is paused.
-  if (refusal_ && ++reconnects_since_refusal_ > 5) refusal_.clear();
+  const auto has_refusing_seed = [this](const auto& seed) {
+    return contains(seed.second, refusal_.seed);
+  };
+  if (refusal_.error && std::ranges::none_of(lookups_.addresses, has_refusing_seed))
+    doubt_refusal();
   const row_id failed = shared_.table.random_failed(shared_.random, 1024);
   const bool is_alone = shared_.peer_count() == 0;
   seeks_members_ = failed != no_row || is_alone || shared_.is_refused() || awaits_bootstrap();
@@ -442,10 +475,10 @@ void joiner::reconnect() {
     const row_id id = shared_.find_epoch(*earlier);
     if (id != no_row && !shared_.is_present(id)) reconnect_to_failed(id, true);
   }
-  // We try one seed, or several at once while we hear from no peer at all.
-  const bool hears_peers =
-      !is_alone && shared_.now - shared_.last_heard < 2 * shared_.probe_interval();
-  const std::size_t count = std::min(seeds_.size(), hears_peers ? 1 : seeds_per_reconnect_max);
+  // We try one seed, or several at once while no peer answers.
+  const bool is_answered =
+      !is_alone && shared_.now - shared_.last_answered < 2 * shared_.probe_interval();
+  const std::size_t count = std::min(seeds_.size(), is_answered ? 1 : seeds_per_reconnect_max);
   for (std::size_t i = 0; i < count; ++i) {
     const std::string& seed = seeds_[next_seed_++ % seeds_.size()];
     lookups_pending_.insert(seed);
@@ -478,6 +511,10 @@ void joiner::reconnect_to_failed(row_id id, bool was_alone) {
       const row_id current = shared_.find_epoch(*earlier);
       if (current != no_row && shared_.table.at(current).state == member_state::failed)
         shared_.table.mark_address_reused(current);
+    } else if (outcome.error == errc::timed_out) {
+      // It may run behind a firewall that rejects what it sends. This tells it that we haven't
+      // crashed, so that it doesn't take our keys.
+      shared_.datagram(*earlier);
     }
   };
   streams_.request(earlier->address, inspect_request{shared_.next_sequence()},

@@ -1,6 +1,9 @@
 #include "swim/membership/local_member.hpp"
 
 #include <algorithm>
+#include <iterator>
+#include <map>
+#include <string>
 #include <utility>
 
 #include "base/check.hpp"
@@ -67,7 +70,7 @@ void local_member::on_accusation(const update& item, row_id from) {
     if (shared_.now - last_refutation_ >= shared_.spread_time() && from != no_row)
       shared_.send_update(from, shared_.self_row);
   } else if (is_failure && std::min(item.failures, failures_) >= 2 &&
-             shared_.timing.hold_down.count() > 0) {
+             shared_.timing.hold_down.count() > 0 && can_be_spared()) {
     begin_damping(item);
   } else {
     refute(item.incarnation);
@@ -117,6 +120,38 @@ void local_member::begin_damping(const update& failure) {
   failures_ = std::min(failures_, failure.failures);
   damped_until_ = shared_.now + damping_time(failures_, shared_.timing.hold_down);
   announce_damping();
+}
+
+bool local_member::can_be_spared() const {
+  // How many more members each of our rings needs. The cluster ring has the empty name.
+  std::map<std::string, int> lacking{{"", 2}};
+  for (const auto& [service, address] : to_member(*shared_.self).services)
+    lacking.emplace(service, 2);
+  for (const row_id id : shared_.table.others()) {
+    const member peer = to_member(shared_.record_of(id));
+    for (auto ring = lacking.begin(); ring != lacking.end();) {
+      const bool takes_share =
+          peer.takes_keys(ring->first) && !peer.claims_on(ring->first).dedicated;
+      ring = takes_share && --ring->second == 0 ? lacking.erase(ring) : std::next(ring);
+    }
+    if (lacking.empty()) return true;
+  }
+  return false;
+}
+
+void local_member::check_damping() {
+  if (!shared_.is_damped || !shared_.running() || shared_.view_changed_at != shared_.now) return;
+  if (!can_be_spared()) end_damping();
+}
+
+void local_member::overrule_damping() {
+  failures_ = 0;
+  if (shared_.is_damped && shared_.running()) end_damping();
+}
+
+void local_member::end_damping() {
+  shared_.is_damped = false;
+  return_to_ring();
 }
 
 void local_member::announce_damping() {
@@ -224,10 +259,10 @@ bool local_member::has_name_conflict() const noexcept {
 void local_member::ping_name_rival() {
   if (must_yield_name()) return yield_name_to(conflict_.rival);
   const auto interval = shared_.timing.probe_interval;
-  // If we hear no peer at all, we may be cut off. We then keep pinging, because the silence of the
+  // If no peer answers at all, we may be cut off. We then keep pinging, because the silence of the
   // other process with our name does not show that it is dead.
   const bool is_cut_off =
-      shared_.peer_count() > 0 && shared_.now - shared_.last_heard > 2 * interval;
+      shared_.peer_count() > 0 && shared_.now - shared_.last_answered > 2 * interval;
   if (conflict_.pings_left == 0 && !is_cut_off) return raise_epoch(conflict_.rival->epoch);
   conflict_.pings_left = std::max(conflict_.pings_left - 1, 0);
   conflict_.next_ping = shared_.now + interval;
@@ -313,15 +348,13 @@ void local_member::advance() {
   if (has_name_conflict() && shared_.now >= conflict_.next_ping) ping_name_rival();
   if (!shared_.is_damped) return;
   if (shared_.peer_count() > 0 &&
-      shared_.now - shared_.last_heard >= detector_.longest_suspicion()) {
+      shared_.now - shared_.last_answered >= detector_.longest_suspicion()) {
     extend_damping();
   } else if (std::exchange(failed_while_damped_, false)) {
     // Our time out of the ring was extended, so we tell the peers when to expect us back.
     announce_damping();
   }
-  if (shared_.now < damped_until_) return;
-  shared_.is_damped = false;
-  return_to_ring();
+  if (shared_.now >= damped_until_) end_damping();
 }
 
 base::time_point local_member::next_deadline() const noexcept {

@@ -64,6 +64,11 @@ class local_member {
   void advance();
   base::time_point next_deadline() const noexcept;
 
+  /// Ends flap damping if the cluster can't spare us any more. Called after each input.
+  void check_damping();
+  /// Ends flap damping at once, and forgets our failures.
+  void overrule_damping();
+
   /// When our flap damping ends; valid while `shared_state::is_damped` is set.
   base::time_point damping_end() const noexcept { return damped_until_; }
 
@@ -81,6 +86,10 @@ class local_member {
   void count_failure() noexcept;
   /// Takes us out of the ring for a while, because we have failed repeatedly (flap damping).
   void begin_damping(const update& failure);
+  void end_damping();
+  /// Whether so many other members take keys that one more may go without emptying any of our
+  /// rings.
+  bool can_be_spared() const;
   /// Gossips our failure count, from which peers can tell how long we stay out of the ring.
   void announce_damping();
   /// Prolongs our time out of the ring (flap damping) after another pause or outage. We have to

@@ -116,7 +116,9 @@ void membership::apply_left(row_id id, std::uint64_t incarnation) {
 bool membership::forget(std::string_view name) {
   const row_id id = shared_.table.find(name);
   if (id == no_row || id == shared_.self_row) return false;
-  if (shared_.table.at(id).state != member_state::failed) return false;
+  // A member that is isolated declares no failures, so its operator must be able to name a suspect.
+  const member_state state = shared_.table.at(id).state;
+  if (state != member_state::failed && state != member_state::suspect) return false;
   apply_left(id, shared_.table.at(id).incarnation);
   return true;
 }
@@ -150,7 +152,7 @@ bool membership::merge(const view_row& incoming, row_id from) {
     apply_alive(incoming.subject);
   }
   const precedence reported{subject.epoch, incoming.incarnation, incoming.state};
-  if (incoming.state != member_state::alive && known.present() && reported > known.precedence()) {
+  if (incoming.state != member_state::alive && known.present() && reported >= known.precedence()) {
     detector_.on_accusing_row(id, incoming, from);
   }
   return reported < known.precedence();

@@ -35,8 +35,8 @@ class membership {
   /// Merges one row of a peer's view. True if our row is newer, so that the peer should get it.
   bool merge(const view_row& incoming, row_id from);
 
-  /// Force-leave: marks a failed member as left, here and everywhere. False unless that member is
-  /// failed.
+  /// Force-leave: marks a failed or suspect member as left, here and everywhere. False for any
+  /// other name.
   bool forget(std::string_view name);
 
   /// The failed or left members for which no replacement has joined. A member with a new name

@@ -145,6 +145,8 @@ void prober::request_indirect_probes(probe& pending, std::size_t wanted) {
   row_id preferred = no_row;
   for (const preferred_prober& entry : preferred_)
     if (entry.target == pending.target) preferred = entry.via;
+  // A suspicion needs a witness, and among many dead peers a random choice would hardly find one.
+  if (preferred == no_row && !shared_.is_alive(pending.target)) preferred = shared_.last_answerer;
   if (preferred != no_row) ask(preferred);
   const auto others = shared_.table.others();
   const std::size_t end = pending.next_via + std::min(others.size(), 8 * wanted);
@@ -207,7 +209,11 @@ void prober::note_working_path(const probe& pending, row_id peer) {
 
 void prober::on_answered(const probe& pending, bool not_a_member) {
   shared_.health.improve();
-  if (!not_a_member || !pending.is_inconclusive) local_.on_answer(!not_a_member);
+  // If our only peer answers over TCP alone, it may be unable to send anything by itself. Its
+  // denial then says more about that peer than about us.
+  const bool is_doubtful =
+      pending.is_inconclusive || (pending.tcp_answered && shared_.peer_count() == 1);
+  if (!not_a_member || !is_doubtful) local_.on_answer(!not_a_member);
   if (is_current(pending)) admission_.on_probe_ended(pending.target, true);
 }
 
@@ -236,13 +242,13 @@ void prober::on_stream_ended(std::uint64_t sequence, const stream_outcome& outco
 }
 
 void prober::on_port_closed(const endpoint& address) {
-  shared_.last_heard = shared_.now;  // A host has answered, so we are not isolated.
   bool was_probe = false;
   for (probe& pending : probes_) {
     const record_ptr& target = shared_.table.at(pending.target).subject;
     if (!target || target->address != address) continue;
     was_probe = true;
     if (!is_current(pending) || std::exchange(pending.udp_refused, true)) continue;
+    detector_.on_port_closed();
     // The target's port is closed, so this probe will probably end after one round of indirect
     // probes. We therefore ask the members of all rounds at once, unless the target is a suspect
     // already.
@@ -294,7 +300,7 @@ void prober::end_without_ack(probe& pending) {
       shared_.table.at(ended.target).incarnation != ended.target_at_start.incarnation;
   const bool unreachable = ended.rounds > 0 && !ended.udp_refused && !ended.host_may_exist &&
                            !streams_.is_connected(ended.sequence) && !has_refuted;
-  detector_.accuse(ended.target, ended.udp_refused, unreachable);
+  detector_.accuse(ended.target, ended.udp_refused, unreachable, ended.nacks > 0);
 }
 
 prober::probe prober::remove(probe& pending) noexcept {
@@ -330,6 +336,7 @@ void prober::on_ping(const endpoint& from, const judged_sender& peer, const ping
   // Another process with our name is checking whether the name is taken. We are leaving, so we
   // don't answer, and that process can have the name.
   if (!shared_.running() && peer.state == sender_state::same_name) return;
+  shared_.has_been_pinged = true;
   packet& answer = shared_.datagram(from);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
@@ -394,7 +401,7 @@ void prober::advance() {
     } else if (std::min(pending.next_try, pending.next_round) > shared_.now) {
       continue;
     } else if (admission_.try_presume_ack(pending.target)) {
-      detector_.on_heard(remove(pending).target);
+      detector_.on_answer(remove(pending).target);
     } else {
       retry(pending);
     }

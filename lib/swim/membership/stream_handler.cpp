@@ -24,11 +24,12 @@ bool stream_handler::exchange(const endpoint& to, std::uint32_t addressee, compl
   stream_state* created = open(to, purpose::exchange, std::move(done));
   if (created == nullptr) return false;
   created->epoch = shared_.self->epoch;
+  created->fresh = !shared_.epoch_confirmed;
   ++shared_.counters.syncs_started;
   const bool join = addressee == 0;
   packet& request = shared_.frame(created->stream);
   request.from.addressee = addressee;
-  request.body = sync_request{join, !shared_.epoch_confirmed};
+  request.body = sync_request{join, created->fresh};
   // While the cluster refuses us, we send an empty member list and only fetch the peer's. Our own
   // record would make the peer refuse this exchange too.
   if (join || !shared_.is_refused()) {
@@ -131,6 +132,7 @@ void stream_handler::on_request(stream_state& state, const packet& content,
     state.stage = step::receiving;
     state.fresh = request->fresh;
     state.peer_name = from.name;
+    state.epoch = from.epoch;
     ++shared_.counters.syncs_served;
     if (auto reason = admission_.check_request(from, *request))
       refuse_join(state, from, std::move(*reason));
@@ -167,6 +169,7 @@ void stream_handler::on_reply(stream_state& state, const packet& content,
     if (!shared_.epoch_confirmed && reply->remembered_epoch > shared_.self->epoch) {
       local_.raise_epoch(reply->remembered_epoch, true);
     }
+    if (state.fresh && reply->remembered_epoch > state.epoch) send_own_row(state);
   } else if (const auto* rows = std::get_if<view_rows>(&content.body);
              rows && state.stage == step::receiving) {
     on_rows(state, from, *rows);
@@ -191,6 +194,7 @@ void stream_handler::serve_ping(stream_state& state, const packet& content,
       shared_.frame(state.stream).updates.push_back(shared_.own_update());
     return close(state);
   }
+  shared_.has_been_pinged = true;
   packet& answer = shared_.frame(state.stream);
   answer.body = ack{request.sequence, peer.state != sender_state::member};
   answer.from.ring_incarnation = shared_.ring_incarnation_of(peer.row);
@@ -246,8 +250,14 @@ void stream_handler::send_view(stream_id stream, bool own_row_only) {
   batch->last = true;
 }
 
+void stream_handler::send_own_row(stream_state& state) {
+  state.epoch = shared_.self->epoch;
+  shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row)}, true};
+}
+
 void stream_handler::on_rows(stream_state& state, const sender& from, const view_rows& rows) {
-  admission_.merge_view(state.stream, state.peer, from, state.fresh, rows);
+  const bool is_fresh = state.fresh && state.kind == purpose::serve;
+  admission_.merge_view(state.stream, state.peer, from, is_fresh, rows);
   if (rows.last && state.stage == step::receiving) state.stage = step::received;
   resume_exchange(state);
 }
@@ -264,9 +274,14 @@ void stream_handler::resume_exchange(stream_state& state) {
   if (state.stage != step::received || (peer != nullptr && peer->pending())) return;
   if (state.kind == purpose::serve) {
     if (!shared_.running()) return refuse(state, {refusal_reason::busy, "this member is leaving"});
+    if (!std::exchange(state.has_replied, true)) {
+      const row_id id = shared_.table.find(state.peer_name);
+      const std::uint64_t remembered = id == no_row ? 0 : shared_.record_of(id).epoch;
+      shared_.frame(state.stream).body = sync_reply{remembered};
+      state.stage = step::receiving;
+      if (state.fresh && remembered > state.epoch) return;
+    }
     state.stage = step::answered;
-    const row_id id = shared_.table.find(state.peer_name);
-    shared_.frame(state.stream).body = sync_reply{id == no_row ? 0 : shared_.record_of(id).epoch};
     return send_view(state.stream);
   }
   // If we have refused to admit the seed itself, the join fails, unless the seed's view has given
@@ -274,9 +289,7 @@ void stream_handler::resume_exchange(stream_state& state) {
   if (is_refused && shared_.peer_count() == 0) {
     return close(state, {errc::unreachable, "the seed is misconfigured: " + peer->refusal.detail});
   }
-  if (shared_.self->epoch != state.epoch) {
-    shared_.frame(state.stream).body = view_rows{{shared_.row_of(shared_.self_row)}, true};
-  }
+  if (shared_.self->epoch != state.epoch) send_own_row(state);
   shared_.epoch_confirmed = true;
   shared_.view_outdated = false;
   close(state);

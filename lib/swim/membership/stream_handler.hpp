@@ -2,10 +2,13 @@
 // push/pull), pings, reliable messages and requests. Each stream serves one purpose and is closed.
 //
 // In an exchange, the side that opened the stream sends `sync_request` and the rows of its view.
-// The other side answers with `sync_reply` and its own rows, and the opener closes. If the reply
-// has made the opener raise its epoch, it sends its own row once more before it closes. Each side
-// first waits until admission has verified the other's address, which usually takes one round trip.
-// So a join succeeds only for a member that can be reached.
+// The other side answers with `sync_reply` and its own rows, and the opener closes. Each side first
+// waits until admission has verified the other's address, which usually takes one round trip. So a
+// join succeeds only for a member that can be reached.
+//
+// If the reply names a higher epoch than a newcomer's, the newcomer raises its own and sends its
+// row again, and only then gets the other side's rows. So whoever has been given a member list is
+// in it, and a member that leaves can wait for everybody who may route requests to it.
 #pragma once
 
 #include <cstdint>
@@ -109,13 +112,15 @@ class stream_handler {
     base::time_point opened{};
     step stage{};  ///< How far an exchange of member lists on this stream has come.
     bool connected = false;
-    /// On an accepted stream: the peer has just started, and no member has accepted its epoch yet.
+    /// For an exchange: the opener has just started, and no member has accepted its epoch yet.
     bool fresh = false;
+    /// On an accepted stream: we have sent the sync_reply.
+    bool has_replied = false;
     /// On an accepted stream: the name of the peer that asked to exchange views.
     std::string peer_name{};
     /// For `probe`, `verify` and `deliver`: the sequence number of the ack that we expect.
     std::uint64_t sequence = 0;
-    std::uint64_t epoch = 0;  ///< For `exchange`: our epoch when we opened the stream.
+    std::uint64_t epoch = 0;  ///< For an exchange: the epoch in the opener's latest row.
   };
 
   stream_state* find(stream_id stream) noexcept;
@@ -129,6 +134,8 @@ class stream_handler {
   /// Sends our member table. Our own row comes first, so that the peer can verify us before it
   /// decides whether to trust the other rows.
   void send_view(stream_id stream, bool own_row_only = false);
+  /// Sends our own row again, after our epoch has risen.
+  void send_own_row(stream_state& state);
   /// A frame on a stream that the peer opened.
   void on_request(stream_state& state, const packet& content, const judged_sender& peer);
   /// A frame on a stream that we opened.

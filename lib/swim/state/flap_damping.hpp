@@ -11,7 +11,8 @@
 //
 // A new epoch starts with no failures, since a restart is not flapping. Failures of many members at
 // once do not count either. They point to a partition, and if both sides of it kept themselves out,
-// no member would remain.
+// no member would remain. For the same reason a member returns at once when fewer than two others
+// take keys on one of its rings. An operator can also call it back.
 #pragma once
 
 #include <algorithm>

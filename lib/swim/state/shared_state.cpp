@@ -167,7 +167,7 @@ view_row shared_state::row_of(row_id id) const {
   const bool seeks_admission = id == self_row && is_refused() && !is_damped && running();
   view_row result{known.subject, std::max(known.incarnation, known.subject->incarnation),
                   seeks_admission ? member_state::alive : known.state, known.failures, 0};
-  if (!result.present()) {
+  if (result.state != member_state::alive) {
     const auto age = std::chrono::floor<std::chrono::seconds>(now - known.since).count();
     result.age_seconds = static_cast<std::uint32_t>(std::clamp<std::int64_t>(age, 0, 1 << 30));
   }

@@ -13,6 +13,7 @@
 #include "base/rng.hpp"
 #include "base/time.hpp"
 #include "swim/state/broadcast_queue.hpp"
+#include "swim/state/flap_damping.hpp"
 #include "swim/state/gossip_queue.hpp"
 #include "swim/state/local_health.hpp"
 #include "swim/state/member_table.hpp"
@@ -64,14 +65,18 @@ struct shared_state {
   /// ones with its name. Until then, if we hear of a higher epoch for our name, we assume that it
   /// is an earlier process's and raise ours above it.
   bool epoch_confirmed = false;
+  bool has_been_pinged = false;  ///< We have answered a ping, by UDP or TCP.
   /// Our process was paused for longer than the cluster remembers dead members. Our member list may
   /// then show forgotten members as alive, and sending it would bring them back. So we don't send
   /// it until we have merged a peer's list.
   bool view_outdated = false;
   std::uint64_t ring_fingerprint = 0;  ///< The checksum of our rings, which every packet carries.
 
-  base::time_point started = now;      ///< When this state machine was constructed.
-  base::time_point last_heard = now;   ///< When the last packet of a present member arrived.
+  base::time_point started = now;  ///< When this state machine was constructed.
+  /// When a present member last answered a request of ours, and which one. Only an answer shows
+  /// that we can be heard: a member that can't send still receives its peers' pings and gossip.
+  base::time_point last_answered = now;
+  row_id last_answerer = no_row;
   base::time_point differed_at = now;  ///< When a peer's member list last differed from ours.
   std::size_t peer_view_size = 0;      ///< The member count that a peer has most recently reported.
   base::time_point view_changed_at = now;  ///< When our member table's digest last changed.
@@ -109,6 +114,13 @@ struct shared_state {
   // Whether row `id` has a member in that state. Both are false for no_row.
   bool is_present(row_id id) const noexcept { return id != no_row && table.at(id).present(); }
   bool is_alive(row_id id) const noexcept { return id != no_row && table.at(id).alive(); }
+
+  /// When flap damping is expected to let the member back, or a time in the past if it isn't
+  /// damped.
+  base::time_point damping_end_of(const row& member) const noexcept {
+    if (member.state != member_state::failed) return base::time_point::min();
+    return member.failed_at + damping_time(member.failures, timing.hold_down);
+  }
 
   const record& record_of(row_id id) const noexcept { return *table.at(id).subject; }
   const endpoint& address_of(row_id id) const noexcept { return record_of(id).address; }

@@ -40,6 +40,11 @@ bool suspicion::accused_by(std::string_view name) const noexcept {
   return std::ranges::any_of(accusers, [name](const auto& known) { return known.name == name; });
 }
 
+bool suspicion::refused_to(std::string_view name) const noexcept {
+  return std::ranges::any_of(
+      accusers, [name](const auto& known) { return known.refused && known.name == name; });
+}
+
 bool suspicion::host_vanished() const noexcept {
   return accusers.size() >= accusers_needed_max &&
          std::ranges::all_of(accusers, [](const auto& known) { return known.unreachable; });

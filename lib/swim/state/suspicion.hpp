@@ -60,6 +60,8 @@ struct suspicion {
   base::time_point final_probe = base::never;  ///< When the suspect gets a last chance to refute.
   /// How often we extended the deadline because the suspect still sent packets.
   unsigned extensions = 0;
+  /// How many of our own probes of the suspect an indirect prober has answered with a nack.
+  unsigned nacked_probes = 0;
   /// Each accuser is listed once. The first one started the suspicion.
   std::vector<accuser> accusers{};
 
@@ -76,6 +78,8 @@ struct suspicion {
   /// Adds an accuser. Returns false if it is already listed or the list is full.
   bool add(const accuser& accused_by);
   bool accused_by(std::string_view name) const noexcept;
+  /// Whether the accuser of this name found the suspect's port closed.
+  bool refused_to(std::string_view name) const noexcept;
   /// The number of accusers that found the suspect's port closed.
   std::size_t refusals() const noexcept;
   /// Whether at least accusers_needed_max accusers found the suspect's host unreachable, and no

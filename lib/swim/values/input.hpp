@@ -98,6 +98,8 @@ struct seed_resolved {
   /// True if these are not the addresses of a configured seed, but those of the peers that we had
   /// before this process restarted.
   bool is_remembered = false;
+  /// Set with an error if the name doesn't exist, as opposed to a name server that doesn't answer.
+  bool is_unknown_name = false;
 };
 
 // Commands of the application. Each command that has an id is answered by exactly one effect, which
@@ -157,11 +159,17 @@ struct update_command {
   std::optional<claim_map> claims{};
 };
 
-/// Force-leave: mark a failed member as left, here and everywhere, so that no member tries to
-/// reconnect to it. Completes with errc::unknown_member unless that member is failed.
+/// Force-leave: mark a failed or suspect member as left, here and everywhere, so that no member
+/// tries to reconnect to it. Completes with errc::unknown_member for any other name.
 struct forget_command {
   command_id id;
   std::string name;
+};
+
+/// Overrules the safeguards that keep this member from serving: flap damping, and the refusal of a
+/// seed that no longer answers.
+struct resume_command {
+  command_id id;
 };
 
 /// Send a message: to one present member, either best-effort by datagram or reliably over a stream,
@@ -198,7 +206,7 @@ using any_input =
     std::variant<packet_received, packet_undecryptable, stream_opened, stream_accepted,
                  stream_received, stream_ended, peer_refused, send_failed, seed_resolved,
                  join_command, leave_command, agree_command, probe_command, cancel_command,
-                 update_command, forget_command, send_command, query_command, answer_command,
-                 inspect_command>;
+                 update_command, forget_command, resume_command, send_command, query_command,
+                 answer_command, inspect_command>;
 
 }  // namespace lifering::swim

@@ -107,8 +107,10 @@ struct view_row {
   /// in `subject`.
   std::uint64_t incarnation = 0;
   member_state state = member_state::alive;
-  std::uint32_t failures = 0;     ///< How often the member has failed recently in this epoch.
-  std::uint32_t age_seconds = 0;  ///< A tombstone's age, so that it expires everywhere at once.
+  std::uint32_t failures = 0;  ///< How often the member has failed recently in this epoch.
+  /// For how long the member has been in that state, unless it is alive. A tombstone thus expires
+  /// everywhere at once.
+  std::uint32_t age_seconds = 0;
 
   bool present() const noexcept { return is_present(state); }
   friend bool operator==(const view_row& a, const view_row& b) {
@@ -274,8 +276,8 @@ struct update {
   std::string accuser{};
   std::uint64_t accuser_epoch = 0;
 
-  /// For `suspect`: the suspect's host said that the port is closed, so the process is probably
-  /// dead.
+  /// For `suspect` and `failed`: the member's host said that the port is closed, so the process is
+  /// probably dead.
   bool refused = false;
   /// For `suspect`: the suspect's host did not even accept a TCP connection. The kernel accepts
   /// connections for a process that is merely slow, so the host is probably gone.

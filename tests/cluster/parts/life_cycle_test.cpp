@@ -16,7 +16,6 @@ using namespace lifering::cluster_detail;
 constexpr base::time_point began{1h};
 constexpr swim::command_id first_call{1};
 constexpr swim::command_id second_call{2};
-const endpoint seed_address = endpoint::v4({10, 0, 0, 2}, 7946);
 
 /// A member without a network. The test answers its streams, and may hold back its publications.
 struct lone_member {
@@ -54,8 +53,7 @@ struct lone_member {
   void take_effects() {
     for (const swim::effect& effect : effects.list()) {
       life->on_effect(effect);
-      if (const auto* lookup = std::get_if<swim::resolve_seed>(&effect))
-        inputs.emplace_back(swim::seed_resolved{lookup->seed, {seed_address}, {}});
+      if (std::holds_alternative<swim::resolve_seed>(effect)) inputs.emplace_back(lookup);
       if (const auto* open = std::get_if<swim::open_stream>(&effect); open && seed_answer)
         inputs.emplace_back(swim::stream_ended{open->stream, seed_answer, "so it says"});
     }
@@ -84,6 +82,7 @@ struct lone_member {
   swim::effects effects;
   std::deque<swim::any_input> inputs;
   life_cycle::component_reports components;
+  swim::seed_resolved lookup{"seed", {endpoint::v4({10, 0, 0, 2}, 7946)}, {}};
   std::error_code seed_answer;  ///< How the seed ends each stream. Without an error it is silent.
   bool publishes = true;
   std::uint64_t unpublished = 0;
@@ -117,6 +116,66 @@ TEST_CASE("only the first join, just after the start, holds up readiness", "[lif
   }
   member.life->join(second_call, {"seed"}, 1s);
   member.settle();
+  CHECK(member.is_ready());
+}
+
+TEST_CASE("a member that its seed refuses is unready until that seed is gone", "[life_cycle]") {
+  lone_member member({.seeds = {"seed"}});  // The network comes late.
+  member.run_for(15s);
+  CHECK(member.is_ready());
+  member.seed_answer = errc::wrong_key;
+  member.run_for(10s);
+  CHECK_FALSE(member.is_ready());
+  member.seed_answer = errc::timed_out;
+  member.run_for(1h);
+  CHECK_FALSE(member.is_ready());
+  if (GENERATE(false, true)) {  // The operator knows that its host is gone.
+    member.life->set_phase(first_call, member_phase::serving);
+    member.settle();
+    CHECK(member.is_ready());
+    member.seed_answer = errc::wrong_key;
+    member.run_for(10s);
+    member.life->set_phase(second_call, member_phase::serving);
+    member.settle();
+    CHECK_FALSE(member.is_ready());
+    return;
+  }
+  const std::string end =
+      GENERATE("closed port", "other address", "unknown name", "no name server");
+  if (end == "closed port") member.seed_answer = errc::unreachable;
+  if (end == "other address") member.lookup.addresses = {endpoint::v4({10, 0, 0, 3}, 7946)};
+  if (end.find("name") != std::string::npos)
+    member.lookup = {"seed", {}, errc::unreachable, false, end == "unknown name"};
+  member.run_for(4s);  // As long as a restart of the seed.
+  CHECK_FALSE(member.is_ready());
+  member.run_for(40s);
+  CHECK(member.is_ready() == (end != "no name server"));
+}
+
+TEST_CASE("one misconfigured newcomer doesn't make the first seed unready, but two do",
+          "[life_cycle]") {
+  lone_member member;
+  const bool is_seed = GENERATE(true, false);
+  if (is_seed) member.lookup.addresses.push_back(member.life->self()->address);
+  member.seed_answer = errc::unreachable;
+  member.life->join(first_call, {"seed"}, 10s);
+  member.settle();
+  member.run_for(10s);
+  member.seed_answer = errc::wrong_key;
+  member.run_for(1min);
+  CHECK(member.is_ready() == is_seed);
+  member.lookup.addresses.push_back(endpoint::v4({10, 0, 0, 3}, 7946));
+  member.run_for(1min);
+  CHECK_FALSE(member.is_ready());
+}
+
+TEST_CASE("a mistaken join doesn't make a serving member unready", "[life_cycle]") {
+  lone_member member;
+  member.run_for(1h);
+  member.seed_answer = errc::wrong_key;
+  member.life->join(first_call, {"seed"}, 10s);
+  member.run_for(1min);
+  CHECK(member.ended.at(first_call).error == errc::wrong_key);
   CHECK(member.is_ready());
 }
 
@@ -176,7 +235,7 @@ TEST_CASE("a leave passes through its stages, and waits for the components", "[l
   CHECK(member.life->stage() == life_stage::left);
   CHECK(member.life->ending().cause == end_cause::left);
   CHECK(member.ended.at(first_call).reason ==
-        (ending == "late" ? "queue had not handed everything over" : ""));
+        (ending == "late" ? "\"queue\" had not handed everything over" : ""));
   member.life->leave(second_call, 8s, member.now);
   member.settle();
   CHECK(member.ended.at(second_call).error == errc::stopped);

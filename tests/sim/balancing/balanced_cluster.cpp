@@ -115,7 +115,7 @@ void balanced_cluster::round(member_id at) {
     if (load > 0) loads.push_back({each.segment, load});
   }
   std::erase_if(self.flows, [](const flow& each) { return each.rate < 1e-9; });
-  self.machine->set_warming_up(net.at(at).machine().self()->weight != net.initial(at).weight);
+  self.machine->set_warming_up(net.at(at).life().status().is_warming_up);
   apply_effects(at, self.machine->begin_round(ring_of(at), loads));
 }
 
@@ -146,20 +146,9 @@ void balanced_cluster::restart(member_id at, int warm_up_seconds) {
   net.leave(at);
   net.world.after(std::chrono::seconds(1), [this, at, warm_up_seconds] {
     if (net.running(at)) net.stop(at, presence::refusing);
-    // The ten steps of options::warm_up.
-    const weight full = net.initial(at).weight;
-    const auto at_step = [full](unsigned step) {
-      return *weight::from_thousandths(full.thousandths() * step / 10);
-    };
-    net.initial(at).weight = at_step(1);
+    net.initial(at).warm_up = std::chrono::seconds(warm_up_seconds);
     net.start(at);
-    net.initial(at).weight = full;
-    for (unsigned step = 2; step <= 10; ++step) {
-      swim::update_command change{};
-      change.weight = at_step(step);
-      later(at, std::chrono::milliseconds(1000 * warm_up_seconds / 9) * (step - 1),
-            [this, at, change] { net.update(at, change); });
-    }
+    net.initial(at).warm_up = {};
   });
 }
 

@@ -169,8 +169,7 @@ TEST_CASE("a pinned tenant stays, and its neighbours move away from it", "[balan
 
 TEST_CASE("members that drain, pause or are dedicated take nothing", "[balancer]") {
   balanced_cluster simulation(small_cluster(8));
-  simulation.net.update(
-      2, {.id = {}, .weight = {}, .phase = member_phase::draining, .metadata = {}, .service = {}});
+  simulation.net.set_phase(2, member_phase::draining);
   simulation.machine(3).set_paused(true);
   simulation.set_claims(4, {.dedicated = true});
   simulation.run(120);

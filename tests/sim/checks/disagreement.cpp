@@ -22,8 +22,8 @@ double seconds(duration time) {
 
 }  // namespace
 
-disagreement::disagreement(cluster& of, const views& from_events)
-    : cluster_(of), from_events_(from_events), place_of_(of.size() + std::size_t{1}, watched_max) {
+disagreement::disagreement(cluster& of)
+    : cluster_(of), place_of_(of.size() + std::size_t{1}, watched_max) {
   const std::size_t count = std::min<std::size_t>(of.size(), watched_max);
   for (std::size_t i = 0; i < count; ++i) {
     const auto which = static_cast<member_id>(1 + i * of.size() / count);
@@ -45,33 +45,23 @@ void disagreement::on_stopped(member_id which) {
   measure_soon();
 }
 
-void disagreement::on_step(member_id at, const swim::packet*) {
-  if (place_of_[at] != watched_max && cluster_.running(at)) look(at);
-}
-
 void disagreement::look(member_id at) {
   const std::size_t place = place_of_[at];
   if (place == watched_max) return;
-  if (rings_[place] && seen_[place] == from_events_.published(at)) return;
-  // Between two publications a member's ring is older than its view, and stays as it is here.
-  if (from_events_.published(at) != from_events_.share(at)) return;
-  seen_[place] = from_events_.published(at);
+  const std::uint64_t ring = cluster_.at(at).published().ring;
+  if (std::exchange(seen_[place], ring) == ring && rings_[place]) return;
   rings_[place] = ring_of(at);
   measure_soon();
 }
 
 disagreement::ring_pointer disagreement::ring_of(member_id at) {
-  const std::uint64_t set = from_events_.share(at);
+  const std::uint64_t set = cluster_.at(at).published().ring;
   if (const auto found = known_.find(set); found != known_.end()) return found->second;
-  std::vector<ring_node> member_count;
-  member_count.reserve(from_events_.present(at));
-  for (member_id subject = 1; subject <= cluster_.size(); ++subject) {
-    const auto view_entry = from_events_.of(at, subject);
-    if (view_entry && view_entry->present())
-      member_count.push_back(ring_node_of(*view_entry->record->value));
-  }
+  std::vector<ring_node> nodes;
+  for (const swim::record_ptr& each : *cluster_.at(at).published().members)
+    if (share_of(*each) != 0) nodes.push_back(ring_node_of(*each));
   hash_ring ring(placement());
-  ring.assign(std::move(member_count));
+  ring.assign(std::move(nodes));
   ++built_;
   auto result = std::make_shared<shared_ring>();
   result->fingerprint = ring.fingerprint();

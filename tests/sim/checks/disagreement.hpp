@@ -12,7 +12,6 @@
 #include <memory>
 #include <vector>
 
-#include "sim/checks/views.hpp"
 #include "sim/world/cluster.hpp"
 #include "sim/world/observer.hpp"
 
@@ -26,7 +25,7 @@ class disagreement final : public observer {
   static constexpr std::size_t sample_hashes = 256;
   static constexpr duration resolution = std::chrono::milliseconds{10};
 
-  disagreement(cluster& of, const views& from_events);
+  explicit disagreement(cluster& of);
 
   /// The disagreement in seconds, summed since the start of the run.
   double integral() const;
@@ -35,7 +34,7 @@ class disagreement final : public observer {
 
   void on_started(member_id which) override { look(which); }
   void on_stopped(member_id which) override;
-  void on_step(member_id at, const swim::packet* heard) override;
+  void on_published(member_id at) override { look(at); }
 
  private:
   struct shared_ring {
@@ -50,7 +49,6 @@ class disagreement final : public observer {
   void measure();
 
   cluster& cluster_;
-  const views& from_events_;
   std::vector<member_id> watched_;
   // The index into watched_, by member_id; watched_max for the others.
   std::vector<std::size_t> place_of_;

@@ -214,7 +214,7 @@ verdict expectations::judge_amount(item_id which) const {
     for (member_id member = 1; member <= run_.world.size(); ++member) {
       if (!counts_view_of(member, moment(item.moment))) continue;
       const auto before = member < from.versions.size() ? from.versions[member] : 0;
-      versions.add(run_.from_events.versions(member) - before);
+      versions.add(run_.world.at(member).published().versions - before);
     }
     seen = static_cast<double>(versions.percentile(95));
   }
@@ -338,7 +338,8 @@ expectations::snapshot expectations::take_snapshot() const {
   result.probes = counted["probes"];
   result.tcp_probes = counted["stream_probes"];
   for (member_id member = 0; member <= run_.world.size(); ++member)
-    result.versions.push_back(run_.from_events.versions(member));
+    result.versions.push_back(
+        member != 0 && run_.world.running(member) ? run_.world.at(member).published().versions : 0);
   return result;
 }
 

@@ -87,6 +87,7 @@ class run_history final : public observer {
   void on_stopped(member_id which) override;
   void on_event(member_id at, const swim::member_changed& what) override;
   void on_step(member_id at, const swim::packet* heard) override;
+  void on_published(member_id) override { look(); }
   void on_user_message(member_id at, const swim::user_received& what) override;
 
  private:

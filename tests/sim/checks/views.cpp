@@ -88,9 +88,9 @@ void views::on_started(member_id which) {
         }
       });
   ++contents_[of.content];
+  of.published = cluster_.at(which).published().ring;
   ++rings_[of.published];
   follow_self(which);
-  publish(which);
 }
 
 void views::on_stopped(member_id which) {
@@ -129,9 +129,12 @@ void views::on_event(member_id at, const swim::member_changed& what) {
 }
 
 void views::on_step(member_id at, const swim::packet*) {
-  if (!members_[at].live) return;
-  follow_self(at);
-  publish_if_due(at);
+  if (members_[at].live) follow_self(at);
+}
+
+void views::on_published(member_id at) {
+  const std::uint64_t ring = cluster_.at(at).published().ring;
+  move(rings_, std::exchange(members_[at].published, ring), ring);
 }
 
 void views::set_entry(member_id at, member_id subject, const pooled_record& record,
@@ -167,30 +170,6 @@ void views::follow_self(member_id at) {
   const std::uint64_t old = own_view.content;
   set_entry(at, at, known, mine ? mine->state : member_state::alive);
   move(contents_, old, own_view.content);
-}
-
-void views::publish_if_due(member_id at) {
-  state& own_view = members_[at];
-  if (own_view.share == own_view.published || own_view.publish_due) return;
-  const time_point now = cluster_.world.now();
-  if (now >= own_view.may_publish) return publish(at);
-  own_view.publish_due = true;
-  const auto process_number = cluster_.hosts.process_number(at);
-  cluster_.world.at(own_view.may_publish, [this, at, process_number] {
-    if (!cluster_.hosts.running(at) || process_number != cluster_.hosts.process_number(at)) return;
-    members_[at].publish_due = false;
-    if (members_[at].share != members_[at].published) publish(at);
-  });
-}
-
-void views::publish(member_id at) {
-  state& own_view = members_[at];
-  move(rings_, own_view.published, own_view.share);
-  own_view.published = own_view.share;
-  own_view.may_publish = cluster_.world.now() + gather;
-  ++own_view.versions;
-  ++publications_;
-  cluster_.at(at).machine().set_ring_fingerprint(own_view.share);
 }
 
 void views::move(count_by_hash& in, std::uint64_t from, std::uint64_t to) {

@@ -37,12 +37,6 @@ class views final : public observer {
   std::uint64_t share(member_id at) const noexcept { return members_[at].share; }
   std::size_t present(member_id at) const noexcept { return members_[at].present; }
 
-  /// The ring that a member has published: the first change is published at once, and later ones in
-  /// batches.
-  std::uint64_t published(member_id at) const noexcept { return members_[at].published; }
-  std::uint64_t versions(member_id at) const noexcept { return members_[at].versions; }
-  std::uint64_t publications() const noexcept { return publications_; }
-
   /// All members that run hold one view, the true one, and one ring.
   bool agreed() const;
   /// Distinct rings among the members that run.
@@ -62,13 +56,11 @@ class views final : public observer {
   };
   sums sums_of(member_id at) const;
 
-  /// After a ring is published, further changes are batched for this long.
-  static constexpr duration gather = std::chrono::milliseconds{300};
-
   void on_started(member_id which) override;
   void on_stopped(member_id which) override;
   void on_event(member_id at, const swim::member_changed& what) override;
   void on_step(member_id at, const swim::packet* heard) override;
+  void on_published(member_id at) override;
 
  private:
   struct state {
@@ -77,9 +69,6 @@ class views final : public observer {
     std::uint64_t share = 0;
     std::size_t present = 0;
     std::uint64_t published = 0;
-    std::uint64_t versions = 0;
-    time_point may_publish{};
-    bool publish_due = false;
     const swim::record* self = nullptr;
     bool is_damped = false;
     std::vector<std::uint32_t> entries;  // By subject: record index + 1 and two bits of state.
@@ -87,10 +76,7 @@ class views final : public observer {
   using count_by_hash = std::map<std::uint64_t, std::uint32_t>;
 
   void set_entry(member_id at, member_id subject, const pooled_record& record, member_state now);
-  void count_view(state& of, int change);
   void follow_self(member_id at);
-  void publish_if_due(member_id at);
-  void publish(member_id at);
   static void move(count_by_hash& in, std::uint64_t from, std::uint64_t to);
 
   cluster& cluster_;
@@ -100,7 +86,6 @@ class views final : public observer {
   std::uint64_t truth_ = 0;  // The sum over the running members' own records.
   std::vector<std::uint64_t> true_content_;
   std::size_t live_ = 0;
-  std::uint64_t publications_ = 0;
   std::uint64_t revivals_ = 0;
 };
 

@@ -62,6 +62,9 @@ bool assign(Value& to, std::string_view text, zero rule = zero::allowed) {
     if (!value || *value % 1ms != 0ns || *value > duration_max) return false;
     if (rule == zero::refused && *value == 0ns) return false;
     to = std::chrono::duration_cast<std::chrono::milliseconds>(*value);
+  } else if constexpr (std::is_same_v<Value, bool>) {
+    if (text != "on" && text != "off") return false;
+    to = text == "on";
   } else {
     std::uint64_t value = 0;
     const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
@@ -104,6 +107,9 @@ bool set_parameter(swim::config& machine, std::string_view name, std::string_vie
   if (name == "local_health_max") return assign(machine.local_health_max, value);
   if (name == "suspicions_per_accuser")
     return assign(machine.suspicions_per_accuser, value, zero::refused);
+  if (name == "serve_alone") return assign(machine.serve_alone, value);
+  if (name == "bootstrap_expect") return assign(machine.bootstrap_expect, value);
+  if (name == "take_all_when_isolated") return assign(machine.take_all_when_isolated, value);
   if (name == "leave_acks") return assign(machine.leave_acks, value);
   if (name == "members") return assign(limits.members, value, zero::refused);
   if (name == "tombstones") return assign(limits.tombstones, value, zero::refused);

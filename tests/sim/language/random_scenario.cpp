@@ -3,10 +3,9 @@
 #include <algorithm>
 #include <iterator>
 
-#include "base/integer_log.hpp"
 #include "base/rng.hpp"
 #include "ring/hashing/mix64.hpp"
-#include "sim/world/cluster.hpp"
+#include "sim/checks/promises.hpp"
 
 namespace lifering::sim {
 namespace {
@@ -15,9 +14,9 @@ using kind = scenario_action::kind;
 using namespace std::chrono_literals;
 
 constexpr std::string_view fault_names[] = {
-    "loss",      "duplicate",   "reorder", "crash",   "vanish", "restart", "cut",
-    "flap",      "member_loss", "pause",   "block",   "leave",  "weight",  "metadata",
-    "broadcast", "moved",       "jerk",    "joining", "ready",  "drain",   "forget",
+    "loss",        "duplicate", "reorder", "crash", "vanish", "restart",   "cut",           "flap",
+    "member_loss", "pause",     "block",   "leave", "weight", "metadata",  "broadcast",     "moved",
+    "jerk",        "joining",   "ready",   "drain", "forget", "encrypted", "misconfigured",
 };
 
 class drawer {
@@ -28,17 +27,18 @@ class drawer {
         result_(given) {}
 
   scenario draw() {
-    const auto spread = part_.members_max - part_.members_min;
-    result_.member_count = part_.members_min + static_cast<member_id>(random_.below(spread + 1ULL));
+    // Most faults that we have met need a small cluster, and those runs are also the quickest.
+    const member_id largest = random_.chance(1, 10)
+                                  ? part_.members_max
+                                  : std::clamp(7U, part_.members_min, part_.members_max);
+    result_.member_count =
+        part_.members_min +
+        static_cast<member_id>(random_.below(largest - part_.members_min + 1ULL));
     result_.masked = part_.masked;
     result_.random.reset();
+    draw_settings();
     draw_network();
-    draw_stops();
-    draw_network_faults();
-    draw_stalls();
-    draw_changes();
-    draw_jerks();
-    draw_roles();
+    draw_story();
     calm_down();
     std::stable_sort(
         result_.actions.begin(), result_.actions.end(),
@@ -52,7 +52,45 @@ class drawer {
   }
 
   void add(std::string_view fault, scenario_action what) {
+    if (what.at >= part_.length) return;
+    if (what.length) what.length = std::min(*what.length, part_.length - what.at);
+    end_ = std::max(end_, what.at + what.length.value_or(0s));
     if (!masked(fault)) result_.actions.push_back(std::move(what));
+  }
+
+  static scenario_action action(kind what, base::duration at, member_set targets,
+                                std::optional<base::duration> length = {}) {
+    scenario_action made;
+    made.what = what;
+    made.at = at;
+    made.targets = std::move(targets);
+    made.length = length;
+    return made;
+  }
+
+  template <class Value>
+  Value one_of(std::initializer_list<Value> values) {
+    return values.begin()[random_.below(values.size())];
+  }
+  /// A time up to `max`, in milliseconds. Short ones are frequent, since races need them.
+  base::duration draw_gap(base::duration max) {
+    const auto limit = std::min(one_of<base::duration>({10ms, 300ms, 3s, max}), max);
+    return 1ms *
+           static_cast<std::int64_t>(random_.below(static_cast<std::uint64_t>(limit / 1ms) + 1));
+  }
+  /// A time at which the members have usually joined.
+  base::duration draw_begin() {
+    return 3s + result_.start_apart * result_.member_count + draw_gap(5s);
+  }
+  member_set all_but(member_id one, member_id another = 0) const {
+    member_set others;
+    for (member_id each = 1; each <= result_.member_count; ++each)
+      if (each != one && each != another) others.add(each);
+    return others;
+  }
+  member_id draw_other(member_id than) {
+    return 1 + (than + static_cast<member_id>(random_.below(result_.member_count - 1))) %
+                   result_.member_count;
   }
 
   /// Whole tenths of a second within the time of faults, the last tenth of it left out.
@@ -91,15 +129,216 @@ class drawer {
   /// Up to `max`, small numbers more often.
   std::uint64_t draw_count(std::uint64_t max) { return random_.below(random_.below(max + 1) + 1); }
 
+  void set(const std::string& name, const std::string& value) {
+    LIFERING_CHECK(set_parameter(result_.profile.machine, name, value));
+    result_.adjustments.push_back("set " + name + " " + value);
+  }
+
+  void draw_settings() {
+    const member_id size = result_.member_count;
+    result_.seeds = member_set(1, std::min(size, one_of<member_id>({1, 2, 3, 7})));
+    if (random_.chance(1, 2) && !masked("encrypted")) result_.is_encrypted = true;
+    if (random_.chance(1, 2)) set("serve_alone", "off");
+    if (random_.chance(1, 2) && !masked("joining"))
+      result_.serving_when_joined = member_set(1, size);
+  }
+
   void draw_network() {
     auto& network = result_.profile.network;
-    const ppm loss = static_cast<ppm>(random_.below(4)) * static_cast<ppm>(random_.below(100'000));
+    const ppm loss_max = one_of<ppm>({0, 0, 0, 10'000, 100'000, 300'000});
+    const auto loss = static_cast<ppm>(random_.below(loss_max + 1));
     const ppm duplicate = static_cast<ppm>(random_.below(50'000));
     const ppm reorder = static_cast<ppm>(random_.below(50'000));
     if (!masked("loss")) network.loss = std::max(network.loss, loss);
     if (!masked("duplicate")) network.duplicate = duplicate;
     if (!masked("reorder")) network.reorder = reorder;
     result_.start_apart = 50ms * static_cast<std::int64_t>(random_.below(5));
+  }
+
+  /// Most promises have a condition, such as that only one member is sick. Faults that are drawn
+  /// independently would rarely meet it, so most runs follow a story.
+  void draw_story() {
+    const std::uint64_t story = random_.below(100);
+    if (story < 15) {
+      const std::uint64_t count = 2 + random_.below(8);
+      return draw_planned_changes(draw_begin(), count);
+    }
+    if (story < 30) return draw_outage();
+    if (story < 60) return draw_sick_member(draw_member());
+    if (story < 70) {
+      draw_sick_member(draw_member());
+      return draw_sick_member(draw_member());
+    }
+    if (story < 79) return draw_partition();
+    if (story < 83) return draw_flapping();
+    if (story < 90) return draw_misconfigured();
+    draw_stops();
+    draw_network_faults();
+    draw_stalls();
+    draw_changes();
+    draw_jerks();
+    draw_roles();
+  }
+
+  /// Joins, drains and leaves, as in a rollout or a change of scale, and also several at once.
+  void draw_planned_changes(base::duration at, std::uint64_t count) {
+    for (; count > 0; --count) {
+      const member_set one(draw_member());
+      at += draw_gap(3s);
+      if (random_.chance(1, 4)) {
+        add("drain", action(kind::drain, at, one));
+        add("ready", action(kind::ready, at + draw_gap(5s), one));
+        continue;
+      }
+      add("leave", action(kind::leave, at, one));
+      scenario_action restart = action(kind::restart, at + 400ms + draw_gap(5s), one);
+      restart.flag = random_.chance(1, 2) && !masked("moved");
+      if (random_.chance(4, 5)) add("restart", restart);
+    }
+  }
+
+  void draw_stop(base::duration at, member_set targets) {
+    const bool vanishes = random_.chance(1, 2);
+    add(vanishes ? "vanish" : "crash", action(vanishes ? kind::vanish : kind::crash, at, targets));
+  }
+
+  /// One member or several stop without a word, and nobody restarts them for a while.
+  void draw_outage() {
+    base::duration at = draw_begin();
+    const std::uint64_t story = random_.below(6);
+    draw_stop(at, story == 0   ? all_but(draw_member())
+                  : story == 1 ? draw_some()
+                               : member_set(draw_member()));
+    if (story == 2) draw_planned_changes(at, 2);
+    for (std::uint64_t left = story == 3 ? 1 + draw_count(4) : 0; left > 0; --left) {
+      at += draw_gap(3s);
+      draw_stop(at, member_set(draw_member()));
+    }
+    end_ += story < 4 ? promised::several_changes + 1s : promised::vanished_host + 1s;
+  }
+
+  /// A fault on the paths between two groups: in one direction or both, for one protocol or both,
+  /// and with packets dropped, rejected or without a route.
+  scenario_action draw_cut(base::duration at, member_set one, member_set other,
+                           base::duration length) {
+    scenario_action cut =
+        action(one_of({kind::cut, kind::cut, kind::refuse, kind::unroute}), at, one, length);
+    cut.other = std::move(other);
+    cut.protocol = one_of(
+        {protocol::all, protocol::all, protocol::all, protocol::datagrams, protocol::streams});
+    cut.flag = random_.chance(1, 3);
+    if (random_.chance(1, 3)) std::swap(cut.targets, cut.other);
+    return cut;
+  }
+
+  void draw_sick_member(member_id sick) {
+    const member_set alone(sick);
+    const base::duration began = draw_begin();
+    const base::duration length = draw_length(450);
+    if (random_.chance(1, 6)) {
+      draw_stall(began, sick, length);
+    } else {
+      const member_set peers = random_.chance(1, 5) ? draw_some() : member_set::all();
+      scenario_action cut = draw_cut(began, alone, peers, length);
+      draw_onset(sick, cut);
+      add("cut", cut);
+    }
+    for (std::uint64_t left = draw_count(3); left > 0; --left)
+      draw_mishap(began + draw_gap(length), sick);
+  }
+
+  /// Delays the cut, and lets it come on gradually: with loss, with a flicker, or link by link.
+  void draw_onset(member_id sick, scenario_action& cut) {
+    const base::duration began = cut.at;
+    const base::duration length = draw_length(120);
+    const std::uint64_t onset = random_.below(6);
+    if (onset > 2) return;
+    cut.at += length + (onset == 1 ? 10ms + draw_gap(1s) : 0ms);
+    if (onset == 0) {
+      scenario_action loss = action(kind::loss_in, began, member_set(sick), length);
+      loss.loss = 100'000 * static_cast<ppm>(3 + random_.below(7));
+      const std::uint64_t ways = 1 + random_.below(3);
+      if (ways & 1) add("member_loss", loss);
+      loss.what = kind::loss_out;
+      if (ways & 2) add("member_loss", loss);
+      return;
+    }
+    scenario_action earlier = cut;
+    earlier.at = began;
+    earlier.length = length;
+    if (onset == 2)
+      (cut.targets == member_set(sick) ? earlier.other : earlier.targets) =
+          member_set(draw_other(sick));
+    add("cut", earlier);
+  }
+
+  void draw_stall(base::duration at, member_id sick, base::duration length) {
+    const kind what = one_of({kind::pause, kind::pause, kind::block, kind::jerk});
+    scenario_action stall = action(what, at, member_set(sick), length);
+    if (what == kind::jerk) {
+      stall.awake = 10ms * static_cast<std::int64_t>(1 + random_.below(20));
+      stall.asleep = 10ms * static_cast<std::int64_t>(1 + random_.below(150));
+    }
+    add(what == kind::pause ? "pause" : what == kind::block ? "block" : "jerk", stall);
+  }
+
+  /// Something else that happens while a member is sick.
+  void draw_mishap(base::duration at, member_id sick) {
+    const member_set peer(draw_other(sick));
+    const std::uint64_t mishap = random_.below(5);
+    if (mishap < 2) return draw_stall(at, sick, draw_length(100));
+    if (mishap == 2) return draw_planned_changes(at, 1);
+    draw_stop(at, peer);
+    if (mishap == 3) add("restart", action(kind::restart, at + draw_gap(10s), peer));
+  }
+
+  void draw_partition() {
+    const member_id border = 1 + static_cast<member_id>(random_.below(result_.member_count - 1));
+    const base::duration at = draw_begin();
+    const base::duration length = draw_length(one_of({80, 300}));
+    scenario_action cut = draw_cut(at, {1, border}, {border + 1, result_.member_count}, length);
+    if (random_.chance(2, 3)) {
+      cut.what = kind::cut;
+      cut.protocol = protocol::all;
+      cut.flag = true;
+    }
+    add("cut", cut);
+    const member_id unlucky = draw_member();
+    if (random_.chance(1, 4)) draw_mishap(at + draw_gap(length), unlucky);
+  }
+
+  /// A member fails again and again, and then the others go away.
+  void draw_flapping() {
+    const member_id sick = draw_member();
+    base::duration at = draw_begin();
+    for (std::uint64_t left = 2 + random_.below(3); left > 0; --left) {
+      const base::duration length = 4s + draw_gap(4s);
+      add("pause", action(kind::pause, at, member_set(sick), length));
+      at += length + 2s + draw_gap(2s);
+    }
+    const member_set others = all_but(sick, random_.chance(1, 2) ? draw_member() : 0);
+    const kind how = one_of({kind::leave, kind::drain, kind::crash});
+    if (others != member_set{})
+      add(how == kind::leave   ? "leave"
+          : how == kind::drain ? "drain"
+                               : "crash",
+          action(how, at, others));
+    end_ += 5s;
+  }
+
+  /// A newcomer has the wrong settings, and perhaps its network fails, or comes late.
+  void draw_misconfigured() {
+    const member_set odd(result_.member_count);
+    result_.absent = odd;
+    scenario_action start = action(kind::start, draw_begin(), odd);
+    start.is_misconfigured = !masked("misconfigured");
+    add("", start);
+    const base::duration at = random_.chance(1, 2) ? start.at - 1s : start.at + 21s;
+    const scenario_action cut =
+        draw_cut(at, odd, member_set::all(), draw_length(one_of({150, 300})));
+    if (random_.chance(3, 4)) add("cut", cut);
+    add("", action(kind::crash,
+                   std::min(end_ + promised::unready_when_refused + 3s, part_.length - 1ms), odd));
   }
 
   /// Crashes, each followed by a restart at some later time; the calm phase starts the rest.
@@ -116,17 +355,16 @@ class drawer {
       restart.at = stop.at + draw_length(300);
       restart.flag = random_.chance(1, 4) && !masked("moved");
       add(vanishes ? "vanish" : "crash", stop);
-      if (restart.at < part_.length) add("restart", restart);
+      add("restart", restart);
     }
   }
 
   void draw_network_faults() {
     for (std::uint64_t left = draw_count(6); left > 0; --left) {
-      scenario_action cut = draw_of_some(kind::cut);
-      cut.other = random_.chance(1, 2) ? member_set::all() : draw_some();
-      cut.flag = random_.chance(2, 3);
-      cut.length = draw_length(400);
-      add("cut", cut);
+      const base::duration at = draw_time();
+      const member_set some = draw_some();
+      const member_set others = random_.chance(1, 2) ? member_set::all() : draw_some();
+      add("cut", draw_cut(at, some, others, draw_length(400)));
     }
     const auto flaps = static_cast<std::int64_t>(random_.below(4) == 0 ? random_.below(6) : 0);
     const base::duration flap_begin = draw_time();
@@ -210,39 +448,22 @@ class drawer {
     }
   }
 
-  /// Heals all faults and restarts stopped members. Once each, so that retries can't hide a member
-  /// that is stuck.
+  /// Heals all faults, and in most runs restarts the stopped members. Once each, so that retries
+  /// can't hide a member that is stuck.
   void calm_down() {
-    base::duration end = part_.length;
-    for (auto& item : result_.actions) {
-      if (!item.length) continue;
-      item.length = std::min(*item.length, part_.length - item.at);
-      end = std::max(end, item.at + *item.length);
-    }
-    scenario_action heal;
-    heal.what = kind::heal;
-    heal.at = end;
-    result_.actions.push_back(heal);
-    scenario_action restart;
-    restart.what = kind::restart;
-    restart.targets = member_set(1, result_.member_count);
-    restart.at = end + 100ms;
-    result_.actions.push_back(restart);
-    // Again for members that were still leaving then: all must run, above all the seed.
-    restart.at += cluster::leave_deadline + 1s;
-    result_.actions.push_back(restart);
-    const base::duration bound = agreement_bound(result_.profile.machine, result_.member_count);
-    expectation agree;
-    agree.what = expectation::kind::agree;
-    agree.within = bound;
-    agree.moment = restart.at;
-    result_.expectations.push_back(agree);
-    result_.until = restart.at + bound + 10s;
+    result_.actions.push_back(action(kind::heal, end_, {}));
+    if (random_.chance(3, 4))
+      result_.actions.push_back(action(kind::restart, end_ + 100ms, {1, result_.member_count}));
+    // A leave may still be under way.
+    result_.until = end_ + default_leave_timeout + 2s +
+                    stretched(promised::one_ring, result_.profile.machine, result_.member_count);
+    result_.ends_when_settled = true;
   }
 
   const random_part& part_;
   base::rng random_;
   scenario result_;
+  base::duration end_{};  ///< When the story ends, with or without the masked faults.
 };
 
 }  // namespace
@@ -258,17 +479,6 @@ std::string unknown_fault(const std::vector<std::string>& names) {
     }
   }
   return {};
-}
-
-base::duration agreement_bound(const swim::config& machine, member_id member_count) {
-  const auto& timing = machine.timing;
-  const std::int64_t log10 = std::max(base::log10_thousandths(member_count), 1000U);
-  const base::duration shortest =
-      timing.suspicion_multiplier * timing.probe_interval * log10 / 1000;
-  const base::duration longest = shortest * timing.suspicion_stretch;
-  const unsigned doublings = member_count > 32 ? base::ceil_log2(member_count) - 4 : 1;
-  return 2 * longest + timing.push_pull_interval * doublings + timing.stream_timeout +
-         20 * timing.gossip_interval;
 }
 
 }  // namespace lifering::sim

@@ -21,8 +21,9 @@ struct scenario_action {
   enum class kind : std::uint8_t {
     crash,
     vanish,
-    cut,     ///< One way or, with `flag`, both.
-    refuse,  ///< Like `cut`, but the sender gets a refusal.
+    cut,      ///< One way or, with `flag`, both.
+    refuse,   ///< Like `cut`, but the sender gets a refusal.
+    unroute,  ///< Like `cut`, but the sender gets an error.
     loss_out,
     loss_in,
     pause,
@@ -55,6 +56,7 @@ struct scenario_action {
   ppm loss = 0;
   sim::protocol protocol{};  ///< The protocol that a cut blocks.
   bool flag = false;
+  bool is_misconfigured = false;  ///< For `start` and `restart`; see cluster::start().
   lifering::weight weight{};
   std::string text;
 
@@ -119,12 +121,16 @@ struct scenario {
   member_set absent;  ///< These members don't start by themselves.
   /// After each start, these members own nothing until they get the command `ready`.
   member_set joining;
+  /// These members start in the phase `joining`, and call serve_when_joined().
+  member_set serving_when_joined;
   member_set seeds{1};
+  bool is_encrypted = false;
   std::string profile_name = "lan";
   sim::profile profile{};
   std::vector<std::string> adjustments;  ///< The `set` lines, as written.
   unsigned zones = 0;                    ///< Members are spread over this many.
   base::duration until{};
+  bool ends_when_settled = false;  ///< The run may end earlier; see promises::settled_for().
   std::optional<random_part> random;
   /// The faults that were masked when the scenario was drawn, for the replay command.
   std::vector<std::string> masked;

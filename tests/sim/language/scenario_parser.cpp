@@ -117,8 +117,8 @@ scenario_action read_action(line_reader& line) {
     simple(kind::crash);
   } else if (verb == "vanish") {
     simple(kind::vanish);
-  } else if (verb == "cut" || verb == "refuse") {
-    result.what = verb == "cut" ? kind::cut : kind::refuse;
+  } else if (verb == "cut" || verb == "refuse" || verb == "unroute") {
+    result.what = verb == "cut" ? kind::cut : verb == "refuse" ? kind::refuse : kind::unroute;
     read_cut(line, result);
   } else if (verb == "loss") {
     read_loss(line, result);
@@ -141,9 +141,11 @@ scenario_action read_action(line_reader& line) {
     result.what = kind::heal;
   } else if (verb == "start") {
     simple(kind::start);
+    result.is_misconfigured = line.accept("misconfigured");
   } else if (verb == "restart") {
     simple(kind::restart);
     result.flag = line.accept("moved");
+    result.is_misconfigured = line.accept("misconfigured");
   } else if (verb == "readdress") {
     simple(kind::readdress);
     result.flag = line.accept("unnoticed");
@@ -341,6 +343,10 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
     to.absent = line.take_members();
   } else if (word == "joining") {
     to.joining = line.take_members();
+  } else if (word == "serve-when-joined") {
+    to.serving_when_joined = line.take_members();
+  } else if (word == "encrypted") {
+    to.is_encrypted = true;
   } else if (word == "seeds") {
     to.seeds = line.take_members();
   } else if (word == "latency") {
@@ -371,6 +377,8 @@ void read_setting(const std::string& word, line_reader& line, scenario& to) {
   } else if (word == "until") {
     to.until = line.take_duration("time");
     if (to.until <= base::duration::zero()) line.fail("a scenario takes some time");
+    to.ends_when_settled = line.accept("or");
+    if (to.ends_when_settled) line.expect("settled");
   } else if (word == "random") {
     read_random(line, to);
   } else {
@@ -415,6 +423,10 @@ void check_random(const scenario& given, const lines_seen& seen) {
   for (const auto& [word, fault] : {std::pair{"nodes", ""},
                                     {"start", ""},
                                     {"until", ""},
+                                    {"seeds", ""},
+                                    {"absent", ""},
+                                    {"encrypted", "encrypted"},
+                                    {"serve-when-joined", "joining"},
                                     {"joining", "joining"},
                                     {"duplicate", "duplicate"},
                                     {"reorder", "reorder"}}) {
@@ -445,8 +457,10 @@ void check_whole(const scenario& given, const lines_seen& seen) {
       throw scenario_error(given.name, seen.actions[i], "this is after the scenario's end");
     }
   }
-  for (const auto& [word, targets] :
-       {std::pair{"absent", &given.absent}, {"seeds", &given.seeds}, {"joining", &given.joining}}) {
+  for (const auto& [word, targets] : {std::pair{"absent", &given.absent},
+                                      {"seeds", &given.seeds},
+                                      {"joining", &given.joining},
+                                      {"serve-when-joined", &given.serving_when_joined}}) {
     const auto line = seen.settings.find(word);
     if (line != seen.settings.end() && targets->greatest() > given.member_count) {
       throw scenario_error(given.name, line->second,

@@ -37,6 +37,9 @@ std::string settings_text(const scenario& from) {
   }
   if (from.absent != member_set{}) text.append("absent ").append(from.absent.to_string() + '\n');
   if (from.joining != member_set{}) text.append("joining ").append(from.joining.to_string() + '\n');
+  if (from.serving_when_joined != member_set{})
+    text.append("serve-when-joined ").append(from.serving_when_joined.to_string() + '\n');
+  if (from.is_encrypted) text.append("encrypted\n");
   if (network.loss != 0) text.append("loss ").append(probability_text(network.loss) + '\n');
   if (network.duplicate != 0) {
     text.append("duplicate ").append(probability_text(network.duplicate) + '\n');
@@ -67,7 +70,10 @@ std::string to_text(const scenario_action& from) {
       return text.append("vanish ").append(targets);
     case kind::cut:
     case kind::refuse:
-      text.append(from.what == kind::cut ? "cut " : "refuse ");
+    case kind::unroute:
+      text.append(from.what == kind::cut      ? "cut "
+                  : from.what == kind::refuse ? "refuse "
+                                              : "unroute ");
       if (from.protocol == protocol::datagrams) text.append("datagrams ");
       if (from.protocol == protocol::streams) text.append("streams ");
       text.append(targets).append(from.flag ? " | " : " -> ");
@@ -102,9 +108,10 @@ std::string to_text(const scenario_action& from) {
     case kind::heal:
       return text.append("heal");
     case kind::start:
-      return text.append("start ").append(targets);
     case kind::restart:
-      return text.append("restart ").append(targets).append(from.flag ? " moved" : "");
+      text.append(from.what == kind::start ? "start " : "restart ").append(targets);
+      return text.append(from.flag ? " moved" : "")
+          .append(from.is_misconfigured ? " misconfigured" : "");
     case kind::readdress:
       return text.append("readdress ").append(targets).append(from.flag ? " unnoticed" : "");
     case kind::stale_flows:
@@ -191,7 +198,9 @@ std::string to_text(const scenario& from) {
   std::string text = settings_text(from);
   for (const auto& item : from.actions)
     text.append(to_text(item)).append("\n");
-  text.append("until ").append(to_string(from.until)).append("\n");
+  text.append("until ")
+      .append(to_string(from.until))
+      .append(from.ends_when_settled ? " or settled\n" : "\n");
   for (const auto& item : from.expectations)
     text.append(to_text(item)).append("\n");
   return text;

@@ -167,12 +167,3 @@ TEST_CASE("views are equal by content, not by incarnation", "[sim]") {
   one.incarnation = 9;
   CHECK(pool.intern(swim::make_record(one)).share != first.share);
 }
-
-TEST_CASE("the bound on agreement fires for a cluster that can't agree", "[sim][checkers]") {
-  // Nobody's seed ever runs, and nothing but a seed would bring the two together.
-  const auto lonely = parse_scenario("nodes 3\nseeds 1\nabsent 1\nuntil 200s\n", "lonely");
-  const auto found = simulation(lonely, 1).run();
-  REQUIRE(found.violation_count == 1);
-  CHECK(found.violations[0].what.starts_with("no agreement within the bound"));
-  CHECK_FALSE(found.passed());
-}

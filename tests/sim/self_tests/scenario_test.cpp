@@ -153,6 +153,9 @@ TEST_CASE("a drawn scenario is written as text that reads back the same", "[sim]
     const auto read = parse_scenario(to_text(drawn), "x");
     CHECK(read.member_count == drawn.member_count);
     CHECK(read.joining == drawn.joining);
+    CHECK(read.serving_when_joined == drawn.serving_when_joined);
+    CHECK(read.is_encrypted == drawn.is_encrypted);
+    CHECK(read.profile.machine.serve_alone == drawn.profile.machine.serve_alone);
     CHECK(read.actions == drawn.actions);
     CHECK(read.expectations == drawn.expectations);
     CHECK(read.profile.network == drawn.profile.network);
@@ -171,10 +174,9 @@ TEST_CASE("masking one fault leaves all the others as they were", "[sim][scenari
     auto expected = drawn_from(whole, seed);
     const auto found = drawn_from(masked, seed);
     taken_out += std::erase_if(expected.actions, [](const scenario_action& item) {
-      const bool flap = item.what == kind::cut && !item.flag && item.other.is_all();
-      return item.what == kind::pause || (item.what == kind::cut && !flap);
+      return item.what == kind::pause || item.what == kind::refuse || item.what == kind::unroute;
     });
-    // One-way cuts to everybody may be cuts or flaps; compare what is neither.
+    // A plain cut may also be a flap, which is not masked.
     const auto others = [](const scenario& of) {
       auto list = of.actions;
       std::erase_if(list, [](const scenario_action& item) { return item.what == kind::cut; });
@@ -183,7 +185,7 @@ TEST_CASE("masking one fault leaves all the others as they were", "[sim][scenari
     CHECK(others(found) == others(expected));
     CHECK(found.member_count == expected.member_count);
   }
-  CHECK(taken_out > 50);
+  CHECK(taken_out > 10);
 }
 
 TEST_CASE("seeds draw different scenarios, the same seed the same", "[sim][scenario]") {

@@ -1,6 +1,7 @@
 // Whole runs of small clusters: determinism, results and sweeps.
 #include "sim/simulation.hpp"
 
+#include <sstream>
 #include <string>
 
 #include "sim/language/random_scenario.hpp"
@@ -161,36 +162,11 @@ TEST_CASE("a sweep counts its failed runs and sums their counters", "[sim][sweep
 TEST_CASE("a sweep reports the faults that never occurred in it", "[sim][sweep]") {
   random_part drawn;
   CHECK(unseen({}, drawn).find("datagrams_lost, datagrams_duplicated") == 0);
+  CHECK(unseen({}, drawn).find("promise_no_takeover") != std::string::npos);
   sweep_result all;
-  for (const char* name : {"datagrams_lost",
-                           "datagrams_duplicated",
-                           "datagrams_held_back",
-                           "datagrams_cut",
-                           "datagrams_refused",
-                           "crashes",
-                           "restarts",
-                           "pauses",
-                           "jerks",
-                           "late_wakes",
-                           "blocks",
-                           "leaves",
-                           "member_losses",
-                           "broadcasts",
-                           "drains",
-                           "readies",
-                           "forgets",
-                           "suspicions_raised",
-                           "suspicions_confirmed",
-                           "refutations",
-                           "failures_declared",
-                           "failed",
-                           "recovered",
-                           "left",
-                           "syncs_served",
-                           "stream_retries",
-                           "merges"}) {
+  std::istringstream names(unseen(all, drawn) + ',');
+  for (std::string name; std::getline(names >> std::ws, name, ',');)
     all.sums[name] = 1;
-  }
   CHECK(unseen(all, drawn).empty());
   all.sums["merges"] = 0;
   CHECK(unseen(all, drawn) == "merges");

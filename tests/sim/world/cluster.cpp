@@ -7,12 +7,9 @@
 
 #include "base/check.hpp"
 #include "ring/hashing/mix64.hpp"
-#include "wire/limits.hpp"
 
 namespace lifering::sim {
 namespace {
-
-constexpr std::string_view cluster_id = "simulated";
 
 /// How many datagrams a process reads before it checks its timers again.
 constexpr std::size_t datagrams_per_iteration = 64;
@@ -26,6 +23,13 @@ enum : std::uint64_t { for_network = 1, for_cluster, for_machines };
 base::rng derived(std::uint64_t seed, std::uint64_t purpose, std::uint64_t a = 0,
                   std::uint64_t b = 0) {
   return base::rng(ring_detail::hash64(seed).add(purpose).add(a).add(b).value());
+}
+
+/// A keyring with one key, which is another for each number.
+std::shared_ptr<keyring> keyring_of(member_id number) {
+  auto keys = std::make_shared<keyring>();
+  keys->add(std::string(59, 'a') + std::to_string(10'000 + number));
+  return keys;
 }
 
 }  // namespace
@@ -42,12 +46,22 @@ cluster::cluster(const cluster_options& options)
       }),
       options_(options),
       random_(derived(options.seed, for_cluster)),
-      codec_{std::string(cluster_id)},
       members_(options.member_count + std::size_t{1}),
       initial_(options.member_count + std::size_t{1}) {
   LIFERING_CHECK(options.member_count > 0 && options.member_count <= member_id_max);
-  for (member_id which = 1; which <= options.member_count; ++which)
+  const swim::config& machine = options.profile.machine;
+  lifering::options common{.keys = options.is_encrypted ? keyring_of(0) : nullptr,
+                           .serve_alone = machine.serve_alone,
+                           .bootstrap_expect = machine.bootstrap_expect,
+                           .protocol = machine.timing,
+                           .take_all_when_isolated = machine.take_all_when_isolated};
+  for (const member_id seed : options.seeds.members(options.member_count))
+    common.seeds.push_back(name_of(seed));
+  for (member_id which = 1; which <= options.member_count; ++which) {
     members_[which] = std::make_unique<simulated_member>(*this, which);
+    initial_[which] = common;
+    initial_[which].name = name_of(which);
+  }
   network.connect([this](member_id to, const endpoint& from,
                          std::span<const std::uint8_t> bytes) { receive(to, from, bytes); },
                   [this](member_id sender, const endpoint& refused) {
@@ -59,82 +73,85 @@ cluster::~cluster() = default;
 
 void cluster::start_formed() {
   // Everyone's epoch is given, as views are exchanged before anybody could choose one.
-  std::vector<swim::record_ptr> view;
-  view.reserve(options_.member_count);
+  auto view = std::make_shared<record_list>();
+  view->reserve(options_.member_count);
   for (member_id which = 1; which <= options_.member_count; ++which) {
+    const auto seeds = std::exchange(initial_[which].seeds, {});
     boot(which, false, swim::make_epoch(1, which));
-    view.push_back(pool.intern(members_[which]->machine().self()).value);
+    initial_[which].seeds = seeds;
+    view->push_back(pool.intern(members_[which]->machine().self()).value);
   }
+  std::ranges::sort(*view, {}, &swim::record::name);
   for (member_id which = 1; which <= options_.member_count; ++which) {
-    members_[which]->machine().adopt_view(world.now(), view);
-    for (observer* watcher : observers_)
-      watcher->on_started(which);
+    members_[which]->attach(view);
+    notify(&observer::on_started, which);
     members_[which]->schedule_wake();
   }
 }
 
-void cluster::start(member_id which, bool moved) {
+void cluster::start(member_id which, bool moved, bool misconfigured) {
+  if (misconfigured) misconfigured_.insert(which);
   boot(which, moved, 0);
-  for (observer* watcher : observers_)
-    watcher->on_started(which);
-  simulated_member& member = *members_[which];
-  std::vector<std::string> seeds;
-  for (const member_id seed : options_.seeds.members(options_.member_count))
-    seeds.push_back(name_of(seed));
-  const auto id = member.next_command();
-  member.handle(swim::join_command{id, std::move(seeds), join_deadline});
+  members_[which]->attach();
+  notify(&observer::on_started, which);
+  members_[which]->call([](auto& life, time_point) { life.start(); });
 }
 
 void cluster::boot(member_id which, bool moved, std::uint64_t epoch) {
   hosts.start(which, moved);
-  swim::record_fields self = record_of(which);
-  self.epoch = epoch;
-  members_[which]->start(settings_of(which), std::move(self), random_of(which));
+  lifering::options config = initial_[which];
+  swim::config settings = options_.profile.machine;
+  settings.timing = config.protocol;
+  settings.serve_alone = config.serve_alone;
+  settings.take_all_when_isolated = config.take_all_when_isolated;
+  settings.intern = [this](swim::record_ptr given) { return pool.intern(given).value; };
+  if (is_misconfigured(which) && config.keys) {
+    config.keys = keyring_of(which);
+  } else if (is_misconfigured(which)) {
+    settings.placement += which;
+  }
+  members_[which]->start(std::move(config), std::move(settings), epoch,
+                         derived(options_.seed, for_machines, which, hosts.process_number(which)));
   trace.note(which, began, hosts.process_number(which));
   if (trace.prints()) trace.line(which, "starts at " + hosts.address(which).to_string());
 }
 
-swim::config cluster::settings_of(member_id which) {
-  swim::config settings = options_.profile.machine;
-  settings.datagram_budget = settings.limits.datagram - codec_.overhead();
-  settings.intern = [this](swim::record_ptr given) { return pool.intern(given).value; };
-  if (options_.adjust) options_.adjust(which, settings);
-  return settings;
-}
-
-swim::record_fields cluster::record_of(member_id which) const {
-  swim::record_fields self = initial_[which];
-  self.name = name_of(which);
-  self.address = hosts.address(which);
-  self.incarnation = 1;
-  return self;
-}
-
-base::rng cluster::random_of(member_id which) const {
-  return derived(options_.seed, for_machines, which, hosts.process_number(which));
-}
-
 void cluster::stop(member_id which, presence left_behind) {
   if (!running(which)) return;
-  for (observer* watcher : observers_)
-    watcher->on_stopping(which);
+  notify(&observer::on_stopping, which);
   members_[which]->stop();
+  misconfigured_.erase(which);
   hosts.stop(which, left_behind);
   streams.process_ended(which, left_behind);
   trace.note(which, ended, static_cast<std::uint64_t>(left_behind));
   if (trace.prints()) trace.line(which, left_behind == presence::silent ? "vanishes" : "ends");
-  for (observer* watcher : observers_)
-    watcher->on_stopped(which);
+  notify(&observer::on_stopped, which);
 }
 
-void cluster::leave(member_id which) {
+void cluster::call(
+    member_id which,
+    std::function<void(cluster_detail::life_cycle&, swim::command_id, time_point)> function) {
   if (!running(which)) return;
-  hosts.deliver(which, 0, [this, which] {
+  hosts.deliver(which, 0, [this, which, function = std::move(function)] {
     simulated_member& member = *members_[which];
-    const auto id = member.next_command();
-    member.stop_after(id);
-    member.handle(swim::leave_command{id, leave_deadline});
+    member.call([&](auto& life, time_point now) { function(life, member.next_command(), now); });
   });
+}
+
+void cluster::leave(member_id which, duration timeout) {
+  call(which, [timeout](auto& life, auto id, time_point now) { life.leave(id, timeout, now); });
+}
+
+void cluster::set_phase(member_id which, member_phase phase) {
+  call(which, [phase](auto& life, auto id, time_point) { life.set_phase(id, phase); });
+}
+
+void cluster::set_weight(member_id which, lifering::weight weight) {
+  call(which, [weight](auto& life, auto, time_point) { life.set_weight(weight); });
+}
+
+void cluster::serve_when_joined(member_id which) {
+  call(which, [](auto& life, auto id, time_point) { life.serve_when_joined(id); });
 }
 
 void cluster::pause(member_id which, duration time) {
@@ -252,55 +269,22 @@ void cluster::forget(member_id which, member_id subject) {
   });
 }
 
-std::span<const std::uint8_t> cluster::encode(member_id from, const swim::packet& what,
-                                              std::size_t limit) {
-  encoded_.clear();
-  codec_.encode(what, encoded_);
-  if (encoded_.size() > size_bound(what) + codec_.overhead()) {
-    broken.add(from, "an encoding exceeds its size bound");
+void cluster::transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
+  largest_datagram_ = std::max(largest_datagram_, datagram.size());
+  if (faults.path(from, hosts.owner(to).value_or(0), protocol::datagrams) == passage::no_route) {
+    // As in the I/O driver, the protocol hears of the error after its current step.
+    world.after({}, [this, from, to, process_number = hosts.process_number(from)] {
+      if (!running(from) || hosts.process_number(from) != process_number) return;
+      hosts.deliver(from, 0, [this, from, to] {
+        members_[from]->handle(
+            swim::send_failed{to, std::make_error_code(std::errc::network_unreachable)});
+      });
+    });
   }
-  if (encoded_.size() > limit) {
-    broken.add(from, "a packet of " + std::to_string(encoded_.size()) + " bytes exceeds " +
-                         std::to_string(limit));
-  }
-  return encoded_;
-}
-
-void cluster::send(member_id from, const endpoint& to, const swim::packet& what,
-                   swim::recipient recipient) {
-  auto bytes = encode(from, what, options_.profile.machine.limits.datagram);
-  if (recipient == swim::recipient::unknown_sender_reply) {
-    encoded_.clear();
-    if (!codec_.encode_trimmed(what, reply_budget_, encoded_)) return;
-    bytes = encoded_;
-    reply_budget_ -= bytes.size();
-  }
-  largest_datagram_ = std::max(largest_datagram_, bytes.size());
-  for (observer* watcher : observers_)
-    watcher->on_sent(from, what, bytes.size(), false);
-  if (!hosts.blocked(from)) return network.send(from, to, bytes);
-  hosts.emit(from, [this, from, to, kept = encoded_] { network.send(from, to, kept); });
-}
-
-void cluster::send_frame(member_id from, swim::stream_id stream, const swim::packet& what) {
-  // A user message of the greatest size is a frame of its own; all else keeps to the budget.
-  const bool is_message = std::holds_alternative<swim::user_message>(what.body);
-  const std::size_t limit = is_message ? wire::packet_max : options_.profile.machine.frame_budget;
-  const auto bytes = encode(from, what, limit);
-  for (observer* watcher : observers_)
-    watcher->on_sent(from, what, bytes.size(), true);
-  hosts.emit(from,
-             [this, from, stream, kept = std::vector<std::uint8_t>(bytes.begin(), bytes.end())] {
-               streams.send(from, stream, kept);
-             });
-}
-
-void cluster::open_stream(member_id from, const swim::open_stream& what) {
-  hosts.emit(from, [this, from, what] { streams.open(from, what.stream, what.to, what.deadline); });
-}
-
-void cluster::close_stream(member_id from, swim::stream_id stream) {
-  hosts.emit(from, [this, from, stream] { streams.close(from, stream); });
+  if (!hosts.blocked(from)) return network.send(from, to, datagram);
+  hosts.emit(from, [this, from, to, kept = std::vector(datagram.begin(), datagram.end())] {
+    network.send(from, to, kept);
+  });
 }
 
 void cluster::resolve(member_id from, const std::string& seed) {
@@ -317,17 +301,14 @@ void cluster::resolve(member_id from, const std::string& seed) {
   });
 }
 
-bool cluster::decode(member_id at, std::span<const std::uint8_t> bytes, swim::packet& into) {
-  const auto error = codec_.decode(bytes, into);
-  if (error == wire::decode_error::none) return true;
-  broken.add(at, "a packet can't be read back: decode_error " + std::to_string(int(error)));
-  return false;
+void cluster::note(member_id at, std::uint64_t kind, std::span<const std::uint8_t> bytes) {
+  // Nonces and challenges are truly random, so only the size of an encrypted packet repeats.
+  options_.is_encrypted ? trace.note(at, kind, bytes.size()) : trace.note(at, kind, bytes);
 }
 
 void cluster::receive(member_id to, const endpoint& from, std::span<const std::uint8_t> bytes) {
-  trace.note(to, heard_datagram, bytes);
-  reply_budget_ = bytes.size();
-  if (decode(to, bytes, received_)) members_[to]->handle_packet(from, received_);
+  note(to, heard_datagram, bytes);
+  members_[to]->wire().on_datagram(from, bytes);
 }
 
 void cluster::on_opened(member_id member, swim::stream_id stream) {
@@ -335,17 +316,17 @@ void cluster::on_opened(member_id member, swim::stream_id stream) {
 }
 
 void cluster::on_accepted(member_id member, swim::stream_id stream, const endpoint& from) {
-  members_[member]->handle(swim::stream_accepted{stream, from});
+  members_[member]->wire().on_accepted(stream, from);
 }
 
 void cluster::on_frame(member_id member, swim::stream_id stream,
                        std::span<const std::uint8_t> bytes) {
-  trace.note(member, heard_frame, bytes);
-  if (decode(member, bytes, received_)) members_[member]->handle_frame(stream, received_);
+  note(member, heard_frame, bytes);
+  members_[member]->wire().on_frame(stream, bytes);
 }
 
 void cluster::on_ended(member_id member, swim::stream_id stream, std::error_code error) {
-  members_[member]->handle(swim::stream_ended{stream, error});
+  members_[member]->wire().on_ended(stream, error);
 }
 
 void cluster::event(member_id at, const swim::member_changed& what) {
@@ -379,11 +360,6 @@ void cluster::user_message(member_id at, const swim::user_received& what) {
   if (trace.prints()) trace.line(at, "hears \"" + what.payload + "\" from " + what.from);
   for (observer* watcher : observers_)
     watcher->on_user_message(at, what);
-}
-
-void cluster::stepped(member_id at, const swim::packet* heard) {
-  for (observer* watcher : observers_)
-    watcher->on_step(at, heard);
 }
 
 }  // namespace lifering::sim

@@ -6,6 +6,7 @@
 #include <lifering/cluster/endpoint.hpp>
 #include <map>
 #include <memory>
+#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -22,7 +23,6 @@
 #include "sim/world/simulated_member.hpp"
 #include "sim/world/streams.hpp"
 #include "sim/world/world.hpp"
-#include "wire/codec.hpp"
 
 namespace lifering::sim {
 
@@ -31,7 +31,8 @@ struct cluster_options {
   std::uint64_t seed = 1;
   sim::profile profile{};
   member_set seeds{1};  ///< The members that every member joins through.
-  std::function<void(member_id, swim::config&)> adjust{};  ///< Changes one member's settings.
+  bool is_encrypted = false;
+  duration ring_gather = extension::ring_gather();
 };
 
 class cluster final : private stream_user {
@@ -50,6 +51,13 @@ class cluster final : private stream_user {
   sim::trace trace{world};
   record_pool pool;
 
+  /// Memory that all members share, since only one runs at a time.
+  struct {
+    swim::effects effects;
+    swim::packet received;
+    std::vector<std::uint8_t> encoded;
+  } buffers;
+
   member_id size() const noexcept { return options_.member_count; }
   const cluster_options& options() const noexcept { return options_; }
   simulated_member& at(member_id which) { return *members_[which]; }
@@ -64,10 +72,18 @@ class cluster final : private stream_user {
   /// Every member starts with a full view; nobody joins.
   void start_formed();
   /// Starts a process, which joins the seeds. A restart is a new process with the same name.
-  void start(member_id which, bool moved = false);
+  /// A `misconfigured` one has an encryption key of its own, or else another placement.
+  void start(member_id which, bool moved = false, bool misconfigured = false);
+  bool is_misconfigured(member_id which) const { return misconfigured_.contains(which); }
+  bool has_misconfigured() const noexcept { return !misconfigured_.empty(); }
   /// Kills the process. `refusing`: its host refuses packets; `silent`: the host is gone too.
   void stop(member_id which, presence left_behind);
-  void leave(member_id which);
+  // The application's calls. A stalled process makes them when it runs again.
+  void leave(member_id which, duration timeout = default_leave_timeout);
+  void set_phase(member_id which, member_phase phase);
+  void set_weight(member_id which, lifering::weight weight);
+  void serve_when_joined(member_id which);
+
   void pause(member_id which, duration time);
   /// Pauses the member again and again, as an overloaded machine would.
   void jerk(member_id which, duration awake, duration asleep, duration time);
@@ -82,33 +98,25 @@ class cluster final : private stream_user {
   void broadcast(member_id which, const std::string& payload);
   void forget(member_id which, member_id subject);
 
-  /// The record that this member starts with next; for zones, weights and the like.
-  swim::record_fields& initial(member_id which) { return initial_[which]; }
+  /// The options that this member starts with next. Its name, seeds and timing are set already.
+  lifering::options& initial(member_id which) { return initial_[which]; }
 
-  // Called by simulated_member.
+  // Called by simulated_member and member_wire.
 
-  swim::effects& effects() noexcept { return effects_; }
-  void send(member_id from, const endpoint& to, const swim::packet& what,
-            swim::recipient recipient);
-  void send_frame(member_id from, swim::stream_id stream, const swim::packet& what);
-  void open_stream(member_id from, const swim::open_stream& what);
-  void close_stream(member_id from, swim::stream_id stream);
+  void transmit(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram);
   void resolve(member_id from, const std::string& seed);
   void event(member_id at, const swim::member_changed& what);
   void completed(member_id at, const swim::completed& what);
   void user_message(member_id at, const swim::user_received& what);
-  void stepped(member_id at, const swim::packet* heard);
-  template <class Effect>
-  void notify(void (observer::*on)(member_id, const Effect&), member_id at, const Effect& what) {
+  template <class... Parameters, class... Arguments>
+  void notify(void (observer::*on)(Parameters...), const Arguments&... arguments) {
     for (observer* who : observers_)
-      (who->*on)(at, what);
+      (who->*on)(arguments...);
   }
 
   std::size_t largest_datagram() const noexcept { return largest_datagram_; }
 
-  static constexpr duration join_deadline = std::chrono::seconds{10};
   static constexpr duration address_check_interval = std::chrono::milliseconds{500};
-  static constexpr duration leave_deadline = std::chrono::seconds{10};
 
  private:
   void receive(member_id to, const endpoint& from, std::span<const std::uint8_t> bytes);
@@ -118,27 +126,24 @@ class cluster final : private stream_user {
                 std::span<const std::uint8_t> bytes) override;
   void on_ended(member_id member, swim::stream_id stream, std::error_code error) override;
 
-  swim::config settings_of(member_id which);
-  swim::record_fields record_of(member_id which) const;
-  base::rng random_of(member_id which) const;
   void boot(member_id which, bool moved, std::uint64_t epoch);
-  std::span<const std::uint8_t> encode(member_id from, const swim::packet& what, std::size_t limit);
-  bool decode(member_id at, std::span<const std::uint8_t> bytes, swim::packet& into);
+  /// Has the member call `function(life_cycle, call, now)` as soon as it can.
+  void call(
+      member_id which,
+      std::function<void(cluster_detail::life_cycle&, swim::command_id, time_point)> function);
+  /// Adds a datagram or a frame to the trace.
+  void note(member_id at, std::uint64_t kind, std::span<const std::uint8_t> bytes);
   void run_period(member_id which, std::uint32_t process_number, duration quota, duration period);
   duration draw_up_to(duration limit);
   void wake_up(member_id which);
 
   cluster_options options_;
   base::rng random_;
-  wire::codec codec_;
+  std::set<member_id> misconfigured_;  // Only running members.
   std::map<member_id, time_point> throttled_until_;
   std::vector<std::unique_ptr<simulated_member>> members_;  // By member_id; slot 0 is empty.
-  std::vector<swim::record_fields> initial_;
+  std::vector<lifering::options> initial_;
   std::vector<observer*> observers_;
-  swim::effects effects_;
-  std::size_t reply_budget_ = 0;  ///< Bytes that the source of `received_` may get if unverified.
-  swim::packet received_;
-  std::vector<std::uint8_t> encoded_;
   std::size_t largest_datagram_ = 0;
 };
 

@@ -18,7 +18,7 @@ faults::cut_handle faults::cut(base::time_point, member_set from, member_set to,
 
 void faults::end_cut(base::time_point now, cut_handle which) {
   LIFERING_CHECK(which < cuts_.size());
-  if (std::erase(active_cuts_, which) != 0) cuts_[which].ended = now;
+  if (std::erase(active_cuts_, which) != 0) cuts_[which].ended = last_end_ = now;
 }
 
 passage faults::path(member_id from, member_id to, protocol what) const noexcept {
@@ -28,8 +28,8 @@ passage faults::path(member_id from, member_id to, protocol what) const noexcept
     const one_way& item = cuts_[i];
     const bool concerns = item.what == protocol::all || item.what == what;
     if (!concerns || !item.from.contains(from) || !item.to.contains(to)) continue;
-    if (item.instead == passage::dropped) return passage::dropped;
-    found = item.instead;
+    if (item.instead == passage::no_route) return passage::no_route;
+    if (found != passage::dropped) found = item.instead;
   }
   return found;
 }
@@ -44,7 +44,7 @@ void faults::set_loss_in(base::time_point now, member_id member, ppm loss) {
 
 void faults::set_loss(base::time_point now, state& of, ppm& slot, ppm loss) {
   LIFERING_CHECK(loss <= certain);
-  if ((slot > 0) != (loss > 0)) of.lossy.set(now, loss > 0);
+  if ((slot > 0) != (loss > 0)) set(now, of.lossy, loss > 0);
   slot = loss;
 }
 
@@ -58,7 +58,18 @@ void faults::heal(base::time_point now) {
 }
 
 void faults::is_stalled(base::time_point now, member_id member, bool is) {
-  per_member_[member].is_stalled.set(now, is);
+  set(now, per_member_[member].is_stalled, is);
+}
+
+void faults::disturb(base::time_point now, member_id member) {
+  is_stalled(now, member, true);
+  is_stalled(now, member, false);
+}
+
+void faults::set(base::time_point now, fault_period& period, bool on) {
+  period.set(now, on);
+  on ? ++member_faults_ : --member_faults_;
+  last_end_ = now;
 }
 
 void faults::stopped(base::time_point now, member_id member, bool is) {
@@ -80,24 +91,56 @@ bool faults::fault_period::within(base::time_point now, base::duration window) c
 }
 
 bool faults::excuses(base::time_point now, member_id observer, member_id subject) const noexcept {
-  const auto disturbed = [&](const state& member) {
-    return member.lossy.within(now, excuse_time) || member.is_stalled.within(now, excuse_time);
-  };
-  if (disturbed(per_member_[observer]) || disturbed(per_member_[subject])) return true;
+  if (was_sick(now, observer, excuse_time) || was_sick(now, subject, excuse_time)) return true;
   if (per_member_[subject].stopped.within(now, excuse_time)) return true;
   return std::any_of(cuts_.begin(), cuts_.end(), [&](const one_way& item) {
-    if (item.what != protocol::all || item.instead != passage::dropped) return false;
-    const bool lately = !item.ended || now - *item.ended <= excuse_time;
-    return lately && ((item.from.contains(observer) && item.to.contains(subject)) ||
-                      (item.from.contains(subject) && item.to.contains(observer)));
+    if (item.what != protocol::all || item.instead == passage::refused) return false;
+    return item.is_recent(now) && ((item.from.contains(observer) && item.to.contains(subject)) ||
+                                   (item.from.contains(subject) && item.to.contains(observer)));
   });
 }
 
 bool faults::calm() const noexcept {
-  return active_cuts_.empty() &&
-         std::all_of(per_member_.begin(), per_member_.end(), [](const state& member) {
-           return member.lossy.active == 0 && member.is_stalled.active == 0;
-         });
+  return active_cuts_.empty() && member_faults_ == 0;
+}
+
+bool faults::was_sick(base::time_point now, member_id member, base::duration time) const noexcept {
+  const state& of = per_member_[member];
+  return of.lossy.within(now, time) || of.is_stalled.within(now, time);
+}
+
+bool faults::is_only_sick(base::time_point now, member_id member) const noexcept {
+  const member_set alone(member);
+  const auto is_other_cut = [&](const one_way& item) {
+    return item.is_recent(now) && item.from != alone && item.to != alone;
+  };
+  if (std::ranges::any_of(cuts_, is_other_cut)) return false;
+  for (member_id other = 1; other < per_member_.size(); ++other)
+    if (other != member && was_sick(now, other, excuse_time)) return false;
+  return true;
+}
+
+bool faults::was_rejected(base::time_point now, member_id member) const noexcept {
+  return std::ranges::any_of(cuts_, [&](const one_way& item) {
+    return item.is_recent(now) && item.instead == passage::refused && item.from.contains(member);
+  });
+}
+
+bool faults::is_on_one_side(base::time_point now, member_id one, member_id other) const {
+  std::vector<const one_way*> recent;
+  for (const one_way& item : cuts_) {
+    if (!item.is_recent(now)) continue;
+    if (item.what != protocol::all || item.instead == passage::refused) return false;
+    recent.push_back(&item);
+  }
+  if (recent.size() != 2 || recent[0]->from != recent[1]->to || recent[0]->to != recent[1]->from)
+    return false;
+  const one_way& cut = *recent[0];
+  for (member_id each = 1; each < per_member_.size(); ++each) {
+    if (cut.from.contains(each) == cut.to.contains(each) || was_sick(now, each, excuse_time))
+      return false;
+  }
+  return cut.from.contains(one) == cut.from.contains(other);
 }
 
 }  // namespace lifering::sim

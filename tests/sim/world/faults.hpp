@@ -25,8 +25,14 @@ enum class protocol : std::uint8_t { all, datagrams, streams };
 enum class passage : std::uint8_t {
   open,
   dropped,
-  refused,  ///< Its sender is told that nobody listens there.
+  refused,   ///< Its sender is told that nobody listens there.
+  no_route,  ///< It can't be sent, and its sender gets an error.
 };
+
+/// Whether a packet on such a path never arrives, and no other host reacts to it.
+constexpr bool is_lost(passage way) noexcept {
+  return way == passage::dropped || way == passage::no_route;
+}
 
 class faults {
  public:
@@ -67,6 +73,26 @@ class faults {
   /// No path is cut now, and no member is lossy, paused or blocked. (A stopped member is no fault
   /// of the network.)
   bool calm() const noexcept;
+  /// When calm() last became true: `never` while it is false, and long ago if it always was true.
+  base::time_point calm_since() const noexcept { return calm() ? last_end_ : base::never; }
+
+  /// Counts a mishap that takes no time, such as a change of address, as a fault of this member.
+  void disturb(base::time_point now, member_id member);
+
+  // The conditions of the promises. They consider the faults of the last 30 s.
+
+  bool was_calm(base::time_point now) const noexcept { return calm_since() < now - excuse_time; }
+  /// Whether the member was lossy, paused or blocked within that time.
+  bool was_sick(base::time_point now, member_id member, base::duration time) const noexcept;
+  bool was_stalled(base::time_point now, member_id member, base::duration time) const noexcept {
+    return per_member_[member].is_stalled.within(now, time);
+  }
+  /// Whether every fault was this member's, or on its paths.
+  bool is_only_sick(base::time_point now, member_id member) const noexcept;
+  /// Whether a firewall has rejected any packets of this member.
+  bool was_rejected(base::time_point now, member_id member) const noexcept;
+  /// Whether the only fault was a partition into two sides, with these members on one of them.
+  bool is_on_one_side(base::time_point now, member_id one, member_id other) const;
 
  private:
   struct one_way {
@@ -75,6 +101,9 @@ class faults {
     protocol what;
     passage instead;
     std::optional<base::time_point> ended;
+    bool is_recent(base::time_point now) const noexcept {
+      return !ended || now - *ended <= excuse_time;
+    }
   };
   /// A fault that can nest: how many are active, and when the last one ended.
   struct fault_period {
@@ -92,10 +121,13 @@ class faults {
   };
 
   void set_loss(base::time_point now, state& of, ppm& slot, ppm loss);
+  void set(base::time_point now, fault_period& period, bool on);
 
   std::vector<one_way> cuts_;  // Ended cuts included; a scenario has few.
   std::vector<cut_handle> active_cuts_;
   std::vector<state> per_member_;  // By member_id; slot 0 is unused.
+  std::size_t member_faults_ = 0;  // How many losses, pauses and blocks are active.
+  base::time_point last_end_{};
 };
 
 }  // namespace lifering::sim

@@ -22,7 +22,7 @@ void network::connect(receiver on_receive, refusal on_refusal) {
 void network::send(member_id from, const endpoint& to, std::span<const std::uint8_t> datagram) {
   ++counters_.sent;
   const member_id target = hosts_.owner(to).value_or(0);
-  const bool is_lost = target != 0 && lost(from, target);
+  const bool is_unlucky = target != 0 && lost(from, target);
   const bool is_double = random_.chance(options_.duplicate, certain);
   const bool is_late = random_.chance(options_.reorder, certain);
   duration first = draw_latency();
@@ -42,11 +42,11 @@ void network::send(member_id from, const endpoint& to, std::span<const std::uint
     return;
   }
   const passage path = faults_.path(from, target, protocol::datagrams);
-  if (path == passage::dropped || follows_stale_flow(from, target)) {
+  if (is_lost(path) || follows_stale_flow(from, target)) {
     ++counters_.cut;
     return;
   }
-  if (is_lost) {
+  if (is_unlucky) {
     ++counters_.lost;
     return;
   }
@@ -114,8 +114,8 @@ bool network::lost(member_id from, member_id to) {
 }
 
 bool network::passes(member_id from, member_id to) {
-  const bool is_lost = lost(from, to);
-  return !is_lost && faults_.path(from, to, protocol::streams) != passage::dropped;
+  const bool is_unlucky = lost(from, to);
+  return !is_unlucky && !is_lost(faults_.path(from, to, protocol::streams));
 }
 
 duration network::draw_latency() {
@@ -189,8 +189,8 @@ void network::refuse(member_id sender, const endpoint& back_to, const endpoint& 
   // The host's ICMP message travels back, and may be lost as any packet.
   const member_id by = *hosts_.owner(refused);
   const duration time = draw_latency();
-  const bool is_lost = lost(by, sender);
-  if (is_lost || faults_.path(by, sender, protocol::datagrams) == passage::dropped) return;
+  const bool is_unlucky = lost(by, sender);
+  if (is_unlucky || is_lost(faults_.path(by, sender, protocol::datagrams))) return;
   const auto on_link = cross_link(by, sender, 0);
   if (!on_link) return;
   clock_.after(time + *on_link, [this, sender, refused, back_to] {

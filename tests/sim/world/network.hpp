@@ -84,6 +84,9 @@ class network {
   bool refuses_stream(member_id from, member_id to) const noexcept {
     return faults_.path(from, to, protocol::streams) == passage::refused;
   }
+  bool has_route_for_stream(member_id from, member_id to) const noexcept {
+    return faults_.path(from, to, protocol::streams) != passage::no_route;
+  }
   duration draw_latency();
   /// Offers one packet to the link between two members. Returns the time that it takes there, which
   /// is zero if there is no link, or nothing if the link's queue is full.
@@ -100,6 +103,7 @@ class network {
 
   /// Puts a link between two groups. Where several connect the same members, the latest counts.
   void add_link(const member_set& one, const member_set& other, const link_options& options);
+  bool has_links() const noexcept { return !links_.empty(); }
 
  private:
   struct one_way_link {

@@ -3,6 +3,7 @@
 
 #include <string_view>
 
+#include "cluster/life/outcome.hpp"
 #include "sim/language/member_set.hpp"
 #include "swim/values/effect.hpp"
 #include "swim/values/message.hpp"
@@ -24,6 +25,11 @@ class observer {
   /// as a whole. `heard` is the packet that was handed in, if it was one.
   virtual void on_event(member_id, const swim::member_changed&) {}
   virtual void on_step(member_id, const swim::packet* /*heard*/) {}
+
+  /// The member's published() has changed.
+  virtual void on_published(member_id) {}
+  /// Its leave has ended, and its process is about to.
+  virtual void on_left(member_id, const cluster_detail::outcome&) {}
 
   virtual void on_completed(member_id, const swim::completed&) {}
   virtual void on_user_message(member_id, const swim::user_received&) {}

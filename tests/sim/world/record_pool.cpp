@@ -26,11 +26,6 @@ std::uint64_t content_of(const swim::record& from) {
   return hash.value();
 }
 
-std::uint64_t share_of(const swim::record& from) {
-  const ring_node member = ring_node_of(from);
-  return hash64(102).add(member.name).add(member.weight.thousandths()).add(member.zone).value();
-}
-
 }  // namespace
 
 std::string name_of(member_id member) {
@@ -50,6 +45,11 @@ ring_node ring_node_of(const swim::record& from) {
   const bool serves = from.phase == member_phase::serving;
   return {std::string(from.name()), serves ? from.weight : *weight::from_thousandths(0),
           std::string(from.zone())};
+}
+
+std::uint64_t share_of(const swim::record& from) {
+  if (from.phase != member_phase::serving || from.weight.owns_nothing()) return 0;
+  return hash64(102).add(from.name()).add(from.weight.thousandths()).add(from.zone()).value();
 }
 
 record_pool::record_pool(conflict on_conflict) : on_conflict_(std::move(on_conflict)) {}

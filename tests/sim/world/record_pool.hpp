@@ -34,6 +34,9 @@ struct pooled_record {
 /// What a record contributes to a ring: members that don't serve own nothing.
 ring_node ring_node_of(const swim::record& from);
 
+/// A hash of what decides a member's keys, or 0 if it has none. Their sum identifies a ring.
+std::uint64_t share_of(const swim::record& from);
+
 class record_pool {
  public:
   /// Called with two different records for one (name, epoch, incarnation).

@@ -1,7 +1,6 @@
 #include "sim/world/simulated_member.hpp"
 
 #include <algorithm>
-#include <type_traits>
 #include <utility>
 #include <variant>
 
@@ -20,48 +19,99 @@ struct overloaded : Handlers... {
 template <class... Handlers>
 overloaded(Handlers...) -> overloaded<Handlers...>;
 
+/// What must be added to the ring's sum of shares when the list `before` becomes `after`.
+std::uint64_t change_of_ring(const record_list& before, const record_list& after) {
+  std::uint64_t change = 0;
+  auto old = before.begin();
+  for (const swim::record_ptr& each : after) {
+    while (old != before.end() && *old != each && (*old)->name() <= each->name())
+      change -= share_of(**old++);
+    if (old != before.end() && *old == each) {
+      ++old;
+    } else {
+      change += share_of(*each);
+    }
+  }
+  while (old != before.end())
+    change -= share_of(**old++);
+  return change;
+}
+
 }  // namespace
 
-void simulated_member::start(swim::config settings, swim::record_fields self, base::rng random) {
-  LIFERING_CHECK(!machine_);
-  machine_.emplace(std::move(settings), std::move(self), random, clock());
-  last_command_.reset();
+simulated_member::process::process(cluster& around, member_id id, lifering::options config)
+    : options(std::move(config)),
+      wire(around, id, options.keys),
+      gathering(around.options().ring_gather) {}
+
+void simulated_member::start(lifering::options config, swim::config settings, std::uint64_t epoch,
+                             base::rng random) {
+  LIFERING_CHECK(!process_);
+  process_ = std::make_unique<process>(cluster_, id_, std::move(config));
+  process& own = *process_;
   wake_at_ = base::never;
+  own.wire.set_budgets(settings);
+  settings.record_in_rings = [&own](std::string_view name) {
+    const auto found = cluster_detail::find_member(*own.published.members, name);
+    return found ? found : cluster_detail::find_member(*own.life.members().publish(), name);
+  };
+  swim::record_fields self;
+  self.name = own.options.name;
+  self.epoch = epoch;
+  self.address = cluster_.hosts.address(id_);
+  self.zone = own.options.zone;
+  const auto first = own.life.prepare(swim::make_record(self), !own.options.seeds.empty(), clock());
+  own.machine.emplace(std::move(settings), swim::fields_of(*first), random, clock());
 }
 
-void simulated_member::stop() noexcept {
-  machine_.reset();
+void simulated_member::attach(const shared_records& formed) {
+  process& own = *process_;
+  if (formed) own.machine->adopt_view(clock(), *formed);
+  own.life.attach(*own.machine, formed);
+  own.life.members().take_ring_changes();
+  own.published.members = own.life.members().publish();
+  own.published.ring = change_of_ring({}, *own.published.members);
+  own.published.versions = 1;
+  own.machine->set_ring_fingerprint(own.published.ring);
 }
 
-void simulated_member::handle_packet(const endpoint& from, const swim::packet& content) {
-  machine_->handle(clock(), swim::packet_received{from, content}, effects());
-  apply_effects(&content);
+time_point simulated_member::clock() const noexcept {
+  return cluster_.world.now();
 }
 
-void simulated_member::handle_frame(swim::stream_id stream, const swim::packet& content) {
-  machine_->handle(clock(), swim::stream_received{stream, content}, effects());
-  apply_effects(&content);
+// Time.
+
+time_point simulated_member::next_deadline() const noexcept {
+  const process& own = *process_;
+  const time_point publication = own.pending.ring_changes > 0
+                                     ? own.gathering.due(own.pending.ring_changes, false)
+                                     : base::never;
+  return std::min({own.life.next_deadline(), own.next_tick, publication});
 }
 
 void simulated_member::wake() {
-  if (!machine_ || machine_->next_deadline() > clock()) return;
+  if (!process_ || std::min(machine().next_deadline(), next_deadline()) > clock()) return;
   wakes_at_once_ = last_wake_ == clock() ? wakes_at_once_ + 1 : 0;
   last_wake_ = clock();
   if (wakes_at_once_ > wakes_at_once_max) {
-    cluster_.broken.add(id_, "the machine asks to be woken again and again at one moment");
-    return stop();
+    cluster_.broken.add(id_, "a machine asks to be woken again and again at one moment");
+    return cluster_.stop(id_, presence::refusing);
   }
-  machine_->advance(clock(), effects());
-  apply_effects(nullptr);
+  if (machine().next_deadline() <= clock()) {
+    machine().advance(clock(), cluster_.buffers.effects);
+    apply_effects(nullptr);
+  }
+  if (next_deadline() <= clock()) process_->must_advance = true;
+  settle();
 }
 
 void simulated_member::schedule_wake() {
-  if (!machine_) return;
-  const time_point wanted = std::max(machine_->next_deadline(), clock());
+  if (!process_) return;
+  const time_point wanted = std::max(std::min(machine().next_deadline(), next_deadline()), clock());
   if (wanted >= wake_at_) return;  // An earlier wake-up will look again.
   wake_at_ = wanted;
   cluster_.world.at(wanted, [this, process_number = cluster_.hosts.process_number(id_)] {
-    if (!machine_ || process_number != cluster_.hosts.process_number(id_)) return;
+    if (!process_ || process_number != cluster_.hosts.process_number(id_)) return;
     if (wake_at_ == clock()) wake_at_ = base::never;
     if (cluster_.hosts.paused(id_)) return;  // The end of the pause wakes it.
     wake();
@@ -69,81 +119,135 @@ void simulated_member::schedule_wake() {
   });
 }
 
-time_point simulated_member::clock() const noexcept {
-  return cluster_.world.now();
-}
+// The protocol.
 
-swim::effects& simulated_member::effects() const noexcept {
-  return cluster_.effects();
+void simulated_member::handle(const swim::any_input& input, const swim::packet* heard) {
+  machine().handle(clock(), input, cluster_.buffers.effects);
+  apply_effects(heard);
+  settle();
 }
 
 void simulated_member::apply_effects(const swim::packet* heard) {
   // No effect re-enters a state machine, since the network delivers asynchronously.
-  bool ends = false;
-  for (const swim::effect& effect : effects().list())
-    ends = carry_out(effect) || ends;
-  effects().clear();
-  cluster_.stepped(id_, heard);
-  if (ends) {
-    cluster_.stop(id_, presence::refusing);
-  } else {
-    schedule_wake();
-  }
+  for (const swim::effect& effect : cluster_.buffers.effects.list())
+    carry_out(effect);
+  cluster_.buffers.effects.clear();
+  cluster_.notify(&observer::on_step, id_, heard);
 }
 
-bool simulated_member::carry_out(const swim::effect& effect) {
-  return std::visit(overloaded{
-                        [&](const swim::send_datagram& what) {
-                          cluster_.send(id_, what.to, effects().packet_at(what.packet),
-                                        what.recipient);
-                          return false;
-                        },
-                        [&](const swim::send_frame& what) {
-                          cluster_.send_frame(id_, what.stream, effects().packet_at(what.packet));
-                          return false;
-                        },
-                        [&](const swim::open_stream& what) {
-                          cluster_.open_stream(id_, what);
-                          return false;
-                        },
-                        [&](const swim::close_stream& what) {
-                          cluster_.close_stream(id_, what.stream);
-                          return false;
-                        },
-                        [&](const swim::resolve_seed& what) {
-                          cluster_.resolve(id_, what.seed);
-                          return false;
-                        },
-                        [&](const swim::member_changed& what) {
-                          cluster_.event(id_, what);
-                          return what.kind == event_kind::superseded;
-                        },
-                        [&](const swim::member_renewed&) { return false; },
-                        [&](const swim::connectivity_changed&) { return false; },
-                        [&](const swim::bootstrapped&) { return false; },
-                        [&](const swim::join_refused&) { return false; },
-                        [&](const swim::completed& what) {
-                          cluster_.completed(id_, what);
-                          return last_command_ == what.command;
-                        },
-                        [&](const swim::user_received& what) {
-                          cluster_.user_message(id_, what);
-                          return false;
-                        },
-                        [&](const swim::query_received& what) {
-                          cluster_.notify(&observer::on_query, id_, what);
-                          return false;
-                        },
-                        [&](const swim::query_ended& what) {
-                          cluster_.notify(&observer::on_query_ended, id_, what);
-                          return false;
-                        },
-                        [&](const swim::inspection_ended& what) {
-                          cluster_.notify(&observer::on_inspection_ended, id_, what);
-                          return false;
-                        },
-                    },
-                    effect);
+void simulated_member::carry_out(const swim::effect& effect) {
+  const swim::effects& all = cluster_.buffers.effects;
+  const auto to_life = [&] {
+    process_->life.on_effect(effect);
+    process_->must_advance = true;
+  };
+  std::visit(
+      overloaded{
+          [&](const swim::send_datagram& what) { wire().send(what, all.packet_at(what.packet)); },
+          [&](const swim::send_frame& what) {
+            wire().send(what.stream, all.packet_at(what.packet));
+          },
+          [&](const swim::open_stream& what) { wire().open(what); },
+          [&](const swim::close_stream& what) { wire().close(what.stream); },
+          [&](const swim::resolve_seed& what) { cluster_.resolve(id_, what.seed); },
+          [&](const swim::member_changed& what) {
+            cluster_.event(id_, what);
+            to_life();
+          },
+          [&](const swim::completed& what) {
+            cluster_.completed(id_, what);
+            to_life();
+          },
+          [&](const swim::user_received& what) { cluster_.user_message(id_, what); },
+          [&](const swim::query_received& what) {
+            cluster_.notify(&observer::on_query, id_, what);
+          },
+          [&](const swim::query_ended& what) {
+            cluster_.notify(&observer::on_query_ended, id_, what);
+          },
+          [&](const swim::inspection_ended& what) {
+            cluster_.notify(&observer::on_inspection_ended, id_, what);
+          },
+          [&](const auto&) { to_life(); },
+      },
+      effect);
+}
+
+// The life cycle.
+
+void simulated_member::settle() {
+  while (std::exchange(process_->must_advance, false)) {
+    const auto commands = advance_life();
+    const bool has_published = publish_if_due();
+    if (update_readiness() || has_published) cluster_.notify(&observer::on_published, id_);
+    for (const swim::any_input& command : commands) {
+      machine().handle(clock(), command, cluster_.buffers.effects);
+      apply_effects(nullptr);
+    }
+  }
+  if (life().stage() >= life_stage::left) return cluster_.stop(id_, presence::refusing);
+  schedule_wake();
+}
+
+std::vector<swim::any_input> simulated_member::advance_life() {
+  namespace life = cluster_detail::life;
+  process& own = *process_;
+  if (own.next_tick <= clock()) own.next_tick = clock() + std::chrono::seconds(1);
+  std::vector<swim::any_input> commands;
+  for (life::effect& effect : own.life.advance({}, clock())) {
+    std::visit(overloaded{
+                   [&](life::command& what) { commands.push_back(std::move(what.input)); },
+                   [&](life::publish& what) { own.pending.number = what.number; },
+                   [&](swim::connectivity_changed& what) {
+                     own.pending.connectivity = what.connectivity;
+                     if (cluster_.trace.prints())
+                       cluster_.trace.line(id_, "is " + std::string(to_string(what.connectivity)));
+                   },
+                   [&](life::join_began&) {
+                     if (own.pending.ring_changes == 0) own.gathering.start(clock());
+                   },
+                   [&](life::left& what) { cluster_.notify(&observer::on_left, id_, what.result); },
+                   [](auto&) {},
+               },
+               effect);
+  }
+  if (const std::size_t changes = own.life.members().take_ring_changes(); changes > 0) {
+    own.pending.ring_changes += changes;
+    own.gathering.on_ring_change(clock());
+  }
+  return commands;
+}
+
+bool simulated_member::publish_if_due() {
+  process& own = *process_;
+  const bool is_urgent = own.pending.number != 0;
+  if (clock() < own.gathering.due(own.pending.ring_changes, is_urgent)) return false;
+  published_view& shown = own.published;
+  const shared_records before = std::exchange(shown.members, own.life.members().publish());
+  shown.connectivity = own.pending.connectivity;
+  if (const auto change = before == shown.members ? 0 : change_of_ring(*before, *shown.members)) {
+    shown.ring += change;
+    ++shown.versions;
+    machine().set_ring_fingerprint(shown.ring);
+  }
+  own.gathering.on_published(std::exchange(own.pending.ring_changes, 0), is_urgent, clock(), {});
+  if (is_urgent) {
+    own.life.on_published(std::exchange(own.pending.number, 0));
+    own.must_advance = true;
+  }
+  return before != shown.members;
+}
+
+bool simulated_member::update_readiness() {
+  published_view& shown = process_->published;
+  const readiness now = cluster_detail::compute_readiness(
+      cluster_detail::inputs_of(options().name, *shown.members, shown.connectivity,
+                                life().status()),
+      options());
+  if (now.ready == shown.is_ready()) return false;
+  shown.ready_since = now.ready ? clock() : base::never;
+  if (cluster_.trace.prints()) cluster_.trace.line(id_, now.ready ? "is ready" : now.reason);
+  return true;
 }
 
 }  // namespace lifering::sim

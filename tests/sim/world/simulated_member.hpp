@@ -1,67 +1,118 @@
-// One simulated member: the real protocol and codec, with a minimal I/O driver that only carries
-// out effects.
+// One simulated member: the real protocol and the real life cycle, with a driver that only carries
+// out their effects. It publishes member lists as the engine does, but builds no rings from them.
 #pragma once
 
 #include <cstdint>
+#include <memory>
 #include <optional>
-#include <span>
-#include <string>
 #include <vector>
 
+#include "cluster/life/gathering.hpp"
+#include "cluster/life/life_cycle.hpp"
 #include "sim/language/member_set.hpp"
+#include "sim/world/member_wire.hpp"
 #include "sim/world/world.hpp"
 #include "swim/protocol.hpp"
 
 namespace lifering::sim {
 
 class cluster;
+using cluster_detail::life_stage;
+using cluster_detail::record_list;
+using shared_records = cluster_detail::present_members::list;
+
+/// What a member shows to its application.
+struct published_view {
+  shared_records members = std::make_shared<const record_list>();
+  std::uint64_t ring = 0;      ///< The sum of share_of() over `members`; 0 if the ring is empty.
+  std::uint64_t versions = 0;  ///< How many rings the member has had.
+  lifering::connectivity connectivity = connectivity::alone;
+  time_point ready_since = base::never;  ///< `never` while the member isn't ready.
+
+  bool is_ready() const noexcept { return ready_since != base::never; }
+};
 
 class simulated_member {
  public:
   simulated_member(cluster& around, member_id id) : cluster_(around), id_(id) {}
 
   member_id id() const noexcept { return id_; }
-  bool running() const noexcept { return machine_.has_value(); }
+  bool running() const noexcept { return process_ != nullptr; }
 
-  /// The state machine of the member's process, which must be running.
-  swim::protocol& machine() noexcept { return *machine_; }
-  const swim::protocol& machine() const noexcept { return *machine_; }
+  // The parts of the member's process, which must be running.
+  swim::protocol& machine() noexcept { return *process_->machine; }
+  const swim::protocol& machine() const noexcept { return *process_->machine; }
+  const cluster_detail::life_cycle& life() const noexcept { return process_->life; }
+  const lifering::options& options() const noexcept { return process_->options; }
+  const published_view& published() const noexcept { return process_->published; }
+  member_wire& wire() noexcept { return process_->wire; }
 
-  void start(swim::config settings, swim::record_fields self, base::rng random);
-  void stop() noexcept;
+  /// Makes a process, which does nothing before attach(). An `epoch` of 0 lets it choose one.
+  void start(lifering::options config, swim::config settings, std::uint64_t epoch,
+             base::rng random);
+  /// Publishes the first ring. With `formed`, the member has these peers without a join.
+  void attach(const shared_records& formed = nullptr);
+  void stop() noexcept { process_.reset(); }
 
-  /// Hands one input to the machine and carries out its effects.
-  template <class Input>
-  void handle(const Input& input) {
-    machine_->handle(clock(), input, effects());
-    apply_effects(nullptr);
+  /// Hands one input to the protocol and carries out its effects. `heard` is the input's packet.
+  void handle(const swim::any_input& input, const swim::packet* heard = nullptr);
+
+  /// Makes a call of the application: `function(life_cycle, now)`.
+  template <class Function>
+  void call(const Function& function) {
+    function(process_->life, clock());
+    process_->must_advance = true;
+    settle();
   }
-  void handle_packet(const endpoint& from, const swim::packet& content);
-  void handle_frame(swim::stream_id stream, const swim::packet& content);
 
-  /// Time has passed: advances the machine if something is due.
+  /// Time has passed: advances the machines that have something due.
   void wake();
 
-  /// Makes sure that a wake-up is due when the machine wants one.
+  /// Makes sure that a wake-up is due when a machine wants one.
   void schedule_wake();
 
-  /// Commands are numbered by the member. `next_command()` is the number of the next one.
+  /// Calls and commands are numbered by the member. This gives the next number.
   swim::command_id next_command() noexcept { return swim::command_id{++commands_}; }
 
-  /// The completion of this command ends the process.
-  void stop_after(swim::command_id command) noexcept { last_command_ = command; }
-  bool stopping() const noexcept { return last_command_.has_value(); }
+  /// Whether the member is announcing its leave, after which its process ends.
+  bool stopping() const noexcept { return life().stage() >= life_stage::announcing; }
 
  private:
+  struct process {
+    process(cluster& around, member_id id, lifering::options config);
+
+    const lifering::options options;
+    member_wire wire;
+    std::optional<swim::protocol> machine;
+    cluster_detail::life_cycle life{options};
+    bool must_advance = false;  ///< The life cycle has had an input.
+    time_point next_tick{};
+
+    cluster_detail::gathering gathering;
+    /// What is not published yet.
+    struct {
+      std::size_t ring_changes = 0;
+      std::uint64_t number = 0;  ///< Of a life::publish, or 0.
+      lifering::connectivity connectivity = connectivity::alone;
+    } pending;
+    published_view published;
+  };
+
   time_point clock() const noexcept;
-  swim::effects& effects() const noexcept;
+  time_point next_deadline() const noexcept;
   void apply_effects(const swim::packet* heard);
-  bool carry_out(const swim::effect& effect);
+  void carry_out(const swim::effect& effect);
+  /// Advances the life cycle until it is at rest. Then ends the process, or plans its next wake-up.
+  void settle();
+  /// Advances the life cycle once, and returns its commands to the protocol.
+  std::vector<swim::any_input> advance_life();
+  /// Returns whether anything was published.
+  bool publish_if_due();
+  bool update_readiness();
 
   cluster& cluster_;
   member_id id_;
-  std::optional<swim::protocol> machine_;
-  std::optional<swim::command_id> last_command_;
+  std::unique_ptr<process> process_;
   std::uint64_t commands_ = 0;
   time_point wake_at_ = base::never;
   time_point last_wake_{};

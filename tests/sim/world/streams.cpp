@@ -71,6 +71,11 @@ void streams::handshake(const link& which, unsigned attempt) {
   if (!opener.listening || !alive(*which, 0)) return;
   const member_id target = hosts_.owner(which->to).value_or(0);
   const duration there = network_.draw_latency();
+  if (!network_.has_route_for_stream(opener.member, target)) {
+    return clock_.after({}, [this, which] {
+      end_side(which, 0, std::make_error_code(std::errc::host_unreachable));
+    });
+  }
   if (target == 0 || !network_.passes(opener.member, target))
     return handshake_again(which, attempt);
   const auto on_link = network_.cross_link(opener.member, target, 0);

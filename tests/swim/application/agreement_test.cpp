@@ -202,3 +202,22 @@ TEST_CASE("a suspicion is no failure, and the application's probe command only s
   tested.run_for(10s);
   CHECK(tested.events.empty());
 }
+
+TEST_CASE("a draining member waits a moment for a peer that may know a newcomer", "[swim]") {
+  fixture tested(1);
+  tested.handle(drain());
+  tested.done.clear();
+  tested.handle(agree_command{command_id{1}, 10s, confirmation::own_record});
+  const bool differs = GENERATE(true, false);
+  const auto confirm = [&] {
+    packet confirming = tested.packet_with(1, ack{1});
+    confirming.from.ring_incarnation = tested.machine.self()->incarnation;
+    if (differs) ++confirming.from.view_digest;
+    tested.receive(1, confirming);
+    return !tested.done.empty();
+  };
+  tested.run_for(1999ms);
+  CHECK(confirm() == !differs);
+  tested.run_for(1ms);
+  CHECK(confirm());
+}

@@ -154,6 +154,12 @@ void fixture::record_effects(const effects& out) {
           answer(peer, sequence);
         });
       }
+      const auto* relayed = std::get_if<ping_request>(&datagrams.back().content.body);
+      if (relayed && sends_nacks && !silent.contains(peer_at(datagram->to))) {
+        after(1ms, [this, peer = peer_at(datagram->to), sequence = relayed->sequence] {
+          receive(peer, packet_with(peer, nack{sequence}));
+        });
+      }
     } else if (const auto* opening = std::get_if<open_stream>(&output)) {
       streams.push_back({now_, opening->stream, opening->to});
       after(opening->deadline, [this, stream = opening->stream] {
@@ -205,6 +211,7 @@ update fixture::failed(std::size_t peer, std::size_t by, std::uint32_t accuser_c
   update made = suspect(peer, by, incarnation);
   made.kind = update_kind::failed;
   made.accuser_count = accuser_count;
+  made.refused = true;
   return made;
 }
 

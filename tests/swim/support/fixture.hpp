@@ -58,6 +58,8 @@ class fixture {
   std::set<std::size_t> silent;
   /// Peers whose acks come from peer 1, as if it had relayed them.
   std::set<std::size_t> answers_indirectly;
+  /// Whether peers report the silence of a member that they are asked to probe.
+  bool sends_nacks = false;
   /// No peer answers.
   void silence();
   /// The tested member gets an ack for its last ping now.
@@ -97,6 +99,7 @@ class fixture {
   // Updates.
   update alive(std::size_t peer, std::uint64_t incarnation) const;
   update suspect(std::size_t peer, std::size_t by, std::uint64_t incarnation = 1) const;
+  /// The failure of a member whose port was found closed.
   update failed(std::size_t peer, std::size_t by, std::uint32_t accuser_count,
                 std::uint64_t incarnation = 1) const;
   update left(std::size_t peer, std::uint64_t incarnation = 1) const;
