@@ -74,7 +74,7 @@ response post_forget(context& shared, const request& asked) {
   const auto& name = parameter(asked, "name");
   const auto forgotten = monitor(shared.cluster).forget(name);
   if (forgotten.error == errc::unknown_member) {
-    throw http_error(404, "no failed member is called " + base::quoted(name) +
+    throw http_error(404, "no failed or suspected member is called " + base::quoted(name) +
                               "; lifering members --all lists them");
   }
   forgotten.or_throw();

@@ -195,7 +195,8 @@ std::optional<finding> check_membership(const process_evidence& evidence) {
   if (evidence.flap_damping_left) {
     return finding{"held_down", side,
                    target + " runs, but is " + describe_flap_damping(*evidence.flap_damping_left) +
-                       ": it then returns by itself, or at once if you restart it; look for pauses "
+                       ": it then returns by itself, or at once if you restart it or run lifering "
+                       "ready for it; look for pauses "
                        "or packet loss on that host."};
   }
   if (is_self ? evidence.is_joined : evidence.member_with_name.has_value()) return std::nullopt;

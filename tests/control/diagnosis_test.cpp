@@ -117,7 +117,7 @@ TEST_CASE("each explanation names the process, what was observed, and the remedy
            ", and other members get no answer from us either: allow TCP port 1, in and out, on this host."},
       {[](evidence& c) { c.flap_damping_left = std::chrono::milliseconds(1001); },
        b + " runs, but is held down for another 2 s, because it has failed repeatedly: it then returns by itself, or at once if you"
-           " restart it; look for pauses or packet loss on that host."},
+           " restart it or run lifering ready for it; look for pauses or packet loss on that host."},
       {[](evidence& c) { c.member_with_name.reset(); }, b + not_joined + "10.0.0.2:2."},
       {[](evidence& c) { c.self.name = "b", c.is_joined = false; }, b + not_joined + "with a member's address."},
       {[](evidence& c) { c.member_with_name.reset(), c.inspected.join_problem = "x", c.address = *endpoint::parse("[::2]:2"); },

@@ -274,8 +274,7 @@ TEST_CASE("the routes that change this member say what they have achieved") {
   CHECK(stream.more(0ms).empty());
 }
 
-TEST_CASE("a member under flap damping is a fault only while it runs, or until it is replaced",
-          "[long]") {
+TEST_CASE("a member under flap damping is a fault until it is called back or replaced", "[long]") {
   lifering::testing::network network;
   std::map<char, cluster> all;
   for (const char name : std::string("abcdefghi")) {
@@ -303,6 +302,12 @@ TEST_CASE("a member under flap damping is a fault only while it runs, or until i
   CHECK(eventually([&] {
     return handle({"GET", "/why", {{"target", "i"}}}).body.find("held_down") != std::string::npos;
   }));
+  if (GENERATE(false, true)) {  // The operator calls it back, through another member.
+    const lifering::control::handler held_down(i);
+    CHECK(handle({"POST", "/phase", {{"name", "i"}, {"phase", "serving"}}}).status == 200);
+    CHECK(eventually([&] { return a.ring().size() + i.ring().size() == 18; }));
+    return;
+  }
   // Once its host is gone, it is a failed member, which a new one replaces.
   network.partition({"i"});
   CHECK(eventually([&] { return status_says(R"("held_down":[])"); }));
