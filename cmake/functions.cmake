@@ -69,6 +69,29 @@ function(lifering_layer name)
   set_property(GLOBAL APPEND PROPERTY LIFERING_LAYER_LINKS ${arg_LINKS})
 endfunction()
 
+# lifering_messages(<out> <folder> <name>...)
+#
+# Compiles each <name>.proto of this folder into generated/<folder>, and sets <out> to the files that this makes.
+function(lifering_messages out folder)
+  set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/${folder})
+  list(TRANSFORM ARGN APPEND .proto OUTPUT_VARIABLE inputs)
+  set(messages)
+  foreach(name IN LISTS ARGN)
+    set(outputs ${generated}/${name}.pb.cc ${generated}/${name}.pb.h)
+    add_custom_command(
+      OUTPUT ${outputs}
+      COMMAND ${CMAKE_COMMAND} -E make_directory ${generated}
+      COMMAND ${LIFERING_PROTOC} --proto_path=${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${generated}
+              --experimental_allow_proto3_optional  # Before Protobuf 3.15, `optional` needs this.
+              ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
+      DEPENDS ${inputs} ${LIFERING_PROTOC}
+      COMMENT "Generating the messages of ${name}.proto"
+      VERBATIM)
+    list(APPEND messages ${outputs})
+  endforeach()
+  set(${out} ${messages} PARENT_SCOPE)
+endfunction()
+
 # lifering_private_objects(<target> <file>...)
 #
 # With shared libraries only: a second copy of some of the core's sources, for the libraries beside it to link.

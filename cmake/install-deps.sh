@@ -23,7 +23,7 @@ all=(
   libnginx-mod-http-lua wrk
   doxygen doxygen-awesome-css libevent-dev
   gcovr libboost-dev libmemcached-tools memcached python3-pymemcache
-  libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf
+  libcurl4-openssl-dev libgrpc++-dev libpq-dev openssl pgbouncer postgresql protobuf-compiler-grpc python3-grpcio python3-protobuf sqlite3
   python3-yaml
 )
 packaging=(ccache dpkg-dev file libcurl4-openssl-dev libpq-dev)

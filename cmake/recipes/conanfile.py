@@ -18,7 +18,7 @@ PARTS = {
     "etcd": ["ownership", "libcurl::libcurl"],
     "kubernetes": ["ownership", "libcurl::libcurl"],
     "postgres": ["ownership", "libpq::libpq"],
-    "tenants": ["ownership", "libsodium::libsodium"],
+    "tenants": ["ownership", "libsodium::libsodium", "protobuf::libprotobuf"],
     "sqlite": ["tenants", "sqlite3::sqlite3"],
 }
 

@@ -34,6 +34,19 @@ def _layer(name, patterns, exclude = []):
     )
     return "generated/%s.cpp" % name
 
+def _messages(folder, names):
+    """Returns the sources that protoc makes of these .proto files of lib/<folder>."""
+    sources = ["lib/%s/%s.proto" % (folder, name) for name in names]
+    native.genrule(
+        name = folder + "_messages",
+        srcs = sources,
+        outs = ["generated/%s/%s.pb.%s" % (folder, name, ending) for name in names for ending in ["cc", "h"]],
+        cmd = "$(execpath @protobuf//:protoc) --proto_path=$$(dirname $(execpath %s))" % sources[0] +
+              " --cpp_out=$(RULEDIR)/generated/%s $(SRCS)" % folder,
+        tools = ["@protobuf//:protoc"],
+    )
+    return ":%s_messages" % folder
+
 def _library(name, srcs, uses = [], **arguments):
     """A library that users link. `uses` names those from outside, whose headers and definitions stay inside."""
     cc_library(
@@ -56,15 +69,6 @@ def _core():
         outs = ["generated/private_asio.hpp"],
         cmd = "sed -n '/^foreach/,/)/p' $< | grep -o 'asio[a-z_]*' | sed 's/.*/#define & lifering_&/' >$@",
     )
-    messages = ["generated/wire/lifering.pb.", "generated/wire/record.pb."]
-    native.genrule(
-        name = "messages",
-        srcs = ["lib/wire/lifering.proto", "lib/wire/record.proto"],
-        outs = [file + ending for file in messages for ending in ["cc", "h"]],
-        cmd = "$(execpath @protobuf//:protoc) --proto_path=$$(dirname $(execpath lib/wire/record.proto))" +
-              " --cpp_out=$(RULEDIR)/generated/wire $(SRCS)",
-        tools = ["@protobuf//:protoc"],
-    )
     cc_library(
         name = "internals",
         textual_hdrs = native.glob(["lib/**/*.hpp", "lib/**/*.cpp"], ["lib/programs/**"]) + ["generated/private_asio.hpp"],
@@ -73,7 +77,7 @@ def _core():
     layers = ["base", "ring", "swim", "wire", "net", "cluster", "client", "testing"]
     _library(
         "lifering",
-        [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in layers] + [":messages"],
+        [_layer(name, ["lib/%s/**/*.cpp" % name]) for name in layers] + [_messages("wire", ["lifering", "record"])],
         uses = [_ASIO, "@c-ares//:ares", "@libsodium", "@protobuf//:protobuf_lite", "@spdlog"],
         hdrs = native.glob(["include/**/*.hpp"]),
         includes = ["include"],
@@ -120,9 +124,9 @@ def _ownership():
         _part(store, ["lib/ownership/stores/%s.cpp" % store], uses = ["@curl", "@nlohmann_json//:json"], base = ":ownership")
 
 def _tenants():
-    machine = ["lib/tenants/caller.cpp", "lib/tenants/holder.cpp"]
+    machine = ["lib/tenants/caller.cpp", "lib/tenants/format.cpp", "lib/tenants/holder.cpp"]
     layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
-    _part("tenants", layers, uses = ["@libsodium"], base = ":ownership")
+    _part("tenants", layers + [_messages("tenants", ["tenants"])], uses = ["@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
     _part("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():

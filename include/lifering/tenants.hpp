@@ -15,20 +15,25 @@
 //      fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
 //   3. Neither guarantee depends on your transport, which may lose, delay, repeat, swap or invent
-//      messages. The first doesn't depend on leases or clocks either. It holds with two holders, a
-//      paused machine and a wiped lease store, as long as the state store keeps what it has
-//      acknowledged.
+//      messages. The first doesn't depend on leases or the members' clocks either. It holds with
+//      two holders, a paused machine and a wiped lease store, as long as the state store keeps what
+//      it has acknowledged, and its clock isn't set back behind something that has expired.
+//
+// The state is stored as your encode() has returned it, so SQL can read it; the guide's page "Your
+// tenants' data" shows how.
 //
 // Limits:
 //   - A read is answered from memory, so it can be stale in the cases in which
 //     <lifering/ownership.hpp> allows two holders. To rule that out, read by a change that alters
 //     nothing.
-//   - Each save writes the tenant's whole state and its stored answers, so keep both small.
+//   - Each save writes the tenant's whole state, so keep that small. Each change also adds a row
+//     with its answer, which expires.
 //   - A state store that goes back in time, as after a failover to a replica that lagged, loses the
 //     changes of that time and no others. Within seconds the members report it, and go on from
 //     what is stored. A loss of less than two seconds may show only at a tenant's next change.
-//   - A member that reaches the lease store but not the state store reports that, and keeps its
-//     tenants. Their requests time out until you drain it.
+//   - A member takes no tenants, and is not ready, if its state store is not the one that its group
+//     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
+//   - A member that alone has lost the state store hands its tenants to the others within seconds.
 //   - Without `options::keys`, whoever reaches receive() can read and change any tenant. With them,
 //     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
 #pragma once
@@ -63,13 +68,15 @@ class LIFERING_API tenant {
   virtual std::string change(std::string_view request) = 0;
   /// Answers a request without changing anything. It may run inside tenants::read() and receive().
   virtual std::string read(std::string_view request) const = 0;
-  /// Returns the bytes from which the `tenant_factory` makes this object again.
+  /// Returns the bytes from which the `tenant_factory` makes this object again. A tenant that
+  /// returns none is like a new one, and its record expires.
   virtual std::string encode() const = 0;
 };
 
 /// Makes a tenant from what encode() has returned, or from no bytes if it is new or was erased.
-/// Throw if you can't decode them; the record is then never overwritten. So roll out a version that
-/// reads a new format before one that writes it. It is called on several threads at once.
+/// Throw if you can't decode them; the record is then changed only by tenants::erase(). So roll out
+/// a version that reads a new format before one that writes it. It is called on several threads at
+/// once.
 using tenant_factory =
     std::function<std::unique_ptr<tenant>(const std::string& key, std::string_view stored)>;
 
@@ -99,7 +106,8 @@ struct LIFERING_API tenants_options {
   /// balancer::count() in it.
   std::function<void(const std::string& key)> on_request{};
 
-  /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes.
+  /// Names the ownership group, and the tenants' records in the state store. 1 to 64 bytes of
+  /// UTF-8. Services that share a state store need different names.
   std::string name = "tenants";
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
@@ -108,23 +116,19 @@ struct LIFERING_API tenants_options {
   /// else limits the number of tenants in memory, and even a read of an unknown key creates one.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
 
-  /// How long an idempotency key is remembered, at least; 1 s to 30 days. Normally such a key ages
-  /// only while its tenant is in memory, so that a wrong wall clock can't make it expire early. If
-  /// the stored answers fill `answers_max`, keys expire by the wall clock too, to make room.
-  std::chrono::milliseconds idempotency_time = std::chrono::minutes{5};
+  /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
+  /// keys are only in the store. Every answer, also one without a key, stays there until 30 s after
+  /// its request's timeout at least. What has expired is removed within seconds.
+  std::chrono::milliseconds idempotency_time = std::chrono::hours{24};
 
   std::size_t request_max = 64 << 10;  ///< The largest request, or answer to a change.
   std::size_t state_max = 1 << 20;     ///< No change may make encode() grow beyond this.
   /// The most bytes of requests that may wait for one tenant. Each request counts as its size plus
   /// 1 KiB. The limit for all tenants together is 64 times as high.
   std::size_t queue_max = 4 << 20;
-  /// The most bytes of past answers that a tenant stores, so that it can answer a repeated change
-  /// without applying it again. The limit applies separately to two kinds. Answers for idempotency
-  /// keys count with their key and 32 extra bytes. Answers for lifering's own resends are kept for
-  /// a minute, one for each concurrent change.
-  std::size_t answers_max = 1 << 20;
 
-  /// How many calls of the state store may run at once, each on a thread of its own. 1 to 256.
+  /// How many loads and saves may run at once, each on a thread of its own. 1 to 256. One more
+  /// thread checks the store and removes what has expired.
   unsigned store_threads = 4;
   /// How long a call of the state store may take. 10 ms to 1 min.
   std::chrono::milliseconds store_timeout{4000};
@@ -148,7 +152,7 @@ struct request_options {
 /// shows the same in `lifering status` and in /metrics.
 struct tenants_status {
   ownership_status ownership{};  ///< The state of the leases and of the loaded tenants.
-  std::string trouble{};         ///< What was wrong with the state store in the last 10 s, if any.
+  std::string trouble{};         ///< What was wrong in the last 10 s, if anything.
 
   std::uint64_t saves = 0;         ///< Records saved, each with any number of changes.
   std::uint64_t conflicts = 0;     ///< Saves refused, because the stored record had changed.
@@ -173,10 +177,12 @@ struct tenants_status {
 ///   - errc::timed_out, with the reason in the message. The change won't be applied after one that
 ///     you make later, provided that the holder's monotonic clock runs. After the errors below,
 ///     that can happen until the change's timeout has passed.
-///   - errc::busy: `queue_max` or `answers_max` is reached.
+///   - errc::busy: `queue_max` is reached.
+///   - errc::unreachable: two holders in turn have taken the request and fallen silent. It may have
+///     crashed them, so no third gets it.
 ///   - std::errc::bad_message: the tenant's record can't be decoded.
-///   - errc::not_found: the answer is gone, because the tenant was erased, a minute has passed, or
-///     a wall clock has jumped ahead.
+///   - errc::not_found: the answer is gone, because the tenant was erased, or the state store's
+///     clock has jumped ahead.
 ///   - errc::canceled and errc::stopped.
 class LIFERING_API tenants {
  public:
@@ -198,8 +204,8 @@ class LIFERING_API tenants {
   tenants& operator=(const tenants&) = delete;
 
   /// Calls tenant::change() at the key's holder, saves the state, and returns the answer. Changes
-  /// that arrive during a save are stored together by the next save. Concurrent changes have no
-  /// defined order.
+  /// that arrive during a save are stored together by the next save, as many as run in 50 ms.
+  /// Concurrent changes have no defined order.
   result<std::string> change(std::string_view key, std::string_view request,
                              const request_options& options = {});
   pending_call change(std::string_view key, std::string_view request,
@@ -217,9 +223,11 @@ class LIFERING_API tenants {
   pending_call read(std::string_view key, std::string_view request, const request_options& options,
                     callback<result<std::string>> done);
 
-  /// A change that removes the tenant's state and stored answers, so that it is like a new one. A
-  /// small record stays in the store, with the tenant's key and its idempotency keys. It prevents a
-  /// former holder, or a repeat of an earlier change, from bringing the state back.
+  /// A change that removes the tenant's state and the content of its stored answers, so that it is
+  /// like a new one. That works even if the state can't be decoded. The tenant's key stays in the
+  /// store for a minute, and with each idempotency key until that expires. They prevent a former
+  /// holder, or a repeat of an earlier change, from bringing the state back. It takes linear time
+  /// in the number of stored answers, and has to fit into `store_timeout`.
   result<> erase(std::string_view key, const request_options& options = {});
   pending_call erase(std::string_view key, callback<result<>> done);
   pending_call erase(std::string_view key, const request_options& options, callback<result<>> done);

@@ -10,7 +10,7 @@ lifering_companion(ownership)
 target_sources(lifering-ownership PRIVATE $<TARGET_OBJECTS:lifering_ownership_machine>)
 
 # A store that has a dependency is a library of its own, and is built where that is found.
-lifering_require(LIFERING_POSTGRES "lifering::postgres left out: it needs libpq" PostgreSQL::PostgreSQL)
+lifering_require(LIFERING_POSTGRES "lifering::postgres left out: it needs libpq 14 or later" PostgreSQL::PostgreSQL)
 if(LIFERING_POSTGRES)
   lifering_layer(postgres SOURCES stores/postgres.cpp ../tenants/stores/postgres.cpp LINKS PostgreSQL::PostgreSQL)
   lifering_companion(postgres LINKS PostgreSQL::PostgreSQL)

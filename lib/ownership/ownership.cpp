@@ -149,6 +149,10 @@ result<> ownership::deactivate(std::string_view key) {
   return {};
 }
 
+void ownership::abstain(bool abstains) {
+  shell_->abstain(abstains);
+}
+
 result<> ownership::wait_balanced(std::chrono::milliseconds timeout) {
   return base::wait_for_result<result<>>(
       [&](auto done) { shell_->wait_balanced(timeout, std::move(done)); });

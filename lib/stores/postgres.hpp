@@ -66,24 +66,11 @@ class postgres_connection {
     return finish(PQsendQuery(handle_.get(), statements.c_str()), deadline);
   }
 
-  /// Runs one statement. Unless we are connected through a pooler, it is prepared on its first use.
-  /// Parameters and results are binary, so give each parameter its type, as in `$1::bytea`.
+  /// Runs one statement, which is prepared on its first use. That needs is_direct(). Parameters and
+  /// results are binary, so give each parameter its type, as in `$1::bytea`.
   postgres_answer execute(const std::string& statement,
                           std::span<const std::string_view> parameters, deadline_type deadline) {
-    constexpr int binary = 1;
-    const int count = static_cast<int>(parameters.size());
-    const std::vector<int> formats(parameters.size(), binary);
-    std::vector<const char*> values;
-    std::vector<int> sizes;
-    for (const std::string_view each : parameters) {
-      values.push_back(each.empty() ? "" : each.data());  // A null pointer would mean NULL.
-      sizes.push_back(static_cast<int>(each.size()));
-    }
-    if (!is_direct(deadline)) {
-      return finish(PQsendQueryParams(handle_.get(), statement.c_str(), count, nullptr,
-                                      values.data(), sizes.data(), formats.data(), binary),
-                    deadline);
-    }
+    const auto [count, values, sizes, formats] = binary_parameters(parameters);
     auto prepared = prepared_names_.find(statement);
     if (prepared == prepared_names_.end()) {
       const std::string name = "lifering_" + std::to_string(prepared_names_.size());
@@ -95,6 +82,27 @@ class postgres_connection {
     return finish(PQsendQueryPrepared(handle_.get(), prepared->second.c_str(), count, values.data(),
                                       sizes.data(), formats.data(), binary),
                   deadline);
+  }
+
+  /// As execute(), but for a connection through a pooler. The statement `setup` runs before it in
+  /// the same transaction and round trip, so it can make the settings that a pooler doesn't keep.
+  postgres_answer execute_after(const std::string& setup, const std::string& statement,
+                                std::span<const std::string_view> parameters,
+                                deadline_type deadline) {
+    const auto [count, values, sizes, formats] = binary_parameters(parameters);
+    PGconn* const link = handle_.get();
+    const bool was_sent = PQenterPipelineMode(link) != 0 &&
+                          PQsendQueryParams(link, setup.c_str(), 0, nullptr, nullptr, nullptr,
+                                            nullptr, binary) != 0 &&
+                          PQsendQueryParams(link, statement.c_str(), count, nullptr, values.data(),
+                                            sizes.data(), formats.data(), binary) != 0 &&
+                          PQpipelineSync(link) != 0;
+    postgres_answer first = finish(was_sent, deadline), got = finish(1, deadline);
+    // The commit comes after the results, and can fail too.
+    postgres_answer commit = finish(1, deadline);
+    if (!commit.error.empty()) finish(1, deadline);
+    if (PQexitPipelineMode(link) == 0) fail_connection();
+    return std::move(!first.error.empty() ? first : !commit.error.empty() ? commit : got);
   }
 
   /// Whether we are connected to the server itself, and not through a pooler. The first call finds
@@ -123,6 +131,23 @@ class postgres_connection {
   }
 
  private:
+  static constexpr int binary = 1;  ///< libpq's number for that format.
+
+  /// Parameters in the form that libpq takes.
+  struct binary_parameters {
+    explicit binary_parameters(std::span<const std::string_view> given)
+        : count(static_cast<int>(given.size())), formats(given.size(), binary) {
+      for (const std::string_view each : given) {
+        values.push_back(each.empty() ? "" : each.data());  // A null pointer would mean NULL.
+        sizes.push_back(static_cast<int>(each.size()));
+      }
+    }
+    int count;
+    std::vector<const char*> values;
+    std::vector<int> sizes;
+    std::vector<int> formats;
+  };
+
   /// Flushes the query that was just sent, and waits for its results. `was_sent` is what libpq's
   /// function PQsend...() has returned.
   postgres_answer finish(int was_sent, deadline_type deadline) {
@@ -139,6 +164,7 @@ class postgres_connection {
       if (part == nullptr) return got;
       got.last.reset(part);
       const ExecStatusType status = PQresultStatus(part);
+      if (status == PGRES_PIPELINE_SYNC) return got;
       if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK && got.error.empty()) {
         const char* const state = PQresultErrorField(part, PG_DIAG_SQLSTATE);
         got.state = state != nullptr ? state : "";

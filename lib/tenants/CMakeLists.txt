@@ -1,11 +1,14 @@
 # lifering::tenants, durable state for each tenant: a library of its own on top of lifering::ownership.
 
 # The decisions, which need no socket and no thread. The simulator links this alone.
-lifering_layer(tenants_machine SOURCES caller.cpp holder.cpp)
+lifering_messages(messages tenants tenants)
+lifering_layer(tenants_machine SOURCES caller.cpp format.cpp holder.cpp ${messages} LINKS lifering::protobuf)
+target_include_directories(lifering_tenants_machine SYSTEM PRIVATE
+  ${CMAKE_CURRENT_BINARY_DIR}/generated/tenants ${CMAKE_CURRENT_BINARY_DIR}/generated)
 
-lifering_layer(tenants SOURCES shell.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
+lifering_layer(tenants SOURCES shell.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
 
-lifering_companion(tenants LINKS lifering::sodium)
+lifering_companion(tenants LINKS lifering::protobuf lifering::sodium)
 target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_tenants_machine>)
 target_link_libraries(lifering-tenants PUBLIC lifering-ownership)
 

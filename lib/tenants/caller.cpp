@@ -9,34 +9,39 @@ namespace lifering::tenants_detail {
 namespace {
 
 /// How many times in a row we resend a request without a pause, because the reply was a redirect or
-/// demanded a new ticket (the holder's permission to send changes).
+/// demanded a new ticket.
 constexpr unsigned hops_max = 6;
 /// The range of the pause before a failed request is sent again.
 constexpr milliseconds first_pause{20};
 constexpr milliseconds longest_pause{250};
 /// The pending requests of all tenants together may take this many times `queue_max` bytes.
 constexpr std::uint64_t full_queues_max = 64;
-/// For how long we reuse a ticket, the holder's permission to send changes. The holder refuses a
-/// change whose ticket is older than the answers that it still remembers, so this is far shorter
-/// than the minute for which it remembers them.
+/// For how long we reuse a ticket. The older it is, the more the clocks may have drifted.
 constexpr milliseconds ticket_cache_time{10'000};
-constexpr std::size_t tickets_max = 65536;  ///< The most tenants whose tickets we cache.
+/// For how long after its timeout a change may still be stored, and its answer is kept. It covers
+/// the last save, and the error of our estimate of the store's clock.
+constexpr milliseconds expiry_margin{30'000};
+/// A request that crashes its holder would crash each next one. But one repeat is needed, so that
+/// the other requests of that holder outlast the crash.
+constexpr std::size_t silent_holders_max = 2;
 
 }  // namespace
 
 result<std::string> result_of(reply last) {
   if (last.type == reply_type::answered) return {{}, std::move(last.text)};
-  const std::array<std::error_code, 6> codes{
-      std::error_code(), make_error_code(std::errc::invalid_argument), errc::message_too_large,
-      errc::busy,        make_error_code(std::errc::bad_message),      errc::not_found};
-  return {{codes.at(static_cast<std::size_t>(last.type)), std::move(last.text)}, {}};
+  const std::array<std::error_code, 4> codes{
+      make_error_code(std::errc::invalid_argument), errc::message_too_large,
+      make_error_code(std::errc::bad_message), errc::not_found};
+  const auto index =
+      static_cast<std::size_t>(last.type) - static_cast<std::size_t>(reply_type::rejected);
+  return {{codes.at(index), std::move(last.text)}, {}};
 }
 
 std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now) {
   const std::uint64_t number = ++last_number_;
-  const auto waiting = queues_.find(asked.key);
+  const auto waiting = queued_bytes_.find(asked.key);
   const bool is_queue_full =
-      waiting != queues_.end() && waiting->second.bytes + queued_size_of(asked) > queue_max_;
+      waiting != queued_bytes_.end() && waiting->second + queued_size_of(asked) > queue_max_;
   if (is_queue_full || pending_bytes_ >= full_queues_max * queue_max_) {
     const std::string subject = is_queue_full ? base::quoted(asked.key) : "all tenants together";
     out_.results.push_back({number,
@@ -46,48 +51,53 @@ std::uint64_t caller::begin(request asked, milliseconds timeout, time_point now)
     return number;
   }
 
-  queue& usage = queues_[asked.key];
-  if (asked.type != operation::read) {
-    const auto slot = static_cast<std::size_t>(
-        std::find(usage.slots.begin(), usage.slots.end(), false) - usage.slots.begin());
-    if (slot == usage.slots.size()) usage.slots.emplace_back();
-    usage.slots[slot] = true;
-    asked.slot = slot;
-  }
-  usage.bytes += queued_size_of(asked);
+  queued_bytes_[asked.key] += queued_size_of(asked);
   pending_bytes_ += queued_size_of(asked);
   asked.caller = id_;
   asked.number = number;
   const time_point deadline =
       now + std::clamp<milliseconds>(timeout, milliseconds(0), std::chrono::hours{1});
   call& pending = calls_.emplace(number, call{std::move(asked), deadline}).first->second;
-
-  if (now >= tickets_cleared_at_ + ticket_cache_time || tickets_.size() >= tickets_max) {
-    tickets_.clear();
-    tickets_cleared_at_ = now;
-  }
-  if (const auto known = tickets_.find(pending.asked.key); known != tickets_.end())
-    use_ticket(pending, known->second);
   make_attempt(pending, now);
   return number;
 }
 
-void caller::use_ticket(call& pending, const dated_ticket& latest) {
+void caller::take_ticket(const std::string& address, const ticket& given, time_point now) {
+  if (given.member == 0 || given.store == store_time{}) return;
+  if (!tickets_.insert_or_assign(address, dated_ticket{given, now}).second) return;
+  std::erase_if(tickets_,
+                [&](const auto& each) { return now >= each.second.received + ticket_cache_time; });
+}
+
+bool caller::must_spare(const call& pending, std::uint64_t member) {
+  return pending.silent_holders.size() >= silent_holders_max &&
+         std::ranges::count(pending.silent_holders, member) == 0;
+}
+
+void caller::use_ticket(call& pending, time_point now) {
+  request& asked = pending.asked;
+  asked.holder = 0;
+  const auto found = tickets_.find(pending.address);
+  if (found == tickets_.end()) return;
+  const auto& [given, received] = found->second;
+  if (now >= received + ticket_cache_time || must_spare(pending, given.member)) return;
+
   // Express the request's deadline on the holder's clock: the timestamp in the holder's ticket,
   // plus the time from the ticket's arrival to our deadline, minus 1/64 for clock drift. The result
   // is a little early, which is the safe side.
-  const auto left =
-      std::max<std::int64_t>((pending.deadline - latest.received) / milliseconds(1), 0);
-  ticket& change_ticket = pending.asked.change_ticket;
-  // Take `sequence`, the tenant's count of saves, only from the request's first ticket. It tells
-  // the holder how far back an earlier attempt of this change could have been applied.
-  if (change_ticket.load_id == 0) change_ticket.sequence = latest.given.sequence;
-  change_ticket.load_id = latest.given.load_id;
-  change_ticket.time = latest.given.time + static_cast<std::uint64_t>(left - left / 64);
+  const auto left = std::max<std::int64_t>((pending.deadline - received) / milliseconds(1), 0);
+  asked.holder = given.member;
+  asked.deadline = given.steady + static_cast<std::uint64_t>(left - left / 64);
+  if (asked.expires == store_time{})
+    asked.expires = given.store + milliseconds(left) + expiry_margin;
+  asked.is_repeat = pending.may_be_executed || !pending.silent_holders.empty();
+  if (std::ranges::count(pending.silent_holders, given.member) == 0)
+    pending.silent_holders.push_back(given.member);
 }
 
 void caller::make_attempt(call& pending, time_point now) {
   if (pending.address.empty()) pending.hops = 0;
+  use_ticket(pending, now);
   out_.attempts.push_back({pending.address, pending.asked});
   if (!pending.address.empty() && pending.failures == 0)
     pending.last_error = pending.address + " has not answered";
@@ -108,13 +118,24 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   call& pending = found->second;
   // A reply from another member must carry our caller id and this request's number. If it doesn't,
   // ignore its content and retry.
-  const bool names_this_request = address.empty() || (got.caller == id_ && got.number == number);
-  if (!names_this_request && got.type != reply_type::retry)
-    got = {reply_type::retry, address + " has sent the reply to another request"};
-  if (got.new_ticket.load_id != 0)
-    use_ticket(pending, tickets_[pending.asked.key] = {got.new_ticket, now});
+  if (!address.empty() && (got.caller != id_ || got.number != number)) {
+    const bool has_reason = got.type == reply_type::retry;
+    got = {reply_type::retry,
+           has_reason ? got.text : address + " has sent the reply to another request"};
+  }
+  take_ticket(address, got.new_ticket, now);
 
-  if (got.type < reply_type::needs_ticket) return end(number, result_of(std::move(got)));
+  if (is_final(got.type)) return end(number, result_of(std::move(got)));
+  if (got.type == reply_type::needs_ticket && must_spare(pending, got.new_ticket.member)) {
+    return end(number,
+               {{errc::unreachable,
+                 "two holders of " + base::quoted(pending.asked.key) +
+                     " have fallen silent with this request, so it is not given to a third"},
+                {}});
+  }
+  if (got.type != reply_type::in_progress)
+    std::erase(pending.silent_holders, got.new_ticket.member);
+  pending.may_be_executed |= got.type == reply_type::retry || pending.asked.is_repeat;
   if (got.type == reply_type::in_progress) {
     if (pending.failures == 0) pending.last_error.clear();
     return;
@@ -122,8 +143,9 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   if (got.type != reply_type::retry && ++pending.hops <= hops_max)
     return schedule(pending, now, got.type == reply_type::redirect ? got.text : address);
 
-  pending.last_error =
-      got.type == reply_type::retry ? got.text : "the members disagree about its holder";
+  if (got.type == reply_type::retry) pending.last_error = got.text;
+  if (got.type == reply_type::redirect)
+    pending.last_error = "the members disagree about its holder";
   const milliseconds pause = std::min(first_pause * ++pending.failures, longest_pause);
   if (now + pause < pending.due) schedule(pending, now + pause, "");
 }
@@ -133,11 +155,8 @@ void caller::end(std::uint64_t number, result<std::string> outcome) {
   if (!ended) return;
   const request& asked = ended.mapped().asked;
   due_.erase({ended.mapped().due, number});
-  queue& usage = queues_.at(asked.key);
-  if (asked.type != operation::read) usage.slots[static_cast<std::size_t>(asked.slot)] = false;
-  usage.bytes -= queued_size_of(asked);
   pending_bytes_ -= queued_size_of(asked);
-  if (usage.bytes == 0) queues_.erase(asked.key);
+  if ((queued_bytes_.at(asked.key) -= queued_size_of(asked)) == 0) queued_bytes_.erase(asked.key);
   out_.results.emplace_back(number, std::move(outcome));
 }
 

@@ -58,6 +58,8 @@ class caller {
   /// Handles a reply from `address` to any attempt of that request, however late. If another
   /// attempt is needed, a later advance() makes it.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
+  /// Takes a ticket of the member at `address`, which is empty for this member.
+  void take_ticket(const std::string& address, const ticket& given, time_point now);
   /// Ends the request, unless it has ended.
   void end(std::uint64_t number, result<std::string> outcome);
   /// Makes the attempts that are due, and ends the requests whose time is over.
@@ -67,7 +69,7 @@ class caller {
   effects& out() { return out_; }
 
  private:
-  /// A holder's permission to send changes (its ticket), and when we received it.
+  /// A member's ticket, and when we received it.
   struct dated_ticket {
     ticket given{};
     time_point received{};
@@ -83,19 +85,18 @@ class caller {
     unsigned hops = 0;
     unsigned failures = 0;  ///< The failed attempts so far. Each lengthens the next pause.
     std::string last_error{};
-  };
-  /// The pending requests for one tenant: their total size, and which of the holder's slots for
-  /// stored answers (request::slot) they occupy.
-  struct queue {
-    std::vector<bool> slots;  ///< Whether each slot is occupied.
-    std::size_t bytes = 0;
+    /// The members that have been allowed to execute the request, and have not given it back.
+    std::vector<std::uint64_t> silent_holders{};
+    bool may_be_executed = false;  ///< An attempt may have been executed.
   };
 
   void make_attempt(call& pending, time_point now);
   /// Sets when the request's next attempt is made, and the address to which it goes.
   void schedule(call& pending, time_point due, std::string address);
-  /// Attaches the holder's ticket, its permission to send changes, to the request.
-  static void use_ticket(call& pending, const dated_ticket& latest);
+  /// Allows the member at call::address to execute the next attempt, if we have its ticket.
+  void use_ticket(call& pending, time_point now);
+  /// Whether that member must not get the request, because it may have crashed two others.
+  static bool must_spare(const call& pending, std::uint64_t member);
 
   const std::uint64_t id_;               ///< Identifies this caller in its requests.
   const std::size_t queue_max_;          ///< The most bytes of pending requests for one tenant.
@@ -104,11 +105,10 @@ class caller {
   std::map<std::uint64_t, call> calls_;  ///< The pending requests, by number.
   /// The numbers of the pending requests, ordered by call::due.
   std::set<std::pair<time_point, std::uint64_t>> due_;
-  std::unordered_map<std::string, queue> queues_;  ///< By the tenant's key.
-  /// The latest ticket (permission to send changes) from each tenant's holder. Reusing it saves the
-  /// next change a round trip.
-  std::unordered_map<std::string, dated_ticket> tickets_;
-  time_point tickets_cleared_at_{};
+  /// The size of each tenant's pending requests, by its key.
+  std::unordered_map<std::string, std::size_t> queued_bytes_;
+  /// The latest ticket from each address. Reusing it saves the next request a round trip.
+  std::map<std::string, dated_ticket> tickets_;
   effects out_;
 };
 

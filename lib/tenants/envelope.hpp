@@ -1,12 +1,11 @@
 // Encrypts and authenticates messages with XChaCha20-Poly1305, under a key that is derived from the
 // cluster's encryption key. Without an encryption key it uses zeros, which still detects junk.
-//
-// A message is the encryption key's id with its size in front, the nonce, the ciphertext and a tag.
 #pragma once
 
 #include <sodium.h>
 
 #include <array>
+#include <atomic>
 #include <cstdint>
 #include <lifering/cluster/keyring.hpp>
 #include <memory>
@@ -15,6 +14,7 @@
 #include <type_traits>
 #include <utility>
 
+#include "base/bytes.hpp"
 #include "base/check.hpp"
 #include "tenants/format.hpp"
 
@@ -25,10 +25,10 @@ class envelope {
  public:
   /// A message is valid only in this cluster and group. `keys` may be null.
   envelope(std::shared_ptr<keyring> keys, const std::string& cluster, const std::string& group)
-      : keyring_(keys ? std::move(keys) : std::make_shared<keyring>()) {
+      : keyring_(keys ? std::move(keys) : std::make_shared<keyring>()),
+        scope_(std::to_string(cluster.size()) + ':' + cluster + group) {
     LIFERING_CHECK(sodium_init() >= 0);
-    put(scope_, cluster);
-    put(scope_, group);
+    randombytes_buf(nonce_start_.data(), nonce_start_.size());
   }
 
   /// Encodes and encrypts a message.
@@ -42,32 +42,32 @@ class envelope {
     } while (!derive(id, key));
 
     const std::string plain = encode(message), scope = scope_of<Message>();
-    std::string out;
-    put(out, id);
-    const std::size_t start = out.size();
-    out.resize(start + nonce_size + plain.size() + tag_size);
-    unsigned char* const nonce = bytes(out.data()) + start;
-    randombytes_buf(nonce, nonce_size);
-    crypto_aead_xchacha20poly1305_ietf_encrypt(nonce + nonce_size, nullptr, bytes(plain.data()),
-                                               plain.size(), bytes(scope.data()), scope.size(),
-                                               nullptr, nonce, key.bytes.data());
-    return out;
+    sealed_message out{std::move(id), std::string(nonce_start_.begin(), nonce_start_.end()),
+                       std::string(plain.size() + tag_size, '\0')};
+    base::append_big_endian(out.nonce, nonces_used_++, 8);
+    crypto_aead_xchacha20poly1305_ietf_encrypt(
+        bytes(out.ciphertext.data()), nullptr, bytes(plain.data()), plain.size(),
+        bytes(scope.data()), scope.size(), nullptr, bytes(out.nonce.data()), key.bytes.data());
+    return encode(out);
   }
 
   /// Decrypts and decodes a message. Returns nothing if it is not authentic or is malformed.
   template <class Message>
-  std::optional<Message> open(std::string_view in) const {
-    std::string id;
+  std::optional<Message> open(std::string_view received) const {
+    sealed_message in;
     secret key;
-    if (!take(in, id) || in.size() < nonce_size + tag_size || !derive(id, key)) return std::nullopt;
-    if (id.empty() && keyring_->mode() == encryption_mode::require) return std::nullopt;
+    if (!decode(received, in) || in.nonce.size() != nonce_size || in.ciphertext.size() < tag_size ||
+        !derive(in.key_id, key))
+      return std::nullopt;
+    if (in.key_id.empty() && keyring_->mode() == encryption_mode::require) return std::nullopt;
     const std::string scope = scope_of<Message>();
-    std::string plain(in.size() - nonce_size - tag_size, '\0');
+    std::string plain(in.ciphertext.size() - tag_size, '\0');
     const int failure = crypto_aead_xchacha20poly1305_ietf_decrypt(
-        bytes(plain.data()), nullptr, nullptr, bytes(in.data()) + nonce_size,
-        in.size() - nonce_size, bytes(scope.data()), scope.size(), bytes(in.data()),
-        key.bytes.data());
-    return failure == 0 ? decode<Message>(plain) : std::nullopt;
+        bytes(plain.data()), nullptr, nullptr, bytes(in.ciphertext.data()), in.ciphertext.size(),
+        bytes(scope.data()), scope.size(), bytes(in.nonce.data()), key.bytes.data());
+    Message message;
+    if (failure != 0 || !decode(plain, message)) return std::nullopt;
+    return message;
   }
 
  private:
@@ -98,7 +98,11 @@ class envelope {
   }
 
   const std::shared_ptr<keyring> keyring_;
-  std::string scope_;  ///< The cluster and group names, which are authenticated with each message.
+  /// The cluster and group names, which are authenticated with each message.
+  const std::string scope_;
+  /// A nonce is these random bytes and a counter, which saves a system call for each message.
+  std::array<char, nonce_size - 8> nonce_start_{};
+  mutable std::atomic<std::uint64_t> nonces_used_{0};
 };
 
 }  // namespace lifering::tenants_detail

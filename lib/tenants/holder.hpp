@@ -1,10 +1,11 @@
 // The state machine of one tenant at the member that holds it. It takes a batch of requests, asks
-// for a load or a save where it needs one, and then has the replies. It uses no thread and no
-// clock. lib/protocols.md has the rules.
+// for a load or a save where it needs one, and then has the replies. It uses no thread, and no
+// clock but the one that it is given. lib/protocols.md has the rules.
 #pragma once
 
 #include <cstdint>
 #include <lifering/tenants.hpp>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -18,21 +19,33 @@ namespace lifering::tenants_detail {
 /// Identifies a version of a record that the state store has acknowledged or returned.
 struct record_version {
   std::string key{};
-  std::uint64_t sequence = 0;  ///< The number of saves so far (record::sequence).
+  /// It rises with each save, and is about the save's store_time in microseconds. So it also rises
+  /// after the record has been removed or restored, and it orders the saves of different tenants.
   std::int64_t version = 0;
+  store_time kept_until{};  ///< Until then the record exists, even if its tenant is erased.
 
-  /// Whether `found`, which was loaded later, proves that the store has lost this version. A record
-  /// that can't be decoded proves nothing.
-  bool is_lost_in(const state_record& found) const;
+  /// Whether `found`, which was loaded later, proves that the store has lost this version.
+  bool is_lost_in(const state_record& found) const {
+    return found.version < version && (found.version != 0 || found.time < kept_until);
+  }
 };
 
 /// This member's clocks and lease state, which are passed to the state machine with each input.
 struct member_snapshot {
-  std::uint64_t steady = 0;     ///< Its monotonic clock, in milliseconds.
-  std::uint64_t wall = 0;       ///< Its wall clock, in milliseconds.
-  bool is_held = false;         ///< Its lease on the key is valid.
-  std::uint64_t rollbacks = 0;  ///< How often it has seen the state store lose writes.
+  ticket clocks{};
+  bool is_held = false;  ///< Its lease on the key is valid.
+  /// How often it has learned that the store may no longer have what is in memory.
+  std::uint64_t reloads = 0;
+  /// If set, it reads ticket::steady anew, because the application's functions take time.
+  std::uint64_t (*read_steady)() = nullptr;
+
+  std::uint64_t steady() const { return read_steady != nullptr ? read_steady() : clocks.steady; }
 };
+
+/// Whether the request's ticket allows the member with these clocks to execute it now.
+inline bool has_valid_ticket(const request& asked, std::uint64_t member, std::uint64_t steady) {
+  return asked.holder == member && steady < asked.deadline;
+}
 
 /// Applies requests to one tenant that this member holds. They are processed in batches, so that
 /// several changes share one save.
@@ -43,12 +56,16 @@ class holder {
 
   /// An event for the log and the counters.
   struct notice {
-    enum class kind { saved, conflict, store_error, undecodable, rollback, count_ } type;
+    enum class kind { loaded, saved, conflict, store_error, undecodable, rollback, count_ } type;
     std::string text{};
-    /// For `rollback`: the member's count of detected store rollbacks when this tenant was loaded.
-    /// It keeps several tenants from counting the same rollback.
-    std::uint64_t rollbacks = 0;
+    /// For `rollback`: member_snapshot::reloads from when this tenant was loaded. It keeps several
+    /// tenants from counting the same rollback.
+    std::uint64_t reloads = 0;
   };
+
+  /// Once the application's functions have run for this many milliseconds, the batch is saved and
+  /// answered, and its other requests are left for the next.
+  static constexpr std::uint64_t batch_time_max = 50;
 
   /// The options and the factory must outlive all calls.
   holder(std::string key, const tenants_options& options, const tenant_factory& make, base::rng rng)
@@ -61,17 +78,27 @@ class holder {
   /// Begins to process these requests, which share one save. This and loaded() run the
   /// application's code.
   need begin(std::vector<request> batch, const member_snapshot& now);
-  /// Continues the batch with the record that was loaded from the store.
+  /// Continues the batch with the result of query().
   need loaded(result<state_record> found, const member_snapshot& now);
   /// Reports whether the store has accepted write(), and ends the batch.
   void saved(const result<bool>& was_made, const member_snapshot& now);
 
+  /// What has to be loaded. It is valid until loaded().
+  state_query query() const { return {known_.key, object_ ? known_.version : 0, wanted_answers_}; }
   /// What has to be saved. It is valid until saved().
-  state_write write() const { return {known_.key, known_.version, new_version_, unsaved_}; }
+  state_write write() const {
+    return {known_.key,   known_.version, new_version_, state(),
+            new_answers_, has_erased_,    deadline_};
+  }
   /// The record that was loaded or saved last.
   const record_version& known() const { return known_; }
-  /// One reply for each request of the batch, in the same order.
+  /// The size of the stored state.
+  std::size_t size() const { return stored_.size(); }
+
+  /// The replies to the batch's first requests, in the same order. There is at least one.
   std::vector<reply>& replies() { return replies_; }
+  /// The requests of the batch. Those that have no reply belong at the start of the next one.
+  std::vector<request>& batch() { return batch_; }
   std::vector<notice>& notices() { return notices_; }
 
  private:
@@ -80,45 +107,33 @@ class holder {
   struct pass {
     const member_snapshot& now;
     bool is_careful;
-    std::uint64_t bytes_by_slot = 0;  ///< The size of the stored answers in record::by_slot.
-    std::uint64_t bytes_by_key = 0;   ///< The size of the stored answers in record::by_key.
-    bool has_receipts = false;        ///< An answer was added to the record, so it has to be saved.
-    bool has_changes = false;         ///< The tenant object has changes that record::state lacks.
+    bool has_changes = false;  ///< The tenant object has changes that state() lacks.
     /// A change has failed while `is_careful` was off, so the batch must be run again with it on.
     bool must_rerun = false;
   };
 
-  /// Whether the tenant is loaded, and the store has not been seen to lose writes since.
-  bool is_current(const member_snapshot& now) const {
-    return load_id_ && rollbacks_ == now.rollbacks;
-  }
+  /// The encoded state, including the changes that are not saved yet.
+  const std::string& state() const { return unsaved_ ? *unsaved_ : stored_; }
   need run_batch(const member_snapshot& now);
-  /// Executes all requests of the batch, and fills `replies_`.
+  /// Executes the requests of the batch, and fills `replies_`.
   void run(pass& current);
-  /// Handles a change: returns the stored answer (receipt) if it is a repeat, refuses it, or
-  /// executes it and stores its answer.
+  /// Handles a change: returns its stored answer if it is a repeat, refuses it, or executes it.
   reply serve(const request& asked, pass& current);
-  /// Applies a change or an erase, unless an answer is already stored under its idempotency key.
-  reply execute(const request& asked, pass& current);
-  /// Makes the answer to store for a change. `asked` identifies the request; see receipt::request.
-  receipt receipt_for(std::uint64_t asked, const reply& made, const pass& current) const;
-  /// The error reply for a tenant whose stored answers have reached `answers_max`.
-  reply receipts_full() const;
+  /// The answer of that name, from this batch or from its load.
+  std::optional<stored_answer> find_answer(const std::string& name) const;
+  /// Adds the answer to the next save.
+  void keep_answer(std::string name, const request& asked, const reply& made, store_time expires);
   /// These three apply one request to the application's tenant object.
   reply read(std::string_view body) const;
   reply change(const request& asked, pass& current);
   reply erase(pass& current);
-  /// Encodes the tenant object into record::state. If that fails, returns the error reply.
+  /// Encodes the tenant object into `unsaved_`. If that fails, returns the error reply.
   std::optional<reply> encode_state(pass& current);
-  /// Removes the stored answers that have expired from the tenant's record.
-  void drop_old_receipts(pass& current);
-  /// Resets the tenant in memory to the stored record.
-  void restore();
-  /// Creates the application's tenant object from record::state.
+  /// Creates the application's tenant object from state(). If that fails, it is null.
   void make_object();
-  need finish_batch(const member_snapshot& now);
-  /// Ends the batch by giving all its requests this error reply.
-  need refuse_all(reply_type type, const std::string& text);
+  need finish_batch();
+  /// Ends the batch by telling all its callers to try again.
+  need refuse_all(const std::string& text);
   /// Fails all requests of the batch, and makes the next batch load the tenant again.
   need fail_and_unload(notice::kind why, const std::string& text);
 
@@ -126,22 +141,31 @@ class holder {
   const tenant_factory& factory_;
   base::rng rng_;
 
-  record_version known_;       ///< The version that was loaded or saved last.
-  std::string stored_;         ///< The encoded record that `known_` identifies.
-  std::uint64_t load_id_ = 0;  ///< See ticket::load_id. It is 0 if the tenant has to be loaded.
-  /// How often the store had been found to lose writes when we loaded the tenant. If the member's
-  /// count has risen since, the tenant must be loaded again.
-  std::uint64_t rollbacks_ = 0;
-  /// The same count when the current batch began. It becomes `rollbacks_` if the batch loads.
-  std::uint64_t rollbacks_at_begin_ = 0;
-  /// Added to the monotonic clock, this gives the tenant's total time in memory (record::uptime).
-  std::uint64_t uptime_offset_ = 0;
-  record record_;  ///< The tenant's decoded record, including changes that are not saved yet.
-  std::unique_ptr<tenant> object_;  ///< The application's object for this tenant.
+  record_version known_;  ///< The version that was loaded or saved last.
+  std::string stored_;    ///< The state that `known_` identifies.
+  /// The application's object for this tenant. Null if the tenant has to be loaded.
+  std::unique_ptr<tenant> object_;
+  /// A save has failed, so `object_` may have changes that the store lacks. The next batch destroys
+  /// it, because saved() must not run the application's code.
+  bool is_stale_ = false;
+  std::string decoding_error_;  ///< Why the last attempt to make `object_` has failed.
+  /// member_snapshot::reloads from before the last load, and from the start of this batch.
+  std::uint64_t reloads_ = 0;
+  std::uint64_t reloads_at_begin_ = 0;
+  /// The last save was refused, perhaps because an answer existed. So all are looked for next time.
+  bool was_refused_ = false;
 
-  std::vector<request> batch_;    ///< The requests being processed, which share one save.
-  std::string unsaved_;           ///< The encoded record that is being saved.
-  std::int64_t new_version_ = 0;  ///< The version that `unsaved_` will have in the store.
+  std::vector<request> batch_;  ///< The requests being processed, which share one save.
+  store_time time_{};           ///< The time of the batch's load, or else an estimate.
+  std::vector<std::string> wanted_answers_;
+  std::map<std::string, stored_answer> found_answers_;  ///< By name.
+  // The next save.
+  std::optional<std::string> unsaved_;
+  std::vector<stored_answer> new_answers_;
+  bool has_erased_ = false;
+  store_time deadline_{};
+  std::int64_t new_version_ = 0;
+
   std::vector<reply> replies_;
   std::vector<notice> notices_;
 };

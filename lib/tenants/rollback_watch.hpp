@@ -1,27 +1,35 @@
 // Detects that the state store has lost writes, even if no request reads an affected record. A
-// database loses its newest writes first, so it is enough to read back (probe) one recent save at
-// regular intervals. We choose a save from before the previous probe, because a save that was made
-// after the loss would still be there.
+// database loses its newest writes first, so it is enough to read back (probe) the newest record
+// that this member has saved or loaded. We choose one from before the previous probe, because a
+// save that was made after the loss would still be there.
 #pragma once
 
-#include <chrono>
 #include <optional>
 #include <utility>
 
-#include "base/time.hpp"
 #include "tenants/holder.hpp"
 
 namespace lifering::tenants_detail {
 
-/// Chooses recent saves to read back, in order to detect that the state store has lost writes.
+/// Chooses the records to read back, in order to detect that the state store has lost writes.
 class rollback_watch {
  public:
-  static constexpr std::chrono::seconds interval{2};  ///< The time between two probes.
+  enum class finding {
+    nothing,
+    loss,
+    /// The record is gone, but may have expired. We then have no record to watch, so the tenants
+    /// must be loaded again.
+    unknown
+  };
 
   /// Reports a save that the store has acknowledged.
   void saved(const record_version& latest) {
     latest_ = latest;
     if (!next_probed_) next_probed_ = latest;
+  }
+  /// Reports a load.
+  void loaded(const record_version& found) {
+    if (found.version > (latest_ ? latest_->version : 0)) saved(found);
   }
   /// Reports an error of the store, which may mean a failover. The last save before the error is
   /// the most likely to be lost, so the next probe reads that save back.
@@ -29,37 +37,29 @@ class rollback_watch {
     if (!std::exchange(has_store_failed_, true)) next_probed_ = latest_;
   }
 
-  /// Forgets all saves after a loss has been reported, so that the loss counts only once.
+  /// Forgets all records when the tenants are loaded again, so that a loss counts only once.
   void reset() { next_probed_ = latest_ = std::nullopt; }
 
-  /// Returns the record to load now, if any. probed() must follow.
-  std::optional<record_version> next_probe(base::time_point now) {
-    if (!next_probed_ || now < next_probe_at_) return std::nullopt;
-    next_probe_at_ = base::never;
-    return next_probed_;
-  }
+  /// The record to load next, if any.
+  const std::optional<record_version>& next_probe() const { return next_probed_; }
 
-  /// Takes the result of reading `probed_save` back, and returns whether the store has lost that
-  /// save.
-  bool probed(const record_version& probed_save, const result<state_record>& found,
-              base::time_point now) {
-    next_probe_at_ = now + interval;
-    if (!found) {
-      failed();
-      return false;
-    }
-    const bool is_lost = probed_save.is_lost_in(found.value);
-    if (is_lost) reset();
-    next_probed_ = latest_;
+  /// Takes the result of reading `expected` back.
+  finding probed(const record_version& expected, const state_record& found) {
     has_store_failed_ = false;
-    return is_lost;
+    if (found.version < expected.version) {
+      reset();
+      return expected.is_lost_in(found) ? finding::loss : finding::unknown;
+    }
+    if (latest_ && latest_->version == found.version && latest_->kept_until != store_time{})
+      latest_->kept_until = found.time + state_store::empty_record_time / 2;
+    next_probed_ = latest_;
+    return finding::nothing;
   }
 
  private:
-  std::optional<record_version> latest_;       ///< The newest save that the store has acknowledged.
-  std::optional<record_version> next_probed_;  ///< The save that the next probe reads back.
-  bool has_store_failed_ = false;     ///< A store call has failed since the last successful probe.
-  base::time_point next_probe_at_{};  ///< When the next probe is due.
+  std::optional<record_version> latest_;       ///< The newest record that we know of.
+  std::optional<record_version> next_probed_;  ///< The record that the next probe reads back.
+  bool has_store_failed_ = false;  ///< A store call has failed since the last successful probe.
 };
 
 }  // namespace lifering::tenants_detail

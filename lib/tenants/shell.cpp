@@ -13,13 +13,18 @@ namespace {
 using namespace std::chrono_literals;
 using base::boot_time;
 
-/// How often we see if a check for lost writes is due, and update our health report.
+/// How often we update our health report.
 constexpr milliseconds housekeeping_interval{250};
-/// For how long the status mentions an error of the state store.
+/// For how long the status mentions an error.
 constexpr milliseconds trouble_shown_for{10'000};
 /// The most requests of one tenant that are processed together and share one save.
 constexpr std::size_t batch_max = 256;
 constexpr const char* stopped_text = "this member has stopped serving tenants";
+constexpr const char* unchecked_text = "the state store has not answered yet";
+
+std::uint64_t steady_of(time_point now) {
+  return static_cast<std::uint64_t>(now.time_since_epoch() / 1ms);
+}
 
 }  // namespace
 
@@ -31,8 +36,9 @@ shell::shell(cluster& members, std::shared_ptr<state_store> states, tenant_facto
       envelope_(monitor(members).settings().keys, monitor(members).settings().cluster,
                 options_.name),
       callbacks_(extension(members).callbacks()),
-      store_(std::move(states), options_),
-      caller_(base::random_seed(), options_.queue_max),
+      store_(states, options_),
+      watch_(members, std::move(states), options_, std::bind_front(&shell::take_notice, this)),
+      caller_(id_, options_.queue_max),
       log_(base::logger(
           [this](log_level level, std::string_view line) { extension(cluster_).log(level, line); },
           log_level::debug)) {}
@@ -44,7 +50,9 @@ void shell::start(std::shared_ptr<lease_store> leases) {
     held.state() = std::make_shared<held_tenant>(
         holder(held.key(), options_, factory_, base::rng(base::random_seed())));
   };
-  keys_.emplace(cluster_, std::move(leases), ownership_handlers{.acquire = acquire},
+  const auto shared = std::make_shared<shared_leases>(
+      std::move(leases), monitor(cluster_).settings().cluster, options_.name);
+  keys_.emplace(cluster_, shared, ownership_handlers{.acquire = acquire},
                 ownership_options{.name = options_.name,
                                   .shard_bits = options_.shard_bits,
                                   .lease = options_.lease,
@@ -52,7 +60,9 @@ void shell::start(std::shared_ptr<lease_store> leases) {
                                   .is_default_ring = options_.is_default_ring});
   try {
     extension(cluster_).attach(*this, options_.name + " store");
+    report();
     store_.start();
+    watch_.start(shared, *keys_);
     timer_thread_ = base::start_thread("lifering-tenant", base::signal_mask::of_this_thread(),
                                        [self = shared_from_this()] { self->run_timers(); });
   } catch (...) {
@@ -69,6 +79,7 @@ void shell::stop() {
       caller_.end(number, {{errc::stopped, stopped_text}, {}});
   });
   timer_thread_ = {};
+  watch_.stop();
   // Wait for running callbacks, since one may be making a new call, which uses `keys_`.
   callbacks_->flush();
   extension(cluster_).detach(*this);
@@ -105,7 +116,10 @@ void shell::drive(auto input) {
       continue;
     }
     const std::uint64_t number = each.asked.number;
-    const auto done = [this, number](reply got) { handle_reply(number, "", std::move(got)); };
+    const auto done = [this, number](reply got) {
+      got.new_ticket = own_ticket(boot_time());
+      handle_reply(number, "", std::move(got));
+    };
     serve(std::move(each.asked), done, number);
   }
 }
@@ -114,6 +128,7 @@ std::function<void()> shell::begin(request asked, milliseconds timeout, result_h
   std::uint64_t number = 0;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
+    caller_.take_ticket("", own_ticket(now), now);
     number = caller_.begin(std::move(asked), timeout, now);
     result_handlers_.emplace(number, std::move(done));
   });
@@ -153,7 +168,6 @@ void shell::run_timers() {
     drive([this](time_point now) LIFERING_REQUIRES(mutex_) { caller_.advance(now); });
     if (boot_time() >= next_housekeeping) {
       next_housekeeping = boot_time() + housekeeping_interval;
-      probe_store();
       report();
     }
     base::unique_lock lock(mutex_);
@@ -178,11 +192,12 @@ void shell::receive(std::string_view message,
   }
   auto answer = [this, done = std::move(done), id = asked->caller,
                  number = asked->number](reply made) {
+    made.new_ticket = own_ticket(boot_time());
     made.caller = id;
     made.number = number;
     done->complete(envelope_.seal(made));
   };
-  if (asked->type == operation::read) {
+  if (asked->type == operation::read && has_valid_ticket(*asked, id_, steady_of(boot_time()))) {
     if (auto made = read_at_once(asked->key, asked->body)) return answer(*std::move(made));
   }
   serve(*std::move(asked), std::move(answer), 0);
@@ -203,8 +218,12 @@ std::optional<reply> shell::read_at_once(std::string_view key, std::string_view 
 
 void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
   if (is_stopped_) return done({reply_type::retry, stopped_text});
+  if (asked.type == operation::unknown)
+    return done({reply_type::retry,
+                 "its holder has an earlier version of lifering, which lacks this operation"});
   const std::string key = asked.key;
-  keys_->enter(key, attempt_timeout - 100ms,
+  // If we hold no tenants, wait only briefly for another holder, so that the caller learns why.
+  keys_->enter(key, watch_.may_serve() ? attempt_timeout - 100ms : 50ms,
                [self = shared_from_this(), own_number, asked = std::move(asked),
                 done = std::move(done)](result<entry> entered) mutable {
                  auto& [held, other] = entered.value;
@@ -212,7 +231,7 @@ void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
                  if (held) return self->admit({std::move(asked), std::move(done), std::move(held)});
                  if (own_number != 0 && entered.error == errc::stopped)
                    return self->end(own_number, entered);
-                 if (!other) return done({reply_type::retry, entered.message});
+                 if (!other) return done({reply_type::retry, self->explain(entered.message)});
                  if (!other->service.empty()) return done({reply_type::redirect, other->service});
                  done({reply_type::retry, "its holder " + base::quoted(other->name) +
                                               " has no address; set options::service there"});
@@ -220,6 +239,9 @@ void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
 }
 
 void shell::admit(admitted_request entered) {
+  if (!watch_.may_serve()) return entered.done({reply_type::retry, explain(unchecked_text)});
+  if (!has_valid_ticket(entered.asked, id_, steady_of(boot_time())))
+    return entered.done({reply_type::needs_ticket});
   const held_tenant_ptr state = entered.held->get<held_tenant_ptr>();
   base::unique_lock lock(state->mutex);
   if (state->queued_bytes >= options_.queue_max) {
@@ -269,36 +291,43 @@ void shell::proceed(const held_tenant_ptr& state, holder::need next) {
     take_notice(each, state->machine.known());
   if (next == holder::need::nothing) return end_batch(state);
 
-  const auto loaded = [this, state](const result<state_record>& found) {
-    state->is_suspect = state->is_suspect || !found;
-    workers_.post([this, state, found] {
-      proceed(state, state->machine.loaded(found, snapshot_for(state->batch[0].held)));
+  const auto loaded = [this, state](result<state_record> found) {
+    state->has_load_failed = !found;
+    if (found) watch_.set_time(found.value.time);
+    workers_.post([this, state, found = std::move(found)]() mutable {
+      proceed(state, state->machine.loaded(std::move(found), snapshot_for(state->batch[0].held)));
     });
   };
   const auto saved = [this, state, began = boot_time()](const result<state_record>& written) {
-    state->is_suspect = !written;
+    state->has_save_failed = !written;
     state->gather_until = boot_time() + std::min<base::duration>((boot_time() - began) / 2, 2ms);
     state->machine.saved({written, written.value.version != 0}, snapshot_for(state->batch[0].held));
     proceed(state, holder::need::nothing);
   };
   if (next == holder::need::save)
-    return store_.add({state->machine.write(), state->is_suspect, saved});
-  store_.add({{state->machine.known().key, 0, 0, {}}, state->is_suspect, loaded});
+    return store_.add({{}, state->machine.write(), state->has_save_failed, saved});
+  store_.add({state->machine.query(), {}, state->has_load_failed, loaded});
 }
 
 void shell::end_batch(const held_tenant_ptr& state) {
+  std::vector<admitted_request> batch = std::exchange(state->batch, {});
+  std::vector<request> requests = std::exchange(state->machine.batch(), {});
+  std::vector<reply> replies = std::exchange(state->machine.replies(), {});
   base::unique_lock lock(state->mutex);
-  state->expected = std::min(state->batch.size() + state->queue.size(), batch_max);
-  for (const admitted_request& each : state->batch)
+  state->expected = std::min(batch.size() + state->queue.size(), batch_max);
+  for (; batch.size() > replies.size(); batch.pop_back()) {
+    batch.back().asked = std::move(requests[batch.size() - 1]);
+    state->queued_bytes += queued_size_of(batch.back().asked);
+    state->queue.push_front(std::move(batch.back()));
+  }
+  for (const admitted_request& each : batch)
     state->request_ids.erase({each.asked.caller, each.asked.number});
   lock.unlock();
-  std::vector<admitted_request> batch = std::exchange(state->batch, {});
-  std::vector<reply> replies = std::exchange(state->machine.replies(), {});
   // Start the next batch, or mark the tenant as idle, before sending the replies. A client that
   // reads right after its change then finds the tenant idle, and is answered at once.
   start_next_batch(state);
   for (std::size_t i = 0; i < batch.size(); ++i) {
-    if (replies[i].type < reply_type::needs_ticket) call_on_request(batch[i].held->key());
+    if (is_final(replies[i].type)) call_on_request(batch[i].held->key());
     batch[i].done(std::move(replies[i]));
   }
   batch.clear();
@@ -306,10 +335,19 @@ void shell::end_batch(const held_tenant_ptr& state) {
 }
 
 member_snapshot shell::snapshot_for(const guard& held) const {
-  return {.steady = static_cast<std::uint64_t>(boot_time().time_since_epoch() / 1ms),
-          .wall = base::wall_clock_ms(),
-          .is_held = held->valid() && !is_stopped_,
-          .rollbacks = rollbacks_};
+  return {.clocks = own_ticket(boot_time()),
+          .is_held = held->valid() && !is_stopped_ && watch_.may_serve(),
+          .reloads = watch_.reloads(),
+          .read_steady = [] { return steady_of(boot_time()); }};
+}
+
+ticket shell::own_ticket(time_point now) const {
+  return {id_, steady_of(now), watch_.time_at(now)};
+}
+
+std::string shell::explain(const std::string& otherwise) {
+  const std::string standing = watch_.trouble();
+  return standing.empty() ? otherwise : standing;
 }
 
 void shell::call_on_request(const std::string& key) const {
@@ -320,79 +358,85 @@ void shell::call_on_request(const std::string& key) const {
 
 void shell::take_notice(const holder::notice& found, const record_version& known) {
   using enum holder::notice::kind;
+  const bool is_new_loss = watch_.take_notice(found, known);
+  if (found.type == loaded) return;
   const base::unique_lock lock(mutex_);
-  const time_point now = boot_time();
   if (found.type == saved) {
     ++status_.saves;
-    rollback_watch_.saved(known);
-    if (std::exchange(is_store_failing_, false)) trouble_until_ = {};
-    return;
-  }
-  std::string text = found.text;
-  if (found.type == conflict) ++status_.conflicts;
-  if (found.type == undecodable) ++status_.undecodable;
-  if (found.type == store_error) {
+    failing_key_.clear();
+    troubles_[static_cast<std::size_t>(trouble_kind::store_error)].until = {};
+  } else if (found.type == conflict) {
+    ++status_.conflicts;
+    note_trouble(trouble_kind::conflict, found.text);
+  } else if (found.type == undecodable) {
+    ++status_.undecodable;
+    note_trouble(trouble_kind::undecodable, found.text);
+  } else if (found.type == store_error) {
     ++status_.store_errors;
-    rollback_watch_.failed();
+    // The store may reject just this tenant. It counts as failing once a second one is affected.
+    const std::string last_key = std::exchange(failing_key_, known.key);
+    const bool is_alone = last_key.empty() || last_key == known.key;
+    note_trouble(is_alone ? trouble_kind::one_tenant : trouble_kind::store_error, found.text);
+  } else if (is_new_loss) {
+    ++status_.rollbacks;
+    note_trouble(trouble_kind::rollback,
+                 "the state store has lost acknowledged writes, such as those of " +
+                     base::quoted(known.key) + "; the tenants go on from what it has now");
   }
-  if (found.type == rollback) {
-    // Count the loss of writes, which makes every tenant load again. Other tenants may then notice
-    // the same loss. Their notices carry the old count, so they are not counted again.
-    if (found.rollbacks == rollbacks_) {
-      status_.rollbacks = ++rollbacks_;
-      rollback_watch_.reset();
-    }
-    text = "the state store has lost acknowledged writes, such as those of " +
-           base::quoted(known.key) + "; the tenants go on from what it has now";
-  }
-  // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
-  // "a record that can't be decoded"
-  log_(found.type, found.type >= undecodable ? log_level::error : log_level::warning, now,
-       [&] { return options_.name + ": " + text; });
-  if (found.type == conflict) return;  // The next load resolves a conflict.
-  if (found.type == store_error && !is_store_failing_ && now < trouble_until_) return;
-  is_store_failing_ = found.type == store_error;
-  status_.trouble = std::move(text);
-  trouble_until_ = now + trouble_shown_for;
 }
 
-void shell::probe_store() {
-  base::unique_lock lock(mutex_);
-  const auto probed_save = std::make_shared<const std::optional<record_version>>(
-      rollback_watch_.next_probe(boot_time()));
-  lock.unlock();
-  if (!*probed_save) return;
-  const auto done = [this, probed_save,
-                     known = rollbacks_.load()](const result<state_record>& found) {
-    base::unique_lock held(mutex_);
-    const bool is_lost = rollback_watch_.probed(**probed_save, found, boot_time());
-    held.unlock();
-    if (is_lost) take_notice({holder::notice::kind::rollback, "", known}, **probed_save);
-  };
-  store_.add({{(*probed_save)->key, 0, 0, {}}, true, done});
+void shell::note_trouble(trouble_kind kind, const std::string& text) {
+  const time_point now = boot_time();
+  const bool is_grave =
+      kind == trouble_kind::rollback || (kind == trouble_kind::standing && !watch_.may_serve());
+  // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
+  // "a record that can't be decoded", "this member takes no tenants"
+  log_(kind, is_grave ? log_level::error : log_level::warning, now,
+       [&] { return options_.name + ": " + text; });
+  if (kind == trouble_kind::conflict) return;  // The next load resolves a conflict.
+  troubles_[static_cast<std::size_t>(kind)] = {text, now + trouble_shown_for};
+}
+
+std::pair<std::string, bool> shell::trouble(time_point now) {
+  const std::string standing = watch_.trouble(), removal = watch_.removal_error();
+  const base::unique_lock lock(mutex_);
+  const auto set = [&](trouble_kind kind, const char* start, const std::string& text)
+                       LIFERING_REQUIRES(mutex_) {
+                         text.empty() ? void(troubles_[static_cast<std::size_t>(kind)] = {})
+                                      : note_trouble(kind, start + text);
+                       };
+  set(trouble_kind::standing, "", standing);
+  set(trouble_kind::removal, "the state store fails for expired answers: ", removal);
+  for (std::size_t i = 0; i < troubles_.size(); ++i) {
+    if (now < troubles_[i].until)
+      return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::undecodable)};
+  }
+  return {};
 }
 
 tenants_status shell::status() {
   base::unique_lock lock(mutex_);
   tenants_status made = status_;
-  if (boot_time() >= trouble_until_) made.trouble.clear();
   lock.unlock();
+  made.trouble = trouble(boot_time()).first;
   if (!is_stopped_) made.ownership = keys_->status();
   return made;
 }
 
 void shell::report() {
-  base::unique_lock lock(mutex_);
-  const std::string trouble = boot_time() < trouble_until_ ? status_.trouble : "";
-  lock.unlock();
-  if (!trouble.empty()) {
-    extension(cluster_).report(
-        *this, component_report{
-                   .settled_in = cluster_.self().phase, .summary = trouble, .degraded = true});
+  const bool may_serve = watch_.may_serve();
+  const auto [text, is_degraded] = trouble(boot_time());
+  const bool has_trouble = !text.empty() || !may_serve;
+  if (has_trouble) {
+    extension(cluster_).report(*this,
+                               component_report{.available = may_serve,
+                                                .settled_in = cluster_.self().phase,
+                                                .summary = text.empty() ? unchecked_text : text,
+                                                .degraded = is_degraded});
   } else if (has_reported_trouble_) {
     extension(cluster_).report(*this, std::nullopt);
   }
-  has_reported_trouble_ = !trouble.empty();
+  has_reported_trouble_ = has_trouble;
 }
 
 void shell::add_metrics(std::vector<metric>& all) {

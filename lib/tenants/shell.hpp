@@ -2,6 +2,7 @@
 // connects them to ownership, the state store and the application's transport.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <condition_variable>
 #include <deque>
@@ -22,8 +23,8 @@
 #include "tenants/caller.hpp"
 #include "tenants/envelope.hpp"
 #include "tenants/holder.hpp"
-#include "tenants/rollback_watch.hpp"
 #include "tenants/store_queue.hpp"
+#include "tenants/store_watch.hpp"
 
 namespace lifering::tenants_detail {
 
@@ -54,6 +55,23 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
  private:
   using reply_handler = std::function<void(reply)>;
 
+  /// The kinds of trouble, the gravest first. From `undecodable` on, the member counts as healthy.
+  enum class trouble_kind {
+    standing,
+    rollback,
+    store_error,
+    removal,
+    undecodable,
+    one_tenant,
+    conflict,
+    count_
+  };
+  /// Something that the status mentions for a while.
+  struct recent_trouble {
+    std::string text{};
+    time_point until{};
+  };
+
   /// A request for a tenant that we hold. `held` keeps the tenant here until the request ends.
   struct admitted_request {
     request asked;
@@ -69,9 +87,9 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     // Only the thread that has set `is_busy` uses these.
     holder machine;
     std::vector<admitted_request> batch;  ///< The requests being processed, which share one save.
-    /// Set from a failed store call for this tenant until a save succeeds. Meanwhile its saves are
-    /// not combined with those of other tenants, so that it can't make theirs fail too.
-    bool is_suspect = false;
+    /// Whether its last load and its last save have failed; see store_queue::job::is_suspect.
+    bool has_load_failed = false;
+    bool has_save_failed = false;
     /// Until when we wait for more requests, so that they can share the next save.
     time_point gather_until{};
 
@@ -94,7 +112,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void end(std::uint64_t number, const result<>& error);
   void handle_reply(std::uint64_t number, const std::string& address, reply got);
   void send(const caller::attempt& made);
-  /// The loop of the thread that retries and times out our requests, and watches the store.
+  /// The loop of the thread that retries and times out our requests, and reports trouble.
   void run_timers();
 
   /// Serves the request if we hold its tenant, and otherwise redirects it. `own_number` is the
@@ -112,14 +130,20 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   void end_batch(const held_tenant_ptr& state);
   /// The current clocks and lease state, as an input for the state machine of the tenant in `held`.
   member_snapshot snapshot_for(const guard& held) const;
+  /// Our clocks, for a reply.
+  ticket own_ticket(time_point now) const;
+  /// Why a request can't be served here, if the state store is to blame; or else `otherwise`.
+  std::string explain(const std::string& otherwise);
   /// Calls the application's hook tenants_options::on_request.
   void call_on_request(const std::string& key) const;
 
   /// Logs and counts an event from a tenant's state machine.
   void take_notice(const holder::notice& found, const record_version& known);
-  /// Reads a recent save back when that is due, to detect that the store has lost writes.
-  void probe_store();
-  /// Tells the cluster about current trouble with the state store, or withdraws that report.
+  /// What is wrong, and whether it concerns the whole member rather than one tenant.
+  std::pair<std::string, bool> trouble(time_point now);
+  /// Logs a line, and has the status mention it for a while.
+  void note_trouble(trouble_kind kind, const std::string& text) LIFERING_REQUIRES(mutex_);
+  /// Tells the cluster about current trouble, or withdraws that report.
   void report();
   void add_metrics(std::vector<metric>& all) override;
 
@@ -129,18 +153,18 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   const envelope envelope_;  ///< Encrypts and decrypts the messages between members.
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
+  const std::uint64_t id_ = base::random_seed() | 1;  ///< See ticket::member.
 
   std::atomic<bool> is_stopped_{false};
-  /// How often the state store was found to have lost writes.
-  std::atomic<std::uint64_t> rollbacks_{0};
   /// The number of batches of requests that are being processed. stop() waits until it is 0.
   std::atomic<unsigned> running_batches_{0};
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   store_queue store_;
+  store_watch watch_;
   base::thread_pool workers_{"lifering-change"};
   std::jthread timer_thread_;
-  /// Whether our last health report to the cluster named an error of the state store. If so,
-  /// report() must withdraw it once the error is over. Only the timer thread uses this flag.
+  /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is
+  /// over. After start(), only the timer thread uses this flag.
   bool has_reported_trouble_ = false;
 
   base::mutex mutex_;
@@ -151,13 +175,12 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   caller caller_ LIFERING_GUARDED_BY(mutex_);
   /// The handlers of our pending requests, by request number.
   std::map<std::uint64_t, result_handler> result_handlers_ LIFERING_GUARDED_BY(mutex_);
-  rollback_watch rollback_watch_ LIFERING_GUARDED_BY(mutex_);
   tenants_status status_ LIFERING_GUARDED_BY(mutex_);
-  /// Until when the operator is shown the error text in status_.trouble.
-  time_point trouble_until_ LIFERING_GUARDED_BY(mutex_){};
-  /// Whether status_.trouble is about a failed store call, so that a successful save clears it.
-  bool is_store_failing_ LIFERING_GUARDED_BY(mutex_) = false;
-  base::limited_log<holder::notice::kind> log_ LIFERING_GUARDED_BY(mutex_);
+  std::array<recent_trouble, static_cast<std::size_t>(trouble_kind::conflict)> troubles_
+      LIFERING_GUARDED_BY(mutex_);
+  /// The tenant of the last store error, unless a save has succeeded since.
+  std::string failing_key_ LIFERING_GUARDED_BY(mutex_);
+  base::limited_log<trouble_kind> log_ LIFERING_GUARDED_BY(mutex_);
 };
 
 }  // namespace lifering::tenants_detail

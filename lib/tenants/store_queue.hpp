@@ -1,6 +1,8 @@
-// The threads that call the state store. Saves that wait at the same time share one call.
+// The threads that call the state store. Loads that wait at the same time share one call, and so do
+// saves.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <condition_variable>
 #include <deque>
@@ -23,9 +25,10 @@ class store_queue {
  public:
   /// One load or save of one tenant's record.
   struct job {
-    state_write write;  ///< If `write.new_version` is 0, the job loads `write.key` instead.
-    /// An earlier store call that included this tenant has failed, perhaps because of this tenant.
-    /// So this job is not combined with others, and such jobs may use only half of the threads.
+    state_query query{};  ///< For a load.
+    state_write write{};  ///< For a save. Otherwise `new_version` is 0.
+    /// The last such call that included this tenant has failed, perhaps because of this tenant. So
+    /// this job is combined only with other suspects, and those may use only half of the threads.
     bool is_suspect = false;
     /// Called with the loaded record. After a save only `version` is set, to 0 if the save was
     /// refused.
@@ -53,104 +56,133 @@ class store_queue {
   }
 
   void add(job added) {
-    const base::unique_lock lock(mutex_);
-    const kind job_kind = added.is_suspect               ? suspects
-                          : added.write.new_version != 0 ? saves
-                                                         : loads;
-    queues_[job_kind].push_back(std::move(added));
-    const std::size_t size = queues_[job_kind].size();
-    if (job_kind != saves || size == 1 || size == writes_to_gather) has_job_.notify_one();
+    base::unique_lock lock(mutex_);
+    lane& to = lanes_[(added.is_suspect ? 2U : 0U) + (added.write.new_version != 0 ? 1U : 0U)];
+    to.jobs.push_back(std::move(added));
+    const bool must_wake = to.jobs.size() == 1 || to.jobs.size() == jobs_to_gather;
+    lock.unlock();
+    if (must_wake) has_job_.notify_one();
   }
 
  private:
-  enum kind : std::size_t { loads, saves, suspects, none };
-  /// The most writes, and roughly the most bytes, that share one call of the store.
-  static constexpr std::size_t writes_per_call_max = 64;
+  /// The most jobs, and roughly the most bytes, that share one call of the store.
+  static constexpr std::size_t jobs_per_call_max = 64;
   static constexpr std::size_t bytes_per_call_max = 1 << 20;
-  /// While one save call is running, further writes are collected for the next, since one large
-  /// call is cheaper than many small ones. That call starts early once this many writes are queued,
-  /// or once the first has waited for `gather_time`.
-  static constexpr std::size_t writes_to_gather = 16;
+  /// While one call is running, further jobs are collected for the next, since one large call is
+  /// cheaper than many small ones. That call starts early once this many jobs are queued, or once
+  /// the first has waited for `gather_time`.
+  static constexpr std::size_t jobs_to_gather = 16;
   static constexpr std::chrono::milliseconds gather_time{2};
 
-  /// Whether a thread may start a store call for the jobs in that queue now.
-  bool may_begin(kind from) const LIFERING_REQUIRES(mutex_) {
-    const std::deque<job>& jobs = queues_[from];
-    if (jobs.empty()) return false;
-    if (from == suspects) return running_calls_[from] * 2 < options_.store_threads;
-    return from == loads || running_calls_[from] == 0 || jobs.size() >= writes_to_gather ||
-           base::boot_time() >= jobs.front().queued + gather_time;
+  /// The jobs that may share a call.
+  struct lane {
+    bool has_suspects;
+    std::deque<job> jobs{};
+    unsigned running_calls = 0;
+    /// For suspects it is halved by each failed call and doubled by each other. So a tenant that
+    /// the store rejects is soon alone, and the many suspects of an outage soon share calls again.
+    std::size_t jobs_per_call = jobs_per_call_max;
+  };
+
+  /// Whether a thread may start a store call for the jobs in that lane now.
+  bool may_begin(const lane& from) const LIFERING_REQUIRES(mutex_) {
+    if (from.jobs.empty()) return false;
+    if (from.has_suspects)
+      return (lanes_[2].running_calls + lanes_[3].running_calls) * 2 < options_.store_threads;
+    return from.running_calls == 0 || from.jobs.size() >= jobs_to_gather ||
+           base::boot_time() >= from.jobs.front().queued + gather_time;
   }
 
-  /// The queue whose first job has waited longest.
-  kind next_queue() const LIFERING_REQUIRES(mutex_) {
-    kind best = none;
-    for (const kind each : {loads, saves, suspects}) {
+  /// The lane whose first job has waited longest, or null.
+  lane* next_lane() LIFERING_REQUIRES(mutex_) {
+    lane* best = nullptr;
+    for (lane& each : lanes_) {
       if (!may_begin(each)) continue;
-      if (best == none || queues_[each].front().queued < queues_[best].front().queued) best = each;
+      if (best == nullptr || each.jobs.front().queued < best->jobs.front().queued) best = &each;
     }
     return best;
   }
 
+  static std::size_t size_of(const state_write& write) {
+    std::size_t bytes = write.state.size();
+    for (const stored_answer& each : write.answers)
+      bytes += each.bytes.size();
+    return bytes;
+  }
+
   /// The loop of each thread, which takes queued jobs and calls the store for them.
   void work() {
+    const auto has_jobs = [](const lane& each) { return !each.jobs.empty(); };
     for (base::unique_lock lock(mutex_);;) {
-      const kind from = next_queue();
-      if (from == none && is_stopped_) return;
-      if (from == none) {
-        queues_[saves].empty() ? has_job_.wait(lock) : void(has_job_.wait_for(lock, gather_time));
+      lane* const from = next_lane();
+      if (from == nullptr && is_stopped_) return;
+      if (from == nullptr) {
+        const bool is_gathering = has_jobs(lanes_[0]) || has_jobs(lanes_[1]);
+        is_gathering ? void(has_job_.wait_for(lock, gather_time)) : has_job_.wait(lock);
         continue;
       }
       std::vector<job> jobs;
-      std::size_t bytes = 0;
-      do {
-        bytes += jobs.emplace_back(std::move(queues_[from].front())).write.bytes.size();
-        queues_[from].pop_front();
-      } while (from == saves && !queues_[from].empty() && jobs.size() < writes_per_call_max &&
-               bytes < bytes_per_call_max);
-      ++running_calls_[from];
-      if (!queues_[saves].empty()) has_job_.notify_one();
+      for (std::size_t bytes = 0;
+           has_jobs(*from) && jobs.size() < from->jobs_per_call && bytes < bytes_per_call_max;
+           from->jobs.pop_front())
+        bytes += size_of(jobs.emplace_back(std::move(from->jobs.front())).write);
+      ++from->running_calls;
+      if (std::ranges::any_of(lanes_, has_jobs)) has_job_.notify_one();
       lock.unlock();
-      perform(std::move(jobs));
+      const std::size_t count = jobs.size();
+      const bool has_worked = perform(std::move(jobs));
       lock.lock();
-      --running_calls_[from];
+      --from->running_calls;
+      if (from->has_suspects) {
+        from->jobs_per_call = std::clamp<std::size_t>(
+            has_worked ? 2 * from->jobs_per_call : count / 2, 1, jobs_per_call_max);
+      }
     }
   }
 
-  void perform(std::vector<job> jobs) {
-    std::vector<state_record> records(jobs.size());
+  std::vector<state_record> load(const std::vector<job>& jobs) const {
+    std::vector<state_query> queries;
+    for (const job& each : jobs)
+      queries.push_back(each.query);
+    return base::value_or_throw(store_->load(options_.name, queries, options_.store_timeout));
+  }
+
+  std::vector<state_record> save(const std::vector<job>& jobs) const {
     std::vector<state_write> writes;
     for (const job& each : jobs)
       writes.push_back(each.write);
-    const auto call = [&] {
-      if (writes[0].new_version == 0) {
-        records[0] = base::value_or_throw(
-            store_->load(options_.name, writes[0].key, options_.store_timeout));
-        return;
-      }
-      const auto made =
-          base::value_or_throw(store_->save(options_.name, writes, options_.store_timeout));
-      for (std::size_t i = 0; i < jobs.size(); ++i)
-        records[i].version = made.at(i) ? writes[i].new_version : 0;
-    };
+    std::vector<state_record> records;
+    for (const bool was_made :
+         base::value_or_throw(store_->save(options_.name, writes, options_.store_timeout)))
+      records.push_back({was_made ? writes.at(records.size()).new_version : 0});
+    return records;
+  }
+
+  /// Returns whether the call has succeeded.
+  bool perform(std::vector<job> jobs) const {
+    std::vector<state_record> records;
+    const auto call = [&] { records = jobs[0].write.new_version == 0 ? load(jobs) : save(jobs); };
     // Fail jobs that have been queued for longer than `store_timeout` without calling the store.
     // Otherwise they would pile up while the store hangs.
     const bool is_late = base::boot_time() > jobs.back().queued + options_.store_timeout;
-    const result<> ended =
+    result<> ended =
         is_late ? result<>{errc::unreachable,
                            "the calls before this one have taken longer than store_timeout"}
                 : base::run_catching(call);
+    if (ended && records.size() != jobs.size())
+      ended = {errc::unreachable, "it has not returned one result for each tenant"};
+    records.resize(jobs.size());
     for (std::size_t i = 0; i < jobs.size(); ++i)
       jobs[i].done({ended, std::move(records[i])});
+    return static_cast<bool>(ended);
   }
 
   const std::shared_ptr<state_store> store_;
   const tenants_options& options_;
   base::mutex mutex_;
   std::condition_variable has_job_;
-  std::array<std::deque<job>, none> queues_ LIFERING_GUARDED_BY(mutex_);
-  /// The number of running store calls for each queue.
-  std::array<unsigned, none> running_calls_ LIFERING_GUARDED_BY(mutex_){};
+  /// Loads, saves, suspect loads and suspect saves.
+  std::array<lane, 4> lanes_ LIFERING_GUARDED_BY(mutex_){{{false}, {false}, {true}, {true}}};
   bool is_stopped_ LIFERING_GUARDED_BY(mutex_) = false;
   std::vector<std::jthread> threads_;
 };

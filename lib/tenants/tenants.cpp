@@ -10,10 +10,6 @@ namespace lifering {
 namespace tenants_detail {
 namespace {
 
-/// The greatest lengths, in bytes, of a tenant's key and of an idempotency key.
-constexpr std::size_t key_max = 1024;
-constexpr std::size_t idempotency_key_max = 255;
-
 /// The arguments of a blocking call or of a call with a callback.
 struct arguments {
   shell& driver;
@@ -75,14 +71,11 @@ std::optional<problem> tenants_options::validate() const {
            "tenants::receive() of another member";
   });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
-  // The minimum is 2 s because a change may need two round trips to the tenant's holder, and it can
-  // succeed only if the tenant stays loaded between them.
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);
   check.range("request_max", request_max, 1 << 10, 256 << 20);
   check.range("state_max", state_max, 1 << 10, 256 << 20);
   check.range("queue_max", queue_max, 1 << 10, 256 << 20);
-  check.range("answers_max", answers_max, 1 << 10, 256 << 20);
   check.range("store_threads", store_threads, 1, 256);
   check.range("store_timeout", store_timeout, 10ms, 1min);
   return check.result();
@@ -92,6 +85,10 @@ tenants::tenants(cluster& members, std::shared_ptr<lease_store> leases,
                  std::shared_ptr<state_store> states, tenant_factory make,
                  tenants_options options) {
   throw_if(options.validate());
+  if (!leases)
+    throw_if(problem{errc::invalid_option,
+                     "the lease store is null; pass postgres_lease_store(), "
+                     "file_lease_store() or another"});
   if (!states || !make) {
     throw_if(problem{errc::invalid_option,
                      states ? "the tenant_factory is empty; pass make_tenant<your_class>"

@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <lifering/tenants/testing.hpp>
@@ -7,6 +8,13 @@
 #include "base/system/clock_and_seed.hpp"
 
 namespace lifering::testing {
+namespace {
+
+result<> outage() {
+  return {errc::unreachable, "the store in memory was stopped"};
+}
+
+}  // namespace
 
 void memory_state_store::stop() {
   const std::lock_guard lock(mutex_);
@@ -20,35 +28,92 @@ void memory_state_store::start() {
 
 memory_state_store::contents memory_state_store::backup() const {
   const std::lock_guard lock(mutex_);
-  return records_;
+  return contents_;
 }
 
 void memory_state_store::restore(contents records) {
   const std::lock_guard lock(mutex_);
-  records_ = std::move(records);
+  contents_ = std::move(records);
 }
 
-result<state_record> memory_state_store::load(const std::string& group, std::string_view key,
-                                              std::chrono::milliseconds) {
+void memory_state_store::advance_clock(std::chrono::milliseconds by) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {{errc::unreachable, "the store in memory was stopped"}, {}};
-  const auto found = records_.find({group, std::string(key)});
-  return {{}, found == records_.end() ? state_record{} : found->second};
+  clock_offset_ += by;
+}
+
+store_time memory_state_store::now() const {
+  return store_time(std::chrono::milliseconds(base::wall_clock_ms())) + clock_offset_;
+}
+
+result<state_group> memory_state_store::open_group(const std::string& group,
+                                                   const state_group& if_new,
+                                                   std::chrono::milliseconds) {
+  const std::lock_guard lock(mutex_);
+  if (!is_up_) return {outage(), {}};
+  state_group found = contents_.groups.emplace(group, if_new).first->second;
+  found.time = now();
+  return {{}, found};
+}
+
+result<std::vector<state_record>> memory_state_store::load(const std::string& group,
+                                                           std::span<const state_query> queries,
+                                                           std::chrono::milliseconds) {
+  const std::lock_guard lock(mutex_);
+  if (!is_up_) return {outage(), {}};
+  std::vector<state_record> records;
+  for (const state_query& each : queries) {
+    state_record& record = records.emplace_back(state_record{.time = now()});
+    const auto found = contents_.tenants.find({group, std::string(each.key)});
+    if (found == contents_.tenants.end()) continue;
+    const tenant_data& data = found->second;
+    record.version = data.version;
+    if (data.version != each.known_version) record.state = data.state;
+    for (const std::string& name : each.answer_names) {
+      if (data.answers.contains(name)) record.answers.push_back(data.answers.at(name));
+    }
+  }
+  return {{}, records};
 }
 
 result<std::vector<bool>> memory_state_store::save(const std::string& group,
                                                    std::span<const state_write> writes,
                                                    std::chrono::milliseconds) {
   const std::lock_guard lock(mutex_);
-  if (!is_up_) return {{errc::unreachable, "the store in memory was stopped"}, {}};
+  if (!is_up_) return {outage(), {}};
   std::vector<bool> made;
   for (const state_write& each : writes) {
-    const std::pair name(group, std::string(each.key));
-    const auto found = records_.find(name);
-    made.push_back(each.old_version == (found == records_.end() ? 0 : found->second.version));
-    if (made.back()) records_[name] = {each.new_version, std::string(each.bytes)};
+    tenant_data& data = contents_.tenants[{group, std::string(each.key)}];
+    const auto exists = [&](const stored_answer& added) {
+      return data.answers.contains(added.name);
+    };
+    made.push_back(each.old_version == data.version && now() < each.deadline &&
+                   std::ranges::none_of(each.answers, exists));
+    if (!made.back()) continue;
+    data.version = each.new_version;
+    data.state = each.state;
+    data.written = now();
+    if (each.blanks_answers) {
+      for (auto& [name, earlier] : data.answers)
+        earlier.bytes.clear();
+    }
+    for (const stored_answer& added : each.answers)
+      data.answers.emplace(added.name, added);
   }
   return {{}, made};
+}
+
+result<bool> memory_state_store::remove_expired(std::chrono::milliseconds) {
+  const std::lock_guard lock(mutex_);
+  if (!is_up_) return {outage(), {}};
+  const store_time time = now();
+  for (auto& [name, data] : contents_.tenants) {
+    std::erase_if(data.answers, [&](const auto& each) { return each.second.expires <= time; });
+    if (data.state.empty() && data.written + empty_record_time <= time) data.version = 0;
+  }
+  std::erase_if(contents_.tenants, [](const auto& each) {
+    return each.second.version == 0 && each.second.answers.empty();
+  });
+  return {{}, false};
 }
 
 namespace {
@@ -57,13 +122,17 @@ namespace {
 struct checked_client {
   static constexpr std::chrono::seconds timeout{30};
 
-  state_record load(std::string_view key) const {
-    return store->load(group, key, timeout).or_throw();
+  state_record load(std::string_view key, const std::vector<std::string>& names = {}) const {
+    const state_query query{key, 0, names};
+    state_record found = store->load(group, {&query, 1}, timeout).or_throw().at(0);
+    std::ranges::sort(found.answers, {}, &stored_answer::name);
+    return found;
   }
-  bool has(std::string_view key, std::int64_t version, std::string_view bytes) const {
+  bool has(std::string_view key, std::int64_t version, std::string_view state) const {
     const state_record found = load(key);
-    return found.version == version && found.bytes == bytes;
+    return found.version == version && found.state == state;
   }
+  store_time in(std::chrono::milliseconds delay) const { return load("-").time + delay; }
   bool save(const state_write& write) const {
     return store->save(group, {&write, 1}, timeout).or_throw().at(0);
   }
@@ -80,8 +149,9 @@ bool loses_no_write(const checked_client& a, const checked_client& b, const std:
     for (int round = 0; round < rounds; ++round) {
       errors += !base::run_catching([&] {
         const state_record seen = client.load(key);
-        const auto version = static_cast<std::int64_t>(base::random_seed() >> 1 | 1);
-        wins += client.save({key, seen.version, version, seen.bytes + '+'});
+        const auto version =
+            seen.version + 1 + static_cast<std::int64_t>(base::random_seed() >> 40);
+        wins += client.save({key, seen.version, version, seen.state + '+'});
       });
     }
   };
@@ -89,37 +159,25 @@ bool loses_no_write(const checked_client& a, const checked_client& b, const std:
                      std::jthread(race, b)};
   threads = {};
   // A store may report an error for a concurrent write, which may have taken effect nevertheless.
-  const std::size_t count = a.load(key).bytes.size();
+  const std::size_t count = a.load(key).state.size();
   return wins > 0 && count >= wins && count <= wins + errors;
 }
 
-}  // namespace
+using client = const checked_client&;
 
-std::vector<std::string> check_state_store(
-    const std::function<std::shared_ptr<state_store>()>& connect) {
-  std::vector<std::string> faults;
-  const auto check = [&](const std::string& rule, const auto& holds) {
-    const result<> ran = base::run_catching([&] {
-      const std::string group = "check-" + std::to_string(base::random_seed());
-      if (!holds(checked_client{connect(), group}, checked_client{connect(), group}))
-        faults.push_back(rule);
-    });
-    if (!ran) faults.push_back(rule + ", but a call has failed: " + ran.message);
-  };
-  using client = const checked_client&;
-
+void check_records(const auto& check) {
   check("a write with the old version 0 must create a record, and only once",
         [](client a, client b) {
           return a.has("k", 0, "") && a.save({"k", 0, 1, "a"}) && !b.save({"k", 0, 2, "b"}) &&
                  b.has("k", 1, "a");
         });
-  check("a write must be made if and only if its old version is the record's",
-        [](client a, client b) {
-          constexpr std::int64_t large = INT64_MAX;
-          return !a.save({"k", 7, 8, "a"}) && a.has("k", 0, "") && a.save({"k", 0, large, "a"}) &&
-                 !b.save({"k", large - 1, 2, "b"}) && b.save({"k", large, 3, "c"}) &&
-                 !a.save({"k", large, 4, "d"}) && a.has("k", 3, "c");
-        });
+  check("a write must be made if and only if its old version is the record's", [](client a,
+                                                                                  client b) {
+    constexpr std::int64_t large = INT64_MAX - 2;
+    return !a.save({"k", 7, 8, "a"}) && a.has("k", 0, "") && a.save({"k", 0, large, "a"}) &&
+           !b.save({"k", large - 1, large + 1, "b"}) && b.save({"k", large, large + 1, "c"}) &&
+           !a.save({"k", large, large + 2, "d"}) && a.has("k", large + 1, "c");
+  });
   check("keys and records must keep every byte, also in 1 KiB and 3 MiB", [](client a, client b) {
     std::string all;
     while (all.size() < 3 << 20)
@@ -133,7 +191,7 @@ std::vector<std::string> check_state_store(
     return a.save({"kk", 0, 1, "a"}) && other.has("kk", 0, "") && other.has("k", 0, "") &&
            !other.save({"kk", 1, 2, "b"}) && other.save({"kk", 0, 3, "c"}) && a.has("kk", 1, "a");
   });
-  check("each of 64 writes in a call must have its own outcome", [](client a, client b) {
+  check("each of 64 writes or loads in a call must have its own outcome", [](client a, client b) {
     std::array<std::string, 64> keys;
     std::vector<state_write> writes;
     std::vector<bool> expected;
@@ -145,8 +203,12 @@ std::vector<std::string> check_state_store(
       expected.push_back(i % 3 == i % 2);
     }
     bool holds = a.store->save(a.group, writes, a.timeout).or_throw() == expected;
+    std::vector<state_query> queries;
+    for (const std::string& key : keys)
+      queries.push_back({key, 1});
+    const auto found = b.store->load(b.group, queries, b.timeout).or_throw();
     for (std::size_t i = 0; i < keys.size(); ++i)
-      holds = holds && b.has(keys[i], 9, keys[i]) == expected[i];
+      holds = holds && (found.at(i).version == 9 && found[i].state == keys[i]) == expected[i];
     return holds;
   });
   check("of concurrent writes with one old version, only one may be made", [](client a, client b) {
@@ -155,6 +217,79 @@ std::vector<std::string> check_state_store(
       holds = holds && loses_no_write(a, b, std::to_string(key), 1);
     return holds;
   });
+}
+
+void check_answers(const auto& check) {
+  using namespace std::chrono_literals;
+  using answers = std::vector<stored_answer>;
+  check("answers must be stored if and only if their write is made", [](client a, client b) {
+    const answers first{{"a", "1", a.in(1min)}, {std::string("a\0\xff", 3), {"\0", 1}, a.in(2min)}};
+    const answers second{{"b", "2", a.in(1min)}};
+    const checked_client other{b.store, b.group + 'k'};
+    return a.save({"k", 0, 1, "s", first}) && !a.save({"k", 0, 2, "s", second}) &&
+           b.load("k", {"a", "b", first[1].name}).answers == first &&
+           b.load("k", {"a"}).answers.size() == 1 && b.load("l", {"a"}).answers.empty() &&
+           other.load("k", {"a"}).answers.empty();
+  });
+  check("a write must be refused if one of its answers exists", [](client a, client b) {
+    const answers first{{"a", "1", a.in(1min)}},
+        both{{"b", "2", a.in(1min)}, {"a", "3", a.in(1min)}};
+    return a.save({"k", 0, 1, "s", first}) && !b.save({"k", 1, 2, "t", both}) &&
+           a.has("k", 1, "s") && a.load("k", {"a", "b"}).answers == first &&
+           b.save({"l", 0, 1, "t", both});
+  });
+  check("a write must be refused from its deadline on", [](client a, client b) {
+    return !b.save({"k", 0, 1, "s", {}, false, a.in(0s)}) &&
+           b.save({"k", 0, 1, "s", {}, false, a.in(10min)}) &&
+           !b.save({"k", 1, 2, "t", {}, false, a.in(0s)}) && a.has("k", 1, "s");
+  });
+  check("a write must blank only the earlier answers of its tenant, and only if it is made",
+        [](client a, client b) {
+          const answers first{{"a", "1", a.in(1min)}}, second{{"b", "2", a.in(1min)}};
+          return a.save({"k", 0, 1, "s", first}) && a.save({"l", 0, 1, "s", first}) &&
+                 !a.save({"l", 7, 8, "", second, true}) && a.save({"k", 1, 2, "", second, true}) &&
+                 b.load("k", {"a", "b"}).answers ==
+                     answers{{"a", "", first[0].expires}, second[0]} &&
+                 b.load("l", {"a"}).answers == first;
+        });
+  check("what has expired must be removed, and nothing else", [](client a, client b) {
+    const answers both{{"a", "1", a.in(0s)}, {"b", "2", a.in(10min)}};
+    const store_time kept_until = a.in(state_store::empty_record_time);
+    if (!a.save({"k", 0, 1, "s", both}) || !a.save({"empty", 0, 1, ""})) return false;
+    for (int calls = 0; calls < 1000 && b.store->remove_expired(b.timeout).or_throw(); ++calls) {
+    }
+    return a.load("k", {"a", "b"}).answers == answers{both[1]} && a.has("k", 1, "s") &&
+           (a.has("empty", 1, "") || a.in(0s) >= kept_until);
+  });
+  check("a group must keep what its first member has stored, and tell the time",
+        [](client a, client b) {
+          const store_time before = a.in(0s);
+          const state_group first =
+              a.store->open_group(a.group, {"a", INT64_MAX, 3}, a.timeout).or_throw();
+          const state_group again = b.store->open_group(b.group, {"b", 2, 4}, b.timeout).or_throw();
+          return first.id == INT64_MAX && again.id == INT64_MAX && again.cluster == "a" &&
+                 again.edition == 3 && before > store_time{} && again.time >= before &&
+                 again.time <= a.in(0s) &&
+                 b.store->open_group(b.group + 'k', {"b", 2}, b.timeout).or_throw().id == 2;
+        });
+}
+
+}  // namespace
+
+std::vector<std::string> check_state_store(
+    const std::function<std::shared_ptr<state_store>()>& connect) {
+  std::vector<std::string> faults;
+  const auto check = [&](const std::string& rule,
+                         const std::function<bool(client, client)>& holds) {
+    const result<> ran = base::run_catching([&] {
+      const std::string group = "check-" + std::to_string(base::random_seed());
+      if (!holds(checked_client{connect(), group}, checked_client{connect(), group}))
+        faults.push_back(rule);
+    });
+    if (!ran) faults.push_back(rule + ", but a call has failed: " + ran.message);
+  };
+  check_records(check);
+  check_answers(check);
   return faults;
 }
 

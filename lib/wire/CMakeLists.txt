@@ -1,20 +1,7 @@
-# Encodes and decodes packets. No other part of lifering uses Protobuf.
+# Encodes and decodes packets.
 
 set(generated ${CMAKE_CURRENT_BINARY_DIR}/generated/wire)
-set(messages)
-foreach(name lifering record)
-  set(outputs ${generated}/${name}.pb.cc ${generated}/${name}.pb.h)
-  add_custom_command(
-    OUTPUT ${outputs}
-    COMMAND ${CMAKE_COMMAND} -E make_directory ${generated}
-    COMMAND ${LIFERING_PROTOC} --proto_path=${CMAKE_CURRENT_SOURCE_DIR} --cpp_out=${generated}
-            --experimental_allow_proto3_optional  # Before Protobuf 3.15, `optional` needs this.
-            ${CMAKE_CURRENT_SOURCE_DIR}/${name}.proto
-    DEPENDS lifering.proto record.proto ${LIFERING_PROTOC}
-    COMMENT "Generating the messages of ${name}.proto"
-    VERBATIM)
-  list(APPEND messages ${outputs})
-endforeach()
+lifering_messages(messages wire lifering record)
 
 lifering_layer(wire
   SOURCES

@@ -94,6 +94,6 @@ class Shops(Processes):
             assert not re.search("Socket errors|Non-2xx", report.read_text()), report.read_text()[-3000:]
         for name in HOSTS:
             self.stop(name)
-        stored = sum(map(int, re.findall(r"\n(\d+) anvil", self.database.query("SELECT encode(record, 'escape') FROM lifering_tenants"))))
+        stored = sum(map(int, re.findall(r"(\d+) anvil", self.database.query("SELECT encode(state, 'escape') FROM lifering_tenants"))))
         assert stored == int(answered.read_text()), f"{answered.read_text()} anvils were added, and {stored} are stored"
         return f"{report.read_text()}No request has failed, and each of the {stored} additions is stored once."

@@ -5,8 +5,8 @@ if(NOT TARGET lifering::tenants)
 endif()
 
 if(NOT LIFERING_SANITIZE MATCHES thread)
-  lifering_test(tenants_machine SOURCES machine_test.cpp simulator.cpp LAYERS base ring tenants_machine LABELS unit long)
-  target_compile_definitions(tenants_machine_test PRIVATE LIFERING_TRACES="${CMAKE_CURRENT_SOURCE_DIR}/traces.txt")
+  lifering_test(tenants_machine SOURCES format_test.cpp machine_test.cpp simulator.cpp
+    LAYERS base ring swim wire tenants_machine LABELS unit long)
 endif()
 
 lifering_test(tenants SOURCES tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
@@ -20,6 +20,14 @@ set(with_a_server LABELS process long WAITS TIMEOUT 900 PROPERTIES SKIP_REGULAR_
 lifering_program(state_client SOURCES state_client.cpp LINKS lifering::tenants lifering::postgres)
 lifering_add_test(tenants.postgres
   COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/postgres_test.py $<TARGET_FILE:state_client> ${with_a_server})
+
+if(TARGET lifering::sqlite)
+  lifering_program(one_member SOURCES one_member.cpp LINKS lifering::sqlite lifering::postgres)
+  foreach(kind PostgreSQL SQLite)
+    lifering_add_test(tenants.data_page_on_${kind}
+      COMMAND ${LIFERING_PYTHON} -B ${CMAKE_CURRENT_SOURCE_DIR}/data_page_test.py $<TARGET_FILE:one_member> ${kind} ${with_a_server})
+  endforeach()
+endif()
 
 if(PkgConfig_FOUND)
   pkg_check_modules(lifering_libevent QUIET IMPORTED_TARGET libevent libevent_pthreads)

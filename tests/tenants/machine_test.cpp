@@ -6,6 +6,7 @@
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
 #include "tenants/rollback_watch.hpp"
+#include "tenants/store_standing.hpp"
 
 namespace lifering_test::tenancy {
 namespace {
@@ -23,9 +24,6 @@ void run_stories(story scenario, std::uint64_t runs) {
     simulator world(scenario);
     REQUIRE(world.run() == "");
     REQUIRE(world.successes() > 100);
-    INFO("If the change of behaviour is intended, see tests/support/recorded_traces.hpp.");
-    CHECK(is_as_recorded(world.trace, scenario.seed, Catch::getResultCapture().getCurrentTestName(),
-                         LIFERING_TRACES));
   }
 }
 
@@ -44,10 +42,10 @@ TEST_CASE("Nothing brings an erased tenant back") {
 TEST_CASE("Each rule is needed", "[long]") {
   const std::pair<rule, std::string> controls[] = {
       {rule::conditional_save, "an acknowledged change is lost"},
-      {rule::load_after_failure, "an acknowledged change is lost"},
-      {rule::receipts, "a change was applied twice"},
-      {rule::slot_order, "a change was applied twice"},
-      {rule::horizon, "a change was applied twice"},
+      {rule::load_after_failure, "a read shows what was not stored"},
+      {rule::stored_answers, "a change was applied twice"},
+      {rule::unique_answers, "a change was applied twice"},
+      {rule::expiry, "a change was applied twice"},
       {rule::deadline, "a change that timed out has overtaken a later one"},
       {rule::lease_after_save, "the history is not linearizable"},
       {rule::lease_for_reads, "the history is not linearizable"},
@@ -67,39 +65,66 @@ struct holder_fixture {
 
   void move() { machine.emplace("acme", options, make, base::rng(++last_number)); }
 
-  std::vector<reply> run(std::vector<request> batch) {
+  /// Runs the batch up to its save, and returns whether it needs one.
+  bool prepare(std::vector<request> batch) {
+    now.clocks.store = store.time;
     holder::need next = machine->begin(std::move(batch), now);
-    if (next == holder::need::load) next = machine->loaded({{}, stored}, now);
-    if (next == holder::need::save) {
+    if (next == holder::need::load) {
+      ++loads;
+      next = machine->loaded({{}, store.load(machine->query())}, now);
+    }
+    return next == holder::need::save;
+  }
+  std::vector<reply> run(std::vector<request> batch) {
+    if (prepare(std::move(batch))) {
       const state_write write = machine->write();
-      const bool holds = write.old_version == stored.version;
-      if (holds) stored = {write.new_version, std::string(write.bytes)};
-      machine->saved({{}, holds}, now);
+      written_bytes = write.state.size();
+      for (const stored_answer& each : write.answers)
+        written_bytes += each.name.size() + each.bytes.size();
+      machine->saved({{}, store.save(write)}, now);
     }
     return machine->replies();
   }
-  reply read() { return run({{}})[0]; }
-  request change(const std::string& body, const std::string& key = "", std::uint64_t slot = 0) {
-    ticket change_ticket = read().new_ticket;
-    change_ticket.time += 15'000;
+  /// An empty body stands for an erasure.
+  request change(const std::string& body, const std::string& key = "") {
     return {body.empty() ? operation::erase : operation::change,
             "acme",
             body,
             key,
             1,
             ++last_number,
-            slot,
-            change_ticket};
+            now.clocks.member,
+            now.clocks.steady + 15'000,
+            store.time + 45s};
   }
+  request reading(const std::string& body = "") {
+    request made = change(body);
+    made.type = operation::read;
+    return made;
+  }
+  reply read() { return run({reading()})[0]; }
   reply ask(const std::string& body, const std::string& key = "") {
     return run({change(body, key)})[0];
+  }
+  reply repeat(request earlier) {
+    earlier.is_repeat = true;
+    return run({earlier})[0];
+  }
+  void wait(milliseconds time) {
+    store.time += time;
+    store.remove_expired();
+  }
+  bool has_noticed(holder::notice::kind type) {
+    return std::ranges::count(std::exchange(machine->notices(), {}), type, &holder::notice::type) !=
+           0;
   }
 
   tenants_options options;
   tenant_factory make = make_tenant<notebook>;
-  member_snapshot now{1000, 1'000'000'000, true};
+  member_snapshot now{{7, 1000}, true};
   std::uint64_t last_number = 0;
-  state_record stored;
+  model_store store;
+  std::size_t loads = 0, written_bytes = 0;
   std::optional<holder> machine;
 };
 
@@ -112,11 +137,8 @@ TEST_CASE("A change that fails is undone, and harms no other of its batch") {
   for (const auto& [body, expected] : failures) {
     holder_fixture at({.state_max = 1024});
     CHECK(at.ask(body).type == expected);
-    const auto got = at.run({at.change("a", "", 1),
-                             at.change("b", "", 2),
-                             at.change(body, "", 3),
-                             {.body = "throw"},
-                             {}});
+    const auto got = at.run(
+        {at.change("a"), at.change("b"), at.change(body), at.reading("throw"), at.reading()});
     CHECK(got[1].text == "2");
     CHECK(got[2].type == expected);
     CHECK(got[3].type == reply_type::rejected);
@@ -134,88 +156,129 @@ TEST_CASE("A state beyond a lowered limit may be read, but not grow") {
   CHECK(at.read().text.size() == 2000);
 }
 
-TEST_CASE("An idempotency key gets its first answer for its time, whatever the wall clock says") {
+TEST_CASE("An idempotency key gets its first answer for a day, at any holder") {
   holder_fixture at;
   CHECK(at.ask("a", "k").text == "1");
+  CHECK(at.store.state == "a");
   at.move();
-  at.now = {77, at.now.wall + 100 * 3600'000, true};
   CHECK(at.ask("b", "k").type == reply_type::rejected);
-  at.now.steady += 299'999;
-  const request repeat = at.change("a", "k");
-  CHECK(at.run({repeat})[0].text == "1");
-  at.now.steady += 1;
-  CHECK(at.run({repeat})[0].text == "1");  // The transport has doubled that repeat.
+  at.wait(24h - 1ms);
+  const request last = at.change("a", "k");
+  CHECK(at.run({last})[0].text == "1");
+  at.wait(1ms);
+  CHECK(at.run({last})[0].text == "1");  // The transport has doubled that repeat.
   CHECK(at.ask("a", "k").text == "2");
 }
 
-TEST_CASE("Full idempotency keys refuse only new keys, and only for their time") {
-  holder_fixture at({.answers_max = 1024});
-  int count = 0;
-  while (count < 100 && at.ask("a", std::to_string(count)).type == reply_type::answered)
-    ++count;
-  CHECK(count == 29);
-  CHECK(at.ask("a", "new").type == reply_type::full);
-  CHECK(at.ask("a", "0").text == "1");
-  CHECK(at.ask("a").text == "30");
-  at.move();
-  at.now.wall += 300'000;
-  CHECK(at.ask("a", "new").text == "31");
+TEST_CASE("A change writes its state and its own answer, whatever was answered before") {
+  holder_fixture at;
+  for (int round = 0; round < 40; ++round) {
+    std::vector<request> burst;
+    while (burst.size() < 50)
+      burst.push_back(at.change("a", burst.size() % 2 == 0 ? "" : std::to_string(at.last_number)));
+    REQUIRE(at.run(burst).back().type == reply_type::answered);
+  }
+  const std::size_t loads = at.loads;
+  CHECK(at.ask("a").text == "2001");
+  CHECK(at.written_bytes < at.store.state.size() + 40);
+  CHECK(at.loads == loads);
 }
 
-TEST_CASE("Receipts in slots have a limit, and go after a minute") {
-  for (const bool stays_in_memory : {true, false}) {
-    holder_fixture at({.answers_max = 1024});
-    std::vector<request> batch;
-    while (batch.size() < 100)
-      batch.push_back(at.change("a", "", batch.size()));
-    CHECK(at.run(batch).back().type == reply_type::full);
-    CHECK(at.stored.bytes.size() < 1024);
-    if (!stays_in_memory) at.move();
-    (stays_in_memory ? at.now.steady : at.now.wall) += 60'000;
-    CHECK(at.run({at.change("a", "", 100)})[0].type == reply_type::answered);
-    CHECK(at.stored.bytes.size() < 100);
-  }
-}
-
-TEST_CASE("Changes that follow each other share one slot, however many reads are open") {
-  caller calls(1, 1 << 20);
-  for (int round = 0; round < 3; ++round) {
-    calls.begin({operation::read, "acme"}, 1s, {});
-    calls.end(calls.begin({operation::change, "acme"}, 1s, {}), {});
-    CHECK(calls.out().attempts.back().asked.slot == 0);
-  }
+TEST_CASE("A repeat gets the first answer, also in the same batch or without the hint") {
+  holder_fixture at;
+  const request first = at.change("a");
+  CHECK(at.run({first, first, at.change("b", "k"), at.change("b", "k")})[3].text == "2");
+  CHECK(at.repeat(first).text == "1");
+  CHECK(at.run({first})[0].type == reply_type::retry);
+  CHECK(at.run({first})[0].text == "1");
+  at.wait(45s);
+  CHECK(at.repeat(first).type == reply_type::forgotten);
+  CHECK(at.read().text == "ab");
 }
 
 TEST_CASE("An erasure removes state and answers, and a repeat doesn't bring them back") {
   holder_fixture at;
-  const request old = at.change("secret", "", 1);
+  const request old = at.change("secret");
   at.run({old});
   at.ask("throw", "k");
-  at.ask("mute", "m");
-  CHECK(at.ask("", "erase").type == reply_type::answered);
-  const record left = decode<record>(at.stored.bytes).value();
-  for (const auto& [key, each] : left.by_key)
-    CHECK(each.request == 0);
-  CHECK(at.stored.bytes.find("secret") == std::string::npos);
-  CHECK(at.stored.bytes.find("wish") == std::string::npos);
-  CHECK(at.run({old})[0].type == reply_type::forgotten);
-  CHECK(at.ask("throw", "k").type == reply_type::forgotten);
+  const request erasure = at.change("", "erase");
+  const auto got = at.run({at.change("mute", "m"), erasure, at.change("throw", "k")});
+  CHECK(got[1].type == reply_type::answered);
+  CHECK(got[2].type == reply_type::forgotten);
+  CHECK(at.store.state == "");
+  for (const auto& [name, each] : at.store.answers)
+    CHECK(each.bytes.empty() == (name != "key:erase"));
+  CHECK(at.repeat(old).type == reply_type::forgotten);
+  CHECK(at.ask("mute", "m").type == reply_type::forgotten);
   CHECK(at.ask("new").text == "3");
   CHECK(at.ask("", "erase").type == reply_type::answered);
   CHECK(at.read().text == "new");
 }
 
-TEST_CASE("A record that can't be decoded is never overwritten") {
-  holder_fixture at;
-  at.ask("v2", "k");
-  const std::string whole = at.stored.bytes;
-  for (std::size_t size = 0; size <= whole.size() + 1; ++size) {
-    const std::string bytes = at.stored.bytes = (whole + '.').substr(0, size);
-    at.move();
-    CHECK(at.ask("a").type == reply_type::undecodable);
-    CHECK(at.ask("").type == reply_type::undecodable);
-    CHECK(at.stored.bytes == bytes);
+TEST_CASE("An erased tenant, and one that was only rejected, leave nothing after a minute") {
+  for (const bool is_erased : {true, false}) {
+    holder_fixture at;
+    at.ask(is_erased ? "a" : "throw");
+    if (is_erased) at.ask("");
+    at.wait(59'999ms);
+    CHECK(at.store.version != 0);
+    at.wait(1ms);
+    CHECK(at.store.version == 0);
+    CHECK(at.store.answers.empty());
+    CHECK(at.ask("b").text == "1");
+    CHECK_FALSE(at.has_noticed(holder::notice::kind::rollback));
   }
+}
+
+TEST_CASE("A former holder's first write never brings an erased tenant back, however late it is") {
+  for (const milliseconds delay : {0ms, 59'999ms, 60'000ms, 3'000'000ms}) {
+    holder_fixture former, at;
+    request patient = former.change("old");
+    patient.expires += 1h;
+    REQUIRE(former.prepare({patient}));
+    at.last_number = 100;
+    at.ask("a");
+    at.ask("");
+    at.wait(delay);
+    CHECK_FALSE(at.store.save(former.machine->write()));
+  }
+}
+
+TEST_CASE("A state that can't be decoded is changed only by an erasure or a repair") {
+  holder_fixture at;
+  at.ask("v2");
+  at.move();
+  CHECK(at.ask("a", "k").type == reply_type::undecodable);
+  CHECK(at.read().type == reply_type::undecodable);
+  CHECK(at.has_noticed(holder::notice::kind::undecodable));
+  CHECK(at.store.state == "v2");
+  if (GENERATE(true, false))
+    CHECK(at.ask("").type == reply_type::answered);
+  else
+    at.store.state = "";
+  CHECK(at.ask("a", "k").text == "1");
+}
+
+TEST_CASE("Slow changes are saved after 50 ms, and not begun after their deadline") {
+  static std::uint64_t clock = 0;
+  struct slow final : tenant {
+    explicit slow(std::string_view) {}
+    std::string change(std::string_view) override { return std::to_string(clock += 20); }
+    std::string read(std::string_view) const override { return ""; }
+    std::string encode() const override { return "slow"; }
+  };
+  holder_fixture at;
+  at.make = make_tenant<slow>;
+  at.now.read_steady = [] { return clock; };
+  std::vector<request> batch;
+  while (batch.size() < 10)
+    batch.push_back(at.change("a"));
+  batch[1].deadline = clock + 20;
+  const auto got = at.run(batch);
+  CHECK(got.size() == 4);
+  CHECK(got.at(1).type == reply_type::needs_ticket);
+  CHECK(at.store.answers.size() == 3);
+  CHECK(at.machine->batch() == batch);
 }
 
 TEST_CASE("The watch notices a loss without an error, although other tenants are saved since") {
@@ -223,30 +286,97 @@ TEST_CASE("The watch notices a loss without an error, although other tenants are
   std::map<std::string, state_record> store;
   int losses = 0;
   for (int second = 1; second < 20; ++second) {
-    const time_point now{second * 1s};
     if (second == 10) store.clear();
     const std::string key = std::to_string(second);
-    store[key] = {second, encode(record{.sequence = 1})};
-    watch.saved({key, 1, second});
-    if (const auto probed_save = watch.next_probe(now))
-      losses += watch.probed(*probed_save, {{}, store[probed_save->key]}, now);
+    store[key] = {second};
+    watch.saved({key, second, store_time::max()});
+    const record_version expected = watch.next_probe().value();
+    losses += watch.probed(expected, store[expected.key]) == rollback_watch::finding::loss;
   }
   CHECK(losses == 1);
 }
 
 TEST_CASE("The watch keeps the last save from before an error, until the store answers again") {
   rollback_watch watch;
-  const time_point now{1s};
-  watch.saved({"long before", 1, 11});
-  watch.saved({"before", 2, 22});
+  watch.saved({"long before", 11});
+  watch.saved({"before", 22});
   watch.failed();
-  watch.saved({"after", 1, 11});
-  const record_version probed_save = watch.next_probe(now).value();
-  CHECK(probed_save.key == "before");
-  CHECK_FALSE(watch.probed(probed_save, {{}, {33, encode(record{.sequence = 3})}}, now));
-  CHECK_FALSE(watch.next_probe(now + 1999ms));
-  CHECK(watch.next_probe(now + 2s));
-  CHECK(watch.probed(probed_save, {{}, {23, encode(record{.sequence = 2})}}, now));
+  watch.saved({"after", 33});
+  watch.failed();
+  const record_version expected = watch.next_probe().value();
+  CHECK(expected.key == "before");
+  CHECK(watch.probed(expected, {23}) == rollback_watch::finding::nothing);
+  CHECK(watch.next_probe().value().key == "after");
+  CHECK(watch.probed(expected, {21}) == rollback_watch::finding::loss);
+}
+
+TEST_CASE("A member that only reads watches its newest record, and an expiry is no loss") {
+  rollback_watch watch;
+  for (const std::int64_t version : {20, 30, 0, 10})
+    watch.loaded({std::to_string(version), version, store_time(30s)});
+  const auto probe = [&](std::int64_t version, store_time time) {
+    return watch.probed(record_version(watch.next_probe().value()),
+                        {.version = version, .time = time});
+  };
+  CHECK(probe(20, store_time(2s)) == rollback_watch::finding::nothing);
+  CHECK(watch.next_probe().value().key == "30");
+  CHECK(probe(30, store_time(100s)) == rollback_watch::finding::nothing);
+  if (GENERATE(true, false))
+    CHECK(probe(0, store_time(102s)) == rollback_watch::finding::loss);
+  else
+    CHECK(probe(0, store_time(200s)) == rollback_watch::finding::unknown);
+}
+
+TEST_CASE("A member serves only from the store of its cluster and group") {
+  store_standing standing("shop");
+  const auto open = [&](const state_group& found, result<std::string> group_id) {
+    return standing.opened(found,
+                           standing.must_compare(found) ? std::optional(group_id) : std::nullopt);
+  };
+  const result<std::string> five{{}, "5"}, silence{{errc::timed_out, "silence"}, {}};
+  CHECK(standing.abstains());
+  open({"shop", 5}, silence);
+  CHECK(standing.trouble().ends_with("can't be checked: silence"));
+  open({"other", 5}, five);
+  CHECK(standing.trouble().find("for the cluster \"other\", and ours is \"shop\"") !=
+        std::string::npos);
+  open({"shop", 6}, five);
+  CHECK(standing.trouble().find("the id 6 instead of 5") != std::string::npos);
+  CHECK_FALSE(standing.may_serve());
+
+  CHECK_FALSE(open({"shop", 5}, five));
+  CHECK_FALSE(standing.must_compare({"shop", 5}));
+  CHECK(open({"shop", 5, 1}, five));  // A new edition.
+  standing.doubt();
+  CHECK_FALSE(open({"shop", 5, 1}, silence));
+  CHECK_FALSE(standing.abstains());
+  open({"shop", 5, 1}, {{}, "6"});
+  CHECK(standing.abstains());
+}
+
+TEST_CASE("A member steps aside only while the store fails for it alone") {
+  store_standing standing("shop");
+  standing.opened({"shop", 5}, result<std::string>{{}, "5"});
+  const auto at = [](milliseconds time) { return time_point(time); };
+  standing.checked(at(8s), "");
+  CHECK(standing.works(at(10s)));
+  CHECK_FALSE(standing.works(at(11s)));
+  standing.checked(at(10s), "down");
+  CHECK_FALSE(standing.must_ask_peers(at(12'999ms)));
+  CHECK(standing.must_ask_peers(at(13s)));
+  standing.checked(at(60s), "down");
+  standing.peer_works();  // The store has come back for all.
+  standing.checked(at(61s), "");
+  standing.checked(at(70s), "down");
+  CHECK_FALSE(standing.abstains());
+
+  standing.peer_works();
+  standing.checked(at(74s), "down");
+  standing.checked(at(80s), "");
+  standing.checked(at(84'999ms), "");
+  CHECK(standing.abstains());
+  standing.checked(at(85s), "");
+  CHECK_FALSE(standing.abstains());
 }
 
 TEST_CASE("An answer and a state may have exactly the size of their limits") {
@@ -260,61 +390,32 @@ TEST_CASE("An answer and a state may have exactly the size of their limits") {
         "the answer would have 100000 bytes, and request_max is 65536");
 }
 
-TEST_CASE("New changes are refused from the moment that the receipts reach answers_max") {
-  // A receipt counts 32 bytes, its name, and its answer "1". The name of a slot has two bytes.
-  for (const std::size_t limit : {35U, 36U}) {
-    const reply_type expected = limit == 35 ? reply_type::full : reply_type::answered;
-    holder_fixture by_slot({.answers_max = limit}), by_key({.answers_max = limit});
-    CHECK(by_slot.run({by_slot.change("a", "", 0), by_slot.change("b", "", 1)})[1].type ==
-          expected);
-    CHECK(by_slot.run({by_slot.change("", "", 2)})[0].type == reply_type::answered);  // An erasure.
-    CHECK(by_key.run({by_key.change("a", "k1"), by_key.change("b", "k2")})[1].type == expected);
-    // Only receipts that are at their limit expire early by the wall clock.
-    holder_fixture moved({.answers_max = limit});
-    moved.ask("a", "k1");
-    moved.now.wall += 300'000;
-    moved.run({moved.change("b", "", 1)});
-    const record left = decode<record>(moved.stored.bytes).value();
-    CHECK(left.by_key.size() == limit - 35);
-    CHECK(left.horizon == 36 - limit);
-  }
-}
-
-TEST_CASE("A change needs a ticket that is of this load, unexpired, and not behind the horizon") {
+TEST_CASE("A request needs a ticket of this member that has not expired") {
   holder_fixture at;
-  const auto reply_with = [&](void (*spoil)(ticket&)) {
+  const auto reply_with = [&](void (*spoil)(request&)) {
     request change = at.change("a");
-    spoil(change.change_ticket);
+    spoil(change);
     return at.run({change})[0].type;
   };
-  CHECK(reply_with([](ticket& given) { given.load_id += 2; }) == reply_type::needs_ticket);
-  CHECK(reply_with([](ticket& given) { given.time -= 15'000; }) == reply_type::needs_ticket);
-  CHECK(reply_with([](ticket& given) { given.time -= 14'999; }) == reply_type::answered);
-  at.now.steady += 60'000;  // That drops the receipt with the sequence 1.
-  CHECK(reply_with([](ticket& given) { given.sequence = 0; }) == reply_type::forgotten);
-  CHECK(reply_with([](ticket& given) { given.sequence = 1; }) == reply_type::answered);
+  CHECK(reply_with([](request& given) { given.holder += 2; }) == reply_type::needs_ticket);
+  CHECK(reply_with([](request& given) { given.deadline -= 15'000; }) == reply_type::needs_ticket);
+  CHECK(reply_with([](request& given) { given.deadline -= 14'999; }) == reply_type::answered);
 }
 
 TEST_CASE("A holder reports a record that is older than its last save, and a null tenant") {
   holder_fixture at;
   at.ask("a");
-  const state_record backup = at.stored;
+  const model_store backup = at.store;
   at.ask("b");
-  at.stored = backup;
-  at.machine->notices().clear();
-  at.now.rollbacks = 1;  // So the tenant is loaded again, once.
+  at.store = backup;
+  at.now.reloads = 1;  // So the tenant is loaded again, once.
   CHECK(at.read().text == "a");
-  CHECK(at.machine->notices().at(0).type == holder::notice::kind::rollback);
+  CHECK(at.has_noticed(holder::notice::kind::rollback));
   CHECK(at.machine->read_at_once("", at.now));
 
   at.make = [](const std::string&, std::string_view) { return nullptr; };
-  at.now.rollbacks = 2;
+  at.now.reloads = 2;
   CHECK(at.read().text.ends_with("\"acme\": the tenant_factory has returned null"));
-  at.make = make_tenant<notebook>;
-  at.stored = {};
-  at.machine->notices().clear();
-  CHECK(at.read().text == "");
-  CHECK(at.machine->notices().empty());  // The operator has erased the record that was unreadable.
 }
 
 /// Runs one request, to which this member and the member "b" always give the same replies. Returns
@@ -360,7 +461,6 @@ TEST_CASE("Each reply that ends a request has the error code that the header nam
   const std::pair<reply_type, std::error_code> cases[] = {
       {reply_type::rejected, make_error_code(std::errc::invalid_argument)},
       {reply_type::too_large, errc::message_too_large},
-      {reply_type::full, errc::busy},
       {reply_type::undecodable, make_error_code(std::errc::bad_message)},
       {reply_type::forgotten, errc::not_found}};
   for (const auto& [type, code] : cases)
@@ -385,16 +485,49 @@ TEST_CASE("A caller limits the requests for one tenant and for all, until they e
 
 TEST_CASE("A caller keeps a ticket for ten seconds, and translates its deadlines with it") {
   caller calls(1, 1 << 20);
-  const auto ticket_at = [&](milliseconds now) {
+  const auto attempt_at = [&](milliseconds now) {
     calls.begin({operation::change, "acme"}, 6400ms, time_point(now));
-    return calls.out().attempts.back().asked.change_ticket;
+    return calls.out().attempts.back().asked;
   };
-  CHECK(ticket_at(20s).load_id == 0);
-  calls.handle_reply(1, "", {reply_type::answered, "", {7, 8, 500}}, time_point(20s));
-  const ticket used = ticket_at(26'400ms);
-  CHECK(std::tuple(used.load_id, used.sequence, used.time) == std::tuple(7U, 8U, 500U + 12'600));
-  CHECK(ticket_at(29'999ms).load_id == 7);
-  CHECK(ticket_at(30s).load_id == 0);
+  CHECK(attempt_at(20s).holder == 0);
+  calls.handle_reply(1, "", {reply_type::answered, "", {7, 500, store_time(100s)}},
+                     time_point(20s));
+  const request first = attempt_at(26'400ms);
+  CHECK(std::tuple(first.holder, first.deadline, first.expires, first.is_repeat) ==
+        std::tuple(7U, 500U + 12'600, store_time(100s + 12'800ms + 30s), false));
+
+  calls.take_ticket("", {7, 500, store_time(900s)}, time_point(20s));
+  calls.advance(time_point(27'400ms));
+  CHECK(calls.out().attempts.back().asked.is_repeat);
+  CHECK(calls.out().attempts.back().asked.expires == first.expires);
+  CHECK(attempt_at(29'999ms).holder == 7);
+  CHECK(attempt_at(30s).holder == 0);
+}
+
+TEST_CASE("A request is allowed to crash two holders, but may be given back by any number") {
+  const bool crashes = GENERATE(true, false);
+  caller calls(1, 1 << 20);
+  calls.begin({GENERATE(operation::change, operation::read), "acme"}, 1h, {});
+  // Each holder lasts until it gets the request with its ticket. The third is the caller itself.
+  std::uint64_t current = 11;
+  for (time_point now{}; calls.out().results.empty() && current < 20; calls.advance(now)) {
+    for (const auto& [address, asked] : std::exchange(calls.out().attempts, {})) {
+      const std::string holder_address = current == 13 ? ""
+                                         : crashes     ? "restarting"
+                                                       : std::to_string(current);
+      reply got{reply_type::needs_ticket, "", {current, 0, store_time(1s)}, 1, 1};
+      if (address != holder_address) {
+        got = {reply_type::redirect, holder_address, {13, 0, store_time(1s)}};
+      } else if (asked.holder == current) {
+        ++current;
+        got.type = crashes ? reply_type::in_progress : reply_type::retry;
+      }
+      calls.handle_reply(1, address, got, now);
+    }
+    if (calls.out().results.empty()) now = calls.next_deadline();
+  }
+  CHECK(current == (crashes ? 13 : 20));
+  if (crashes) CHECK(calls.out().results.at(0).second.error == errc::unreachable);
 }
 
 }  // namespace

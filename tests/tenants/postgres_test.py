@@ -36,17 +36,24 @@ with contextlib.ExitStack() as cleanup:
     guest = server.address_in(server.folder, user="guest")
     expect("can't create the table lifering_tenants", guest, "a")
 
-    for address in filter(None, [server.address, server.start_pgbouncer()]):
+    addresses = list(filter(None, [server.address, server.start_pgbouncer()]))
+    for address in addresses:
         assert (faults := ask(address)) == "", faults
 
     # The documented permissions are enough, and a save is durable although the server's default is not.
-    server.query("""GRANT SELECT, INSERT, UPDATE ON lifering_tenants TO guest;
+    server.query("""GRANT SELECT, INSERT, UPDATE, DELETE ON lifering_tenants, lifering_tenants_answers TO guest;
                     ALTER TABLE lifering_tenants ADD CHECK (current_setting('synchronous_commit') = 'on') NOT VALID""")
     expect("111", guest, "a", "b", "c")
 
     with transaction("SELECT FROM lifering_tenants WHERE key = 'b' FOR UPDATE"):
         expect("101", guest, "a", "b", "c")
     with transaction("LOCK lifering_tenants"):
-        expect(f"PostgreSQL at {server.folder}", guest, "a")
-        servers.wait_until(lambda: server.query("SELECT count(*) FROM pg_stat_activity WHERE usename = 'guest'") == "0",
-                           "the server has given up too")
+        for address in addresses:
+            expect("PostgreSQL at ", address, "a")
+            servers.wait_until(lambda: server.query("SELECT count(*) FROM pg_locks WHERE NOT granted") == "0", "the server has given up too")
+
+    # A commit can fail after the statement has returned its rows.
+    server.query("""CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''not today''; END';
+                    CREATE CONSTRAINT TRIGGER late AFTER UPDATE ON lifering_tenants INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION refuse()""")
+    for address in addresses:
+        expect("not today", address, "a")

@@ -23,6 +23,13 @@ struct log_tenant final : tenant {
   std::string log;
 };
 
+template <class Message>
+Message passed_on(const Message& sent) {
+  Message received;
+  if (!decode(encode(sent), received)) throw std::logic_error("a message can't be decoded");
+  return received;
+}
+
 }  // namespace
 
 std::string check(const std::vector<observation>& history, const std::string& log,
@@ -77,10 +84,11 @@ std::string simulator::run() {
     begin_operation();
   disturb();
   for (; !events_.empty(); events_.erase(events_.begin())) {
+    store_.time += milliseconds(events_.begin()->first - now_);
     now_ = events_.begin()->first;
     events_.begin()->second();
   }
-  return check(history_, decode<record>(stored_.bytes).value_or(record{}).state, scenario_);
+  return check(history_, store_.state, scenario_);
 }
 
 std::size_t simulator::successes() const {
@@ -110,19 +118,24 @@ std::uint64_t simulator::some_delay() {
 
 void simulator::restart(member& which) {
   const auto open = std::move(which.open);
-  which = {std::make_unique<caller>(rng_.next(), options_.queue_max),
-           {},
-           nullptr,
-           rng_.below(day),
-           rng_.below(5) * day,
-           0,
-           which.life + 1};
+  const std::uint64_t id = rng_.next() | 1;
+  which = {.calls = std::make_unique<caller>(id, options_.queue_max),
+           .open = {},
+           .held = nullptr,
+           .id = id,
+           .steady_offset = rng_.below(day),
+           .life = which.life + 1,
+           .store_start = store_.time - milliseconds(now_)};
   for (const auto& [number, done] : open)
     done({{errc::stopped, ""}, {}});
 }
 
 void simulator::disturb() {
   if (now_ > run_time) return;
+  if (rng_.chance(1, 15)) store_.time += milliseconds(rng_.below(100'000));
+  store_.remove_expired();
+  members_[rng_.below(3)].store_start = store_.time - milliseconds(now_);
+
   member& victim = members_[rng_.below(3)];
   const std::uint64_t kind = rng_.below(8);
   if (kind == 0) {
@@ -146,7 +159,7 @@ time_point simulator::time_at(const member& at) const {
 }
 
 member_snapshot simulator::seen_by(const member& at, bool is_held) const {
-  return {now_ + at.steady_offset, now_ + at.wall_offset, is_held};
+  return {{at.id, now_ + at.steady_offset, at.store_start + milliseconds(now_)}, is_held};
 }
 
 // --- Clients ---
@@ -169,7 +182,6 @@ void simulator::ask(std::size_t index, bool has_key, unsigned tries) {
       through.calls->begin({history_[index].type, "acme", name, has_key ? name : ""},
                            milliseconds(rng_.chance(1, 2) ? 500 : 8000), time_at(through));
   through.open[number] = [=, this](const result<std::string>& got) {
-    trace.add(now_, got.message, got.value);
     const bool is_final = got || got.error == std::errc::invalid_argument;
     if (!is_final && tries > 1) return after(1, [=, this] { ask(index, has_key, tries - 1); });
     // An earlier try may have ended otherwise than by its timeout.
@@ -198,10 +210,8 @@ void simulator::drive(member& from) {
 }
 
 void simulator::transmit(member& from, caller::attempt made) {
-  trace.add(now_, made.address, encode(made.asked));
   const auto handle_reply = [this, &from, life = from.life, made](std::uint64_t delay,
                                                                   const reply& got) {
-    trace.add(encode(got));
     if (from.life != life) return;
     at_member(from, delay, [this, &from, made, got] {
       from.calls->handle_reply(made.asked.number, made.address, got, time_at(from));
@@ -219,19 +229,23 @@ void simulator::transmit(member& from, caller::attempt made) {
     if (rng_.chance(1, 15)) got = {reply_type::retry, "503"};
     if (scenario_.broken == rule::reply_names_request)
       std::tie(got.caller, got.number) = std::tie(asked.caller, asked.number);
-    if (rng_.chance(9, 10)) handle_reply(some_delay(), decode<reply>(encode(got)).value());
+    if (rng_.chance(9, 10)) handle_reply(some_delay(), passed_on(got));
   };
   member& to = members_.at(std::stoul(made.address));
   for (unsigned copies = rng_.chance(1, 10) ? 0 : rng_.chance(1, 4) ? 3 : 1; copies > 0; --copies) {
-    after(some_delay(), [=, this, &to, bytes = encode(made.asked)] {
-      at_member(to, 0, [=, this, &to] { serve(to, decode<request>(bytes).value(), send_back); });
+    after(some_delay(), [=, this, &to] {
+      at_member(to, 0, [=, this, &to] { serve(to, passed_on(made.asked), send_back); });
     });
   }
 }
 
 // --- Holders and the store ---
 
-void simulator::serve(member& at, request asked, respond done) {
+void simulator::serve(member& at, request asked, respond send) {
+  respond done = [this, &at, send = std::move(send)](reply made) {
+    made.new_ticket = seen_by(at, false).clocks;
+    send(std::move(made));
+  };
   if (!at.held && &at == &members_[lease_at_]) {
     at.held =
         std::make_shared<tenure>(tenure{holder("acme", options_, make_, base::rng(rng_.next()))});
@@ -240,16 +254,13 @@ void simulator::serve(member& at, request asked, respond done) {
     return done(
         {reply_type::redirect, std::to_string(rng_.chance(1, 10) ? rng_.below(3) : lease_at_)});
 
-  std::uint64_t& newest = newest_in_slot_[{asked.caller, asked.slot}];
-  newest = std::max(newest, asked.number);
-  if (scenario_.broken == rule::receipts ||
-      (scenario_.broken == rule::slot_order && asked.number < newest))
-    asked.slot = rng_.next();
-  if (scenario_.broken == rule::horizon) asked.change_ticket.sequence = UINT64_MAX;
-  if (scenario_.broken == rule::deadline) asked.change_ticket.time = UINT64_MAX;
+  if (scenario_.broken == rule::stored_answers) asked.number = rng_.next();
+  if (scenario_.broken == rule::expiry) asked.expires = store_.time + std::chrono::minutes(1);
+  if (scenario_.broken == rule::deadline) asked.deadline = UINT64_MAX;
 
   const auto held = at.held;
-  if (asked.type == operation::read && held->batch.empty()) {
+  if (asked.type == operation::read && held->batch.empty() &&
+      has_valid_ticket(asked, at.id, now_ + at.steady_offset)) {
     const bool is_held = held->is_valid || scenario_.broken == rule::lease_for_reads;
     if (const auto made = held->machine.read_at_once("", seen_by(at, is_held))) return done(*made);
   }
@@ -277,17 +288,26 @@ void simulator::proceed(member& at, const std::shared_ptr<tenure>& held, holder:
 }
 
 void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save) {
-  const state_write write = held->machine.write();
-  if (is_save) trace.add(write.bytes, write.new_version);
-  for (const holder::notice& each : std::exchange(held->machine.notices(), {}))
-    trace.add(each.type, each.text);
+  held->machine.notices().clear();
   const auto seen = std::make_shared<std::optional<state_record>>();
   const std::uint64_t delay = some_delay();
-  const auto take_effect = [=, this, bytes = std::string(write.bytes)] {
-    const bool holds =
-        stored_.version == write.old_version || scenario_.broken == rule::conditional_save;
-    if (is_save && holds) stored_ = {write.new_version, bytes};
-    *seen = stored_;
+  // The call may take effect after the holder has gone on, so it needs copies.
+  const state_write write = held->machine.write();
+  const state_query query = held->machine.query();
+  const auto take_effect = [=, this, state = std::string(write.state),
+                            answers = std::vector(write.answers.begin(), write.answers.end()),
+                            names =
+                                std::vector(query.answer_names.begin(), query.answer_names.end())] {
+    if (!is_save) return void(*seen = store_.load({"acme", query.known_version, names}));
+    state_write late = write;
+    late.state = state;
+    late.answers = answers;
+    if (scenario_.broken == rule::conditional_save) late.old_version = store_.version;
+    if (scenario_.broken == rule::unique_answers && late.old_version == store_.version) {
+      for (const stored_answer& each : answers)
+        store_.answers.erase(each.name);
+    }
+    *seen = state_record{store_.save(late) ? write.new_version : 0};
   };
   if (rng_.chance(29, 30)) after(delay, take_effect);
 
@@ -295,8 +315,10 @@ void simulator::call_store(member& at, const std::shared_ptr<tenure>& held, bool
   at_member(at, std::min<std::uint64_t>(delay + some_delay(), 2000), [=, this, &at] {
     const result<> ended = fails || !*seen ? result<>{errc::timed_out, "slow"} : result<>{};
     const state_record found = seen->value_or(state_record{});
-    if (!is_save)
+    if (!is_save) {
+      if (ended) at.store_start = found.time - milliseconds(now_);
       return proceed(at, held, held->machine.loaded({ended, found}, seen_by(at, held->is_valid)));
+    }
     const member_snapshot now =
         seen_by(at, held->is_valid || scenario_.broken == rule::lease_after_save);
     if (!ended && scenario_.broken == rule::load_after_failure) {

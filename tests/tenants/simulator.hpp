@@ -1,6 +1,6 @@
 // Three members run the real `caller` and `holder` in virtual time, between a hostile transport, a
-// state store whose failed writes may land later, and clocks that are days apart. Members crash and
-// pause, and the tenant moves. One seed replays a run.
+// state store whose failed writes may land later and whose clock jumps, and clocks that are hours
+// apart. Members crash and pause, and the tenant moves. One seed replays a run.
 //
 // The tenant is a log to which each change appends its number. So the stored log is the only order
 // that a linearization could have, and check() needs no search.
@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "support/recorded_traces.hpp"
+#include "model_store.hpp"
 #include "tenants/caller.hpp"
 #include "tenants/holder.hpp"
 
@@ -28,9 +28,9 @@ enum class rule {
   none,
   conditional_save,
   load_after_failure,
-  receipts,
-  slot_order,
-  horizon,
+  stored_answers,
+  unique_answers,
+  expiry,
   deadline,
   lease_after_save,
   lease_for_reads,
@@ -65,8 +65,6 @@ class simulator {
   std::string run();
   std::size_t successes() const;
 
-  trace_checksum trace;  ///< Of all attempts, replies, results and saves.
-
  private:
   using respond = std::function<void(reply)>;
   struct tenure {
@@ -78,7 +76,8 @@ class simulator {
     std::unique_ptr<caller> calls;
     std::map<std::uint64_t, std::function<void(result<std::string>)>> open;
     std::shared_ptr<tenure> held;
-    std::uint64_t steady_offset = 0, wall_offset = 0, paused_until = 0, life = 0;
+    std::uint64_t id = 0, steady_offset = 0, paused_until = 0, life = 0;
+    store_time store_start{};  ///< What it takes for the store's time at the start of the run.
   };
 
   void after(std::uint64_t delay, std::function<void()> event);
@@ -90,7 +89,7 @@ class simulator {
   void ask(std::size_t index, bool has_key, unsigned tries);
   void drive(member& from);
   void transmit(member& from, caller::attempt made);
-  void serve(member& at, request asked, respond done);
+  void serve(member& at, request asked, respond send);
   void proceed(member& at, const std::shared_ptr<tenure>& held, holder::need next);
   void call_store(member& at, const std::shared_ptr<tenure>& held, bool is_save);
   member_snapshot seen_by(const member& at, bool is_held) const;
@@ -104,9 +103,8 @@ class simulator {
   std::multimap<std::uint64_t, std::function<void()>> events_;
   std::array<member, 3> members_;
   std::size_t lease_at_ = 0;
-  state_record stored_;
+  model_store store_;
   reply last_reply_;
-  std::map<std::pair<std::uint64_t, std::uint64_t>, std::uint64_t> newest_in_slot_;
   std::vector<observation> history_;
 };
 

@@ -18,7 +18,8 @@ int main(int argc, char** argv) try {
   const std::chrono::seconds timeout(3);
   std::vector<lifering::state_write> writes;
   for (int i = 2; i < argc; ++i) {
-    const std::int64_t version = store->load("test", argv[i], timeout).or_throw().version;
+    const lifering::state_query query{argv[i]};
+    const std::int64_t version = store->load("test", {&query, 1}, timeout).or_throw().at(0).version;
     writes.push_back({argv[i], version, version + 1, "bytes"});
   }
   for (const bool was_made : store->save("test", writes, timeout).or_throw())

@@ -12,6 +12,7 @@
 #include <lifering/tenants/testing.hpp>
 #include <lifering/testing.hpp>
 #include <list>
+#include <set>
 #include <shared_mutex>
 
 #include "notebook.hpp"
@@ -34,9 +35,17 @@ const request_options patient{.timeout = 120s};
 
 /// A store in memory that passes each save to `on_save` first, which may change, delay or fail it.
 struct hooked_store final : state_store {
-  result<state_record> load(const std::string& group, std::string_view key,
-                            std::chrono::milliseconds timeout) override {
-    return memory.load(group, key, timeout);
+  result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                 std::chrono::milliseconds timeout) override {
+    return memory.open_group(group, if_new, timeout);
+  }
+  result<std::vector<state_record>> load(const std::string& group,
+                                         std::span<const state_query> queries,
+                                         std::chrono::milliseconds timeout) override {
+    return memory.load(group, queries, timeout);
+  }
+  result<bool> remove_expired(std::chrono::milliseconds timeout) override {
+    return memory.remove_expired(timeout);
   }
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  std::chrono::milliseconds timeout) override {
@@ -78,7 +87,8 @@ struct group {
       const std::shared_lock lock(mutex);
       if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
     };
-    made.books.emplace(made.member, leases, states, make_tenant<notebook>, given);
+    made.books.emplace(made.member, leases, own_states ? own_states : states, make_tenant<notebook>,
+                       given);
     const std::unique_lock lock(mutex);
     reachable[name] = &*made.books;
     return made;
@@ -99,6 +109,7 @@ struct group {
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
   std::shared_ptr<hooked_store> states = std::make_shared<hooked_store>();
+  std::shared_ptr<state_store> own_states;  ///< If set, new members get it instead of `states`.
   std::function<bool(const std::string&, const tenants_options::reply_handler&)> intercept;
   std::shared_mutex mutex;
   std::map<std::string, tenants*> reachable;
@@ -165,8 +176,7 @@ TEST_CASE("The options have the ranges that the header names") {
     return is_valid(least) && is_valid(most) && !is_valid(--least) && !is_valid(++most);
   };
   using given = tenants_options;
-  for (const auto size :
-       {&given::request_max, &given::state_max, &given::queue_max, &given::answers_max})
+  for (const auto size : {&given::request_max, &given::state_max, &given::queue_max})
     CHECK(has_range(size, 1U << 10, 256U << 20));
   CHECK(has_range(&given::lease, 100ms, 60'000ms));
   CHECK(has_range(&given::idle_timeout, 2000ms, 31'556'952'000ms));
@@ -202,13 +212,18 @@ TEST_CASE("Each fault of the state store is counted, logged and reported while i
   CHECK(eventually([&] { return is_degraded(a.member); }));
   all.states->memory.start();
   CHECK(books.change("acme", "1", patient));
-  CHECK(books.status().trouble == "");
   CHECK(eventually([&] { return !is_degraded(a.member); }));
 
-  const state_write junk{"junk", 0, 1, "junk"};
+  const state_write junk{"junk", 0, 1, "v2"};
   CHECK(all.states->memory.save("tenants", {&junk, 1}, 1s));
   CHECK(books.read("junk", "", patient).error == std::errc::bad_message);
-  CHECK(is_logged("error tenants: the state store has a record that can't be decoded"));
+  CHECK(books.status().trouble.starts_with("the state store has a record that can't be decoded"));
+  CHECK(is_logged("warning tenants: the state store has a record that can't be decoded"));
+  CHECK(eventually([&] {
+    return extension(a.member).component_reports()["tenants store"].summary.ends_with(
+        "unknown version");
+  }));
+  CHECK_FALSE(is_degraded(a.member));  // So a rollout can bring the version that reads it.
   CHECK(eventually([&] {
     const tenants_status is = books.status();
     std::map<std::string, std::uint64_t> metrics;
@@ -332,13 +347,14 @@ TEST_CASE("The repeats of a request that waits at its holder add no work there")
   std::latch gate(1);
   std::promise<std::string> captured;
   std::atomic<bool> is_captured = false, is_saving = false;
-  std::atomic<int> replies = 0;
+  std::atomic<int> sent = 0, replies = 0;
   group all;
   all.states->on_save = [&](const auto&) {
     is_saving = true;
     gate.wait();
   };
   all.intercept = [&](const std::string& message, const auto&) {
+    if (++sent == 1) return false;  // The first attempt only fetches a ticket.
     if (!is_captured.exchange(true)) captured.set_value(message);
     return true;
   };
@@ -370,6 +386,137 @@ TEST_CASE("A store that goes back is reported without a request, and costs only 
   CHECK(a.books->status().rollbacks == 1);
   CHECK(eventually(
       [&] { return all.log.says("error tenants: the state store has lost acknowledged"); }));
+}
+
+TEST_CASE(
+    "A member that has only read notices a restore, and an edit that the operator announces") {
+  group all;
+  const auto edit = [&](const std::string& key, std::int64_t version, const std::string& state,
+                        int editions) {
+    auto contents = all.states->memory.backup();
+    contents.tenants[{"tenants", key}] = {version, state};
+    for (auto& [name, each] : contents.groups)
+      each.edition += editions;
+    all.states->memory.restore(contents);
+  };
+  edit("acme", 20, "new", 0);
+  edit("other", 10, "broken", 0);
+  tenants& books = *all.add("a").books;
+  const auto comes_to_read = [&](const char* key, const char* state) {
+    return eventually([&] { return books.read(key, "", patient).value == state; });
+  };
+  CHECK(comes_to_read("acme", "new"));
+  CHECK(comes_to_read("other", "broken"));
+  edit("other", 11, "repaired", 1);
+  CHECK(comes_to_read("other", "repaired"));
+  CHECK(comes_to_read("acme", "new"));
+  CHECK(books.status().rollbacks == 0);
+  edit("acme", 15, "old", 0);
+  CHECK(comes_to_read("acme", "old"));
+  CHECK(eventually([&] { return books.status().rollbacks == 1; }));
+}
+
+TEST_CASE("What has expired is removed without a request, and the tenant can begin again") {
+  group all;
+  tenants& books = *all.add("a").books;
+  CHECK(books.change("kept", "1", {"k", 120s}));
+  CHECK(books.change("rejected", "throw", patient).error == std::errc::invalid_argument);
+  CHECK(books.change("erased", "1", patient));
+  CHECK(books.erase("erased", patient));
+  all.states->memory.advance_clock(23h);
+  CHECK(eventually([&] { return all.states->memory.backup().tenants.size() == 1; }));
+  CHECK(books.change("kept", "1", {"k", 120s}).or_throw() == "1");
+  CHECK(books.change("erased", "2", patient).or_throw() == "1");
+  all.states->memory.advance_clock(1h);
+  CHECK(eventually([&] {
+    return all.states->memory.backup().tenants.at({"tenants", "kept"}).answers.empty();
+  }));
+  CHECK(books.status().rollbacks == 0);
+}
+
+TEST_CASE("A member with the wrong state store takes no tenants, until the operator overrules it") {
+  group all;
+  auto& a = all.add("a");
+  CHECK(a.books->change("acme", "1", patient));
+  const state_group right = all.states->memory.backup().groups.at("tenants");
+  const auto wrong = std::make_shared<testing::memory_state_store>();
+  const bool is_of_other_cluster = GENERATE(true, false);
+  if (is_of_other_cluster) CHECK(wrong->open_group("tenants", {"other", right.id}, 1s));
+  all.own_states = wrong;
+  auto& b = all.add("b");
+  CHECK(b.books->read("acme", "", patient).or_throw() == "1");
+  CHECK(eventually([&] { return all.log.says("error tenants: this member takes no tenants"); }));
+  CHECK_FALSE(extension(b.member).component_reports().at("tenants store").available);
+  static_cast<void>(a.member.leave(1s));
+  CHECK(comes_to_fail(*b.books, is_of_other_cluster ? "the cluster in the store's table of groups"
+                                                    : "the id in its table of groups"));
+  CHECK(b.books->status().ownership.shards == 0);
+  CHECK(wrong->backup().tenants.empty());
+
+  wrong->restore(all.states->memory.backup());
+  CHECK(b.books->change("acme", "2", patient).or_throw() == "2");
+}
+
+TEST_CASE("A member that alone has lost the state store hands its tenants over", "[long]") {
+  struct own_link final : state_store {
+    explicit own_link(state_store& to) : shared(to) {}
+    state_store& store() { return is_cut ? throw std::runtime_error("no route") : shared; }
+    result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                   std::chrono::milliseconds timeout) override {
+      return store().open_group(group, if_new, timeout);
+    }
+    result<std::vector<state_record>> load(const std::string& group,
+                                           std::span<const state_query> queries,
+                                           std::chrono::milliseconds timeout) override {
+      return store().load(group, queries, timeout);
+    }
+    result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
+                                   std::chrono::milliseconds timeout) override {
+      return store().save(group, writes, timeout);
+    }
+    result<bool> remove_expired(std::chrono::milliseconds timeout) override {
+      return store().remove_expired(timeout);
+    }
+    state_store& shared;
+    std::atomic<bool> is_cut = false;
+  };
+  group all;
+  all.add("a");
+  const auto link = std::make_shared<own_link>(*all.states);
+  all.own_states = link;
+  tenants& b = *all.add("b").books;
+  CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
+  link->is_cut = true;
+  CHECK(eventually([&] { return b.status().ownership.shards == 0; }));
+  CHECK(b.status().trouble.starts_with("this member leaves its tenants to the others"));
+  for (int key = 0; key < 20; ++key)
+    CHECK(b.change(std::to_string(key), "1", patient));
+  link->is_cut = false;
+  CHECK(eventually([&] { return b.status().ownership.shards > 0; }));
+}
+
+TEST_CASE("After a failed save, tenants soon share their saves again") {
+  constexpr std::size_t count = 400;
+  std::atomic<std::size_t> calls = 0, answered = 0;
+  std::set<std::string, std::less<>> failed;
+  group all;
+  all.states->on_save = [&](const std::vector<state_write>& writes) {
+    std::this_thread::sleep_for(5ms);
+    const std::size_t before = failed.size();
+    for (const state_write& each : writes)
+      failed.emplace(each.key);
+    if (failed.size() != before) throw std::runtime_error("a restart");
+    ++calls;
+  };
+  tenants& books = *all.add("a", {.store_threads = 1, .store_timeout = 60s}).books;
+  CHECK(books.read("acme", "", patient));
+  // On a busy machine the requests may come back one by one, so it may need another round.
+  CHECK(eventually([&, round = 0]() mutable {
+    calls = answered = 0;
+    for (std::size_t key = 0; key < count; ++key)
+      books.change(std::to_string(++round), "x", patient, [&](const auto&) { ++answered; });
+    return eventually([&] { return answered == count; }) && calls < count / 4;
+  }));
 }
 
 TEST_CASE("With a cluster key, messages are secret and can't be forged, also during a rotation") {
@@ -422,11 +569,14 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   const auto faults = [&] { return testing::check_state_store([&] { return store; }).size(); };
   CHECK(faults() == 0);
   const std::function<void(std::vector<state_write>&)> mistakes[] = {
-      [](auto& writes) { writes[0].bytes = writes[0].bytes.substr(0, 1 << 20); },
+      [](auto& writes) { writes[0].state = writes[0].state.substr(0, 1 << 20); },
+      [](auto& writes) { writes[0].answers = {}; },
+      [](auto& writes) { writes[0].blanks_answers = false; },
+      [](auto& writes) { writes[0].deadline = store_time::max(); },
       [](auto& writes) { writes[0].new_version &= 0xffff'ffff; },
       [](auto& writes) { std::reverse(writes.begin(), writes.end()); },
       [&](auto& writes) {
-        for (const auto& [name, record] : store->memory.backup()) {
+        for (const auto& [name, record] : store->memory.backup().tenants) {
           if (name.second == writes[0].key) writes[0].old_version = record.version;
         }
       }};
@@ -437,14 +587,14 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   }
   store->on_save = nullptr;
   store->memory.stop();
-  CHECK(faults() == 6);  // Every rule is tried.
+  CHECK(faults() == 12);  // Every rule is tried.
 
 #if defined(LIFERING_SQLITE)
   const scratch_folder folder;
   CHECK(testing::check_state_store([&] { return sqlite_state_store(folder / "db"); }) ==
         std::vector<std::string>{});
   const auto opened = sqlite_state_store(folder / "db");
-  CHECK(opened->load("g", "k", 30s));
+  CHECK(opened->open_group("g", {}, 30s));
   CHECK(std::filesystem::exists(folder / "db-wal"));  // So loads don't wait for saves.
   const auto save_often = [&](const char* key) {      // Each save waits for the other's lock.
     const auto own = sqlite_state_store(folder / "db");
@@ -459,7 +609,7 @@ TEST_CASE("The conformance test passes our stores, and fails broken ones") {
   for (const char* path : {"", ":memory:"})
     CHECK_THROWS(sqlite_state_store(path));
   CHECK(sqlite_state_store(folder / "none/db")
-            ->load("g", "k", 1s)
+            ->open_group("g", {}, 1s)
             .message.ends_with("unable to open database file"));
 #endif
 }

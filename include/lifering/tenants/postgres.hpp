@@ -7,15 +7,13 @@
 
 namespace lifering {
 
-/// Makes a store that keeps each tenant in a row of one table. It opens a connection for each call
-/// that runs at a time. What <lifering/ownership/postgres.hpp> says about connection strings,
-/// PgBouncer, passwords and exceptions applies here too.
+/// Makes a store that keeps each tenant in a row of `table`, whose name has up to 48 characters. It
+/// opens a connection for each call that runs at a time. What <lifering/ownership/postgres.hpp>
+/// says about connection strings, PgBouncer, passwords and exceptions applies here too.
 ///
-/// The table is created if it doesn't exist. If the role may not do that, create it yourself, and
-/// grant SELECT, INSERT and UPDATE on it:
-///
-///     CREATE TABLE lifering_tenants (tenant_group bytea, key bytea, version bigint NOT NULL,
-///                                    record bytea NOT NULL, PRIMARY KEY (tenant_group, key));
+/// Two more tables have the same name followed by `_answers` and `_groups`. All are created if they
+/// don't exist. The guide's page "Your tenants' data" describes them, and has the statements for a
+/// role that may not create tables.
 ///
 /// Every save waits for the disk, even where `synchronous_commit` is off. Only a synchronous
 /// standby keeps all of them through a failover.

@@ -4,8 +4,8 @@
 //   sqlite_state_store()          <lifering/tenants/sqlite.hpp>     link lifering::sqlite
 //   testing::memory_state_store   <lifering/tenants/testing.hpp>    for tests, with outages
 //
-// Any database that has a conditional write can be a store. Implement the two functions below, and
-// check the result with testing::check_state_store() of <lifering/tenants/testing.hpp>.
+// Any database that has transactions and a clock can be a store. Implement the four functions
+// below, and check the result with testing::check_state_store() of <lifering/tenants/testing.hpp>.
 #pragma once
 
 #include <chrono>
@@ -19,47 +19,103 @@
 
 namespace lifering {
 
+/// A time by the state store's own clock, which alone decides what expires.
+using store_time = std::chrono::sys_time<std::chrono::milliseconds>;
+
+/// What a state store has for a group of tenants as a whole.
+struct state_group {
+  std::string cluster{};     ///< The `options::cluster` of the members that may use the group.
+  std::int64_t id = 0;       ///< A random number that tells this store from others.
+  std::int64_t edition = 0;  ///< An operator raises it to make the members load all tenants again.
+  store_time time{};         ///< The time of the call. It is not stored.
+};
+
+/// The answer to one change, which a repeat of that change gets.
+struct stored_answer {
+  std::string name{};    ///< 1 to 300 bytes of any value. It is unique within its tenant.
+  std::string bytes{};   ///< Any bytes, which the store doesn't interpret.
+  store_time expires{};  ///< From then on, state_store::remove_expired() removes it.
+
+  /// Compares all fields.
+  friend bool operator==(const stored_answer&, const stored_answer&) = default;
+};
+
+/// What to load of one tenant. The views are valid during the call.
+struct state_query {
+  std::string_view key;  ///< 1 to 1024 bytes of any value.
+  /// If the record has this version, its state is not needed and may be left out.
+  std::int64_t known_version = 0;
+  std::span<const std::string> answer_names{};  ///< The answers to look for. No name is repeated.
+};
+
 /// What a state store has for one tenant.
 struct state_record {
   std::int64_t version = 0;  ///< Positive, or 0 if there is no record.
-  std::string bytes{};       ///< Any bytes, which the store doesn't interpret.
+  std::string state{};       ///< What tenant::encode() has returned.
+  /// Those of the wanted answers that exist, in any order. They can exist without a record, and
+  /// after their expiry.
+  std::vector<stored_answer> answers{};
+  store_time time{};  ///< The time at which the call began to read.
 };
 
-/// A conditional write of one record. The views are valid during the call.
+/// A conditional write of one tenant, which is made entirely or not at all. It has three
+/// conditions: `old_version`, `deadline`, and that none of its `answers` exists yet. The views are
+/// valid during the call.
 struct state_write {
   std::string_view key;  ///< 1 to 1024 bytes of any value.
   /// The version that the record must have now, or 0 if it must not exist.
   std::int64_t old_version = 0;
-  std::int64_t new_version = 0;  ///< A positive random number.
-  std::string_view bytes;        ///< The new content, which is never empty.
+  std::int64_t new_version = 0;  ///< Greater than `old_version`.
+  /// The new state. If it is empty, the record expires after state_store::empty_record_time.
+  std::string_view state;
+  std::span<const stored_answer> answers{};  ///< The answers to add, with different names.
+  /// Whether to make the `bytes` of all the tenant's earlier answers empty.
+  bool blanks_answers = false;
+  store_time deadline = store_time::max();  ///< From then on, the write must be refused.
 };
 
-/// Keeps one record for each group and key. The group is `tenants_options::name`.
+/// Keeps a record and any number of answers for each group and key. The group is
+/// `tenants_options::name`.
 ///
 /// Each load and each write must be linearizable. So don't read from a replica that may lag, and
-/// don't acknowledge or show a write that a restart could undo. Never expire a record.
+/// don't acknowledge or show a write that a restart could undo.
 ///
 /// Calls come from several threads at once. They may block, and should return within `timeout`.
 /// Write `return {{}, value};` for a success, and `return {{code, message}, {}};` for an error. The
 /// message is logged. An exception counts as an error.
 class LIFERING_API state_store {
  public:
+  /// For how long a record with an empty state is kept. It outlasts the deadline of each write that
+  /// was sent before the record existed, so that none of those can bring an erased tenant back.
+  static constexpr std::chrono::seconds empty_record_time{60};
+
   /// Closes the store's connections.
   virtual ~state_store() = default;
 
-  /// Returns the record. It is no error if there is none.
-  virtual result<state_record> load(const std::string& group, std::string_view key,
-                                    std::chrono::milliseconds timeout) = 0;
+  /// Stores `if_new` unless the group exists, and returns what is stored. Each member calls it
+  /// every two seconds.
+  virtual result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                         std::chrono::milliseconds timeout) = 0;
 
-  /// Makes each write whose condition holds, and returns for each whether it was made. There are 1
+  /// Returns one result for each of 1 to 64 queries, in the same order. A tenant's record and its
+  /// answers must be read at one moment. It is no error if there are none.
+  virtual result<std::vector<state_record>> load(const std::string& group,
+                                                 std::span<const state_query> queries,
+                                                 std::chrono::milliseconds timeout) = 0;
+
+  /// Makes each write whose conditions hold, and returns for each whether it was made. There are 1
   /// to 64 writes, with different keys. They need not be one transaction, though that is faster. A
   /// write to a record that is locked may be refused instead of waiting.
   ///
-  /// After an error, any of the writes may still be made at any later time, if its condition holds
+  /// After an error, any of the writes may still be made at any later time, if its conditions hold
   /// at that time. Don't repeat the call; lifering finds out what has happened.
   virtual result<std::vector<bool>> save(const std::string& group,
                                          std::span<const state_write> writes,
                                          std::chrono::milliseconds timeout) = 0;
+
+  /// Removes answers and empty records that have expired, of all groups. It should stop after some
+  /// thousands, and returns whether more may be left. Each member calls it every two seconds.
+  virtual result<bool> remove_expired(std::chrono::milliseconds timeout) = 0;
 };
 
 }  // namespace lifering

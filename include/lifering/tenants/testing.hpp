@@ -17,24 +17,45 @@ namespace lifering::testing {
 /// Thread-safe.
 class LIFERING_API memory_state_store final : public state_store {
  public:
-  /// The records, by group and key.
-  using contents = std::map<std::pair<std::string, std::string>, state_record>;
+  /// What the store has for one tenant.
+  struct tenant_data {
+    std::int64_t version = 0;                        ///< 0 if there are only answers.
+    std::string state{};                             ///< What tenant::encode() has returned.
+    store_time written{};                            ///< When the record was last written.
+    std::map<std::string, stored_answer> answers{};  ///< By name.
+  };
+  /// All that the store has.
+  struct contents {
+    std::map<std::string, state_group> groups{};                           ///< By name.
+    std::map<std::pair<std::string, std::string>, tenant_data> tenants{};  ///< By group and key.
+  };
 
   void stop();   ///< From now on all calls fail with errc::unreachable. The records are kept.
   void start();  ///< Ends the outage.
-  contents backup() const;         ///< Returns a copy of all records.
-  void restore(contents records);  ///< Replaces all records, which a real store should never do.
+  contents backup() const;         ///< Returns a copy of everything.
+  void restore(contents records);  ///< Replaces everything.
+  /// Moves the store's clock, which otherwise follows the wall clock.
+  void advance_clock(std::chrono::milliseconds by);
 
+  /// Implements state_store::open_group().
+  result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                 std::chrono::milliseconds timeout) override;
   /// Implements state_store::load().
-  result<state_record> load(const std::string& group, std::string_view key,
-                            std::chrono::milliseconds timeout) override;
+  result<std::vector<state_record>> load(const std::string& group,
+                                         std::span<const state_query> queries,
+                                         std::chrono::milliseconds timeout) override;
   /// Implements state_store::save().
   result<std::vector<bool>> save(const std::string& group, std::span<const state_write> writes,
                                  std::chrono::milliseconds timeout) override;
+  /// Implements state_store::remove_expired().
+  result<bool> remove_expired(std::chrono::milliseconds timeout) override;
 
  private:
+  store_time now() const;
+
   mutable std::mutex mutex_;
-  contents records_;
+  contents contents_;
+  std::chrono::milliseconds clock_offset_{};
   bool is_up_ = true;
 };
 
@@ -44,7 +65,8 @@ class LIFERING_API memory_state_store final : public state_store {
 /// leaves about 100 records in groups whose names begin with "check-".
 ///
 /// It finds races by trying, so run it on the real server, and more than once. It can't tell
-/// whether a write is durable, or whether a call keeps its timeout when the server is silent.
+/// whether a write is durable, or whether a call keeps its timeout when the server is silent. Nor
+/// does it wait for an empty record to expire.
 [[nodiscard]] LIFERING_API std::vector<std::string> check_state_store(
     const std::function<std::shared_ptr<state_store>()>& connect);
 

@@ -4,6 +4,7 @@
 #include <lifering/tenants/sqlite.hpp>
 #include <memory>
 #include <mutex>
+#include <optional>
 #include <thread>
 #include <utility>
 #include <variant>
@@ -16,16 +17,62 @@ namespace {
 
 using std::chrono::milliseconds;
 
+/// The store's clock, in milliseconds. All members are on one host.
+std::int64_t current_time() {
+  return static_cast<std::int64_t>(base::wall_clock_ms());
+}
+
+std::int64_t number_of(store_time time) {
+  return time.time_since_epoch().count();
+}
+
 class sqlite_states final : public state_store {
  public:
   explicit sqlite_states(std::string path) : path_(std::move(path)) {}
 
-  result<state_record> load(const std::string& group, std::string_view key,
-                            milliseconds timeout) override {
+  result<state_group> open_group(const std::string& group, const state_group& if_new,
+                                 milliseconds timeout) override {
     return call(reader_, timeout, [&](connection& link) {
-      return run(link,
-                 "SELECT version, record FROM lifering_tenants WHERE tenant_group = ? AND key = ?",
-                 {group, key});
+      const char* const read =
+          "SELECT id, cluster, edition FROM lifering_tenants_groups "
+          "WHERE tenant_group = CAST(? AS TEXT)";
+      std::optional<row> found = run(link, read, {group});
+      if (!found) {
+        run(link,
+            "INSERT OR IGNORE INTO lifering_tenants_groups (tenant_group, cluster, id, edition) "
+            "VALUES (CAST(? AS TEXT), CAST(? AS TEXT), ?, ?)",
+            {group, if_new.cluster, if_new.id, if_new.edition});
+        found = run(link, read, {group});
+      }
+      if (!found) fail(link);
+      return state_group{found->bytes, found->number, found->other_number,
+                         store_time(milliseconds(current_time()))};
+    });
+  }
+
+  result<std::vector<state_record>> load(const std::string& group,
+                                         std::span<const state_query> queries,
+                                         milliseconds timeout) override {
+    return call(reader_, timeout, [&](connection& link) {
+      std::vector<state_record> records;
+      const store_time began{milliseconds(current_time())};
+      run(link, "BEGIN");
+      for (const state_query& each : queries) {
+        row found =
+            run(link,
+                "SELECT version, CASE WHEN version <> ?3 THEN state END FROM lifering_tenants "
+                "WHERE tenant_group = CAST(?1 AS TEXT) AND key = ?2",
+                {group, each.key, each.known_version})
+                .value_or(row{});
+        records.push_back({found.number, std::move(found.bytes), {}, began});
+        for (const std::string& name : each.answer_names) {
+          if (const auto kept = find_answer(link, group, each.key, name))
+            records.back().answers.push_back(
+                {name, kept->bytes, store_time(milliseconds(kept->number))});
+        }
+      }
+      run(link, "COMMIT");
+      return records;
     });
   }
 
@@ -34,16 +81,26 @@ class sqlite_states final : public state_store {
     return call(writer_, timeout, [&](connection& link) {
       std::vector<bool> made;
       run(link, "BEGIN IMMEDIATE");
-      for (const state_write& each : writes) {
-        run(link,
-            each.old_version == 0 ? "INSERT OR IGNORE INTO lifering_tenants SELECT ?1, ?2, ?4, ?5"
-                                  : "UPDATE lifering_tenants SET version = ?4, record = ?5 "
-                                    "WHERE tenant_group = ?1 AND key = ?2 AND version = ?3",
-            {group, each.key, each.old_version, each.new_version, each.bytes});
-        made.push_back(sqlite3_changes(link.handle.get()) == 1);
-      }
+      for (const state_write& each : writes)
+        made.push_back(write(link, group, each));
       run(link, "COMMIT");
       return made;
+    });
+  }
+
+  result<bool> remove_expired(milliseconds timeout) override {
+    return call(writer_, timeout, [&](connection& link) {
+      constexpr std::int64_t limit = 2000;
+      bool has_more = false;
+      for (const char* statement :
+           {"DELETE FROM lifering_tenants WHERE rowid IN (SELECT rowid FROM lifering_tenants "
+            "WHERE expires_at <= ? AND length(CAST(state AS BLOB)) = 0 LIMIT ?)",
+            "DELETE FROM lifering_tenants_answers WHERE rowid IN (SELECT rowid "
+            "FROM lifering_tenants_answers WHERE expires_at <= ? LIMIT ?)"}) {
+        run(link, statement, {current_time(), limit});
+        has_more = has_more || sqlite3_changes(link.handle.get()) == limit;
+      }
+      return has_more;
     });
   }
 
@@ -53,6 +110,53 @@ class sqlite_states final : public state_store {
     std::unique_ptr<sqlite3, decltype(&sqlite3_close)> handle{nullptr, sqlite3_close};
     stores::deadline_type deadline{};
   };
+
+  /// The first three columns of a result.
+  struct row {
+    std::int64_t number = 0;
+    std::string bytes{};
+    std::int64_t other_number = 0;
+  };
+
+  std::optional<row> find_answer(connection& link, std::string_view group, std::string_view key,
+                                 std::string_view name) const {
+    return run(link,
+               "SELECT expires_at, answer FROM lifering_tenants_answers "
+               "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND name = ?",
+               {group, key, name});
+  }
+
+  /// Returns whether the write was made.
+  bool write(connection& link, std::string_view group, const state_write& wanted) const {
+    const std::int64_t now = current_time();
+    if (now >= number_of(wanted.deadline)) return false;
+    for (const stored_answer& each : wanted.answers) {
+      if (find_answer(link, group, wanted.key, each.name)) return false;
+    }
+    run(link,
+        wanted.old_version == 0
+            ? "INSERT OR IGNORE INTO lifering_tenants (tenant_group, key, version, state, "
+              "expires_at) "
+              "VALUES (CAST(?1 AS TEXT), ?2, ?4, ?5, nullif(?6, 0))"
+            : "UPDATE lifering_tenants SET version = ?4, state = ?5, expires_at = nullif(?6, 0) "
+              "WHERE tenant_group = CAST(?1 AS TEXT) AND key = ?2 AND version = ?3",
+        {group, wanted.key, wanted.old_version, wanted.new_version, wanted.state,
+         wanted.state.empty() ? now + milliseconds(empty_record_time).count() : 0});
+    if (sqlite3_changes(link.handle.get()) != 1) return false;
+    if (wanted.blanks_answers) {
+      run(link,
+          "UPDATE lifering_tenants_answers SET answer = x'' "
+          "WHERE tenant_group = CAST(? AS TEXT) AND key = ? AND answer <> x''",
+          {group, wanted.key});
+    }
+    for (const stored_answer& each : wanted.answers) {
+      run(link,
+          "INSERT INTO lifering_tenants_answers (tenant_group, key, name, answer, expires_at) "
+          "VALUES (CAST(? AS TEXT), ?, ?, ?, ?)",
+          {group, wanted.key, each.name, each.bytes, number_of(each.expires)});
+    }
+    return true;
+  }
 
   template <class Work>
   result<std::invoke_result_t<Work, connection&>> call(connection& link, milliseconds timeout,
@@ -75,35 +179,54 @@ class sqlite_states final : public state_store {
     if (code != SQLITE_OK) fail(link);
     run(link, "PRAGMA journal_mode = WAL");
     run(link, "PRAGMA synchronous = FULL");
-    run(link,
-        "CREATE TABLE IF NOT EXISTS lifering_tenants (tenant_group BLOB, key BLOB, "
-        "version INTEGER NOT NULL, record BLOB NOT NULL, PRIMARY KEY (tenant_group, key))");
+    // A key that is imported as text would never be found, so the check refuses it.
+    for (const char* statement :
+         {"CREATE TABLE IF NOT EXISTS lifering_tenants (tenant_group TEXT, "
+          "key BLOB CHECK (typeof(key) = 'blob'), state BLOB NOT NULL, expires_at INTEGER, "
+          "version INTEGER NOT NULL DEFAULT (strftime('%s', 'now') * 1000000), "
+          "PRIMARY KEY (tenant_group, key))",
+          "CREATE TABLE IF NOT EXISTS lifering_tenants_answers (tenant_group TEXT, key BLOB, name "
+          "BLOB, "
+          "answer BLOB NOT NULL, expires_at INTEGER NOT NULL, PRIMARY KEY (key, tenant_group, "
+          "name))",
+          "CREATE TABLE IF NOT EXISTS lifering_tenants_groups (tenant_group TEXT PRIMARY KEY, "
+          "cluster TEXT NOT NULL, id INTEGER NOT NULL, edition INTEGER NOT NULL)",
+          "CREATE INDEX IF NOT EXISTS lifering_tenants_expiry ON lifering_tenants (expires_at) "
+          "WHERE expires_at IS NOT NULL",
+          "CREATE INDEX IF NOT EXISTS lifering_tenants_answers_expiry "
+          "ON lifering_tenants_answers (expires_at)"})
+      run(link, statement);
   }
 
-  /// Runs one statement, and returns its first row as a record. While the database is locked, it
-  /// retries by itself, because SQLite's busy handler isn't called while processes set up a new
-  /// file.
-  state_record run(
+  /// Runs one statement, and returns its first row. While the database is locked, it retries by
+  /// itself, because SQLite's busy handler isn't called while processes set up a new file.
+  std::optional<row> run(
       connection& link, const char* text,
       std::initializer_list<std::variant<std::string_view, std::int64_t>> values = {}) const {
     for (;; std::this_thread::sleep_for(milliseconds(1))) {
       sqlite3_stmt* prepared = nullptr;
       int code = sqlite3_prepare_v2(link.handle.get(), text, -1, &prepared, nullptr);
-      const std::unique_ptr<sqlite3_stmt, decltype(&sqlite3_finalize)> row(prepared,
-                                                                           sqlite3_finalize);
+      const std::unique_ptr<sqlite3_stmt, decltype(&sqlite3_finalize)> owner(prepared,
+                                                                             sqlite3_finalize);
       for (int place = 1; const auto& each : values) {
         if (code != SQLITE_OK) break;
         const auto* bytes = std::get_if<std::string_view>(&each);
-        code = bytes ? sqlite3_bind_blob64(prepared, place++, bytes->data(), bytes->size(), nullptr)
+        // A null pointer would mean NULL.
+        code = bytes ? sqlite3_bind_blob64(prepared, place++, bytes->empty() ? "" : bytes->data(),
+                                           bytes->size(), nullptr)
                      : sqlite3_bind_int64(prepared, place++, std::get<std::int64_t>(each));
       }
       if (code == SQLITE_OK) code = sqlite3_step(prepared);
-      if (code == SQLITE_DONE || (code == SQLITE_ROW && sqlite3_column_count(prepared) < 2))
-        return {};
+      if (code == SQLITE_DONE) return std::nullopt;
       if (code == SQLITE_ROW) {
-        const auto* bytes = static_cast<const char*>(sqlite3_column_blob(prepared, 1));
-        return {sqlite3_column_int64(prepared, 0),
-                {bytes, bytes + sqlite3_column_bytes(prepared, 1)}};
+        const int columns = sqlite3_column_count(prepared);
+        row found{sqlite3_column_int64(prepared, 0)};
+        if (columns > 1) {
+          const auto* bytes = static_cast<const char*>(sqlite3_column_blob(prepared, 1));
+          found.bytes.assign(bytes, bytes + sqlite3_column_bytes(prepared, 1));
+        }
+        if (columns > 2) found.other_number = sqlite3_column_int64(prepared, 2);
+        return found;
       }
       if (code != SQLITE_BUSY || stores::milliseconds_until(link.deadline) == 0) fail(link);
     }

@@ -1,0 +1,132 @@
+#include "tenants/format.hpp"
+
+#include <algorithm>
+#include <climits>
+
+#include "tenants/tenants.pb.h"
+
+namespace lifering::tenants_detail {
+namespace {
+
+static_assert(static_cast<int>(operation::erase) == pb::Request::Operation_MAX);
+static_assert(static_cast<int>(reply_type::in_progress) == pb::Outcome_MAX);
+
+bool parse(std::string_view bytes, google::protobuf::MessageLite& into) {
+  return bytes.size() <= INT_MAX &&
+         into.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+}
+
+std::uint64_t to_number(store_time time) {
+  return static_cast<std::uint64_t>(time.time_since_epoch().count());
+}
+
+/// Limits the time to the year 4199, so that no sum overflows and every store can keep it.
+store_time to_time(std::uint64_t number) {
+  return store_time(std::chrono::milliseconds(std::min(number, std::uint64_t{1} << 46)));
+}
+
+}  // namespace
+
+std::string encode(const request& value) {
+  pb::Request out;
+  out.set_operation(static_cast<pb::Request::Operation>(value.type));
+  out.set_key(value.key);
+  if (!value.body.empty()) out.set_body(value.body);
+  if (!value.idempotency_key.empty()) out.set_idempotency_key(value.idempotency_key);
+  out.set_caller(value.caller);
+  out.set_number(value.number);
+  out.set_holder(value.holder);
+  out.set_deadline_ms(value.deadline);
+  out.set_expires_ms(to_number(value.expires));
+  out.set_is_repeat(value.is_repeat);
+  return out.SerializeAsString();
+}
+
+bool decode(std::string_view bytes, request& value) {
+  pb::Request in;
+  if (!parse(bytes, in) || in.key().empty() || in.key().size() > key_max ||
+      in.idempotency_key().size() > idempotency_key_max)
+    return false;
+  value = {pb::Request::Operation_IsValid(in.operation()) ? static_cast<operation>(in.operation())
+                                                          : operation::unknown,
+           std::string(in.key()),
+           std::string(in.body()),
+           std::string(in.idempotency_key()),
+           in.caller(),
+           in.number(),
+           in.holder(),
+           in.deadline_ms(),
+           to_time(in.expires_ms()),
+           in.is_repeat()};
+  return true;
+}
+
+std::string encode(const reply& value) {
+  pb::Reply out;
+  out.set_outcome(static_cast<pb::Outcome>(value.type));
+  out.set_text(value.text);
+  out.set_caller(value.caller);
+  out.set_number(value.number);
+  out.set_member(value.new_ticket.member);
+  out.set_steady_ms(value.new_ticket.steady);
+  out.set_store_ms(to_number(value.new_ticket.store));
+  return out.SerializeAsString();
+}
+
+bool decode(std::string_view bytes, reply& value) {
+  pb::Reply in;
+  if (!parse(bytes, in)) return false;
+  const bool is_known = in.outcome() != pb::NO_OUTCOME && pb::Outcome_IsValid(in.outcome());
+  value = {
+      is_known ? static_cast<reply_type>(in.outcome()) : reply_type::retry,
+      is_known ? std::string(in.text()) : "its holder's reply is of a later version of lifering",
+      {in.member(), in.steady_ms(), to_time(in.store_ms())},
+      in.caller(),
+      in.number()};
+  return true;
+}
+
+std::string encode(const answer& value) {
+  pb::Answer out;
+  out.set_outcome(static_cast<pb::Outcome>(value.type));
+  out.set_text(value.text);
+  out.set_request_hash(value.request_hash);
+  return out.SerializeAsString();
+}
+
+answer decode_answer(std::string_view bytes) {
+  if (bytes.empty())
+    return {reply_type::forgotten,
+            "the tenant was erased after this change, and the answer with it"};
+  pb::Answer in;
+  if (!parse(bytes, in) || in.outcome() < pb::ANSWERED || in.outcome() > pb::FORGOTTEN)
+    return {reply_type::forgotten,
+            "its answer is damaged, or a later version of lifering wrote it"};
+  return {static_cast<reply_type>(in.outcome()), std::string(in.text()), in.request_hash()};
+}
+
+std::string encode(const sealed_message& value) {
+  pb::Envelope out;
+  if (!value.key_id.empty()) out.set_key_id(value.key_id);
+  out.set_nonce(value.nonce);
+  out.set_ciphertext(value.ciphertext);
+  return out.SerializeAsString();
+}
+
+bool decode(std::string_view bytes, sealed_message& value) {
+  pb::Envelope in;
+  if (!parse(bytes, in)) return false;
+  value = {std::string(in.key_id()), std::move(*in.mutable_nonce()),
+           std::move(*in.mutable_ciphertext())};
+  return true;
+}
+
+std::string own_answer_name(const request& asked) {
+  return "request:" + std::to_string(asked.caller) + ':' + std::to_string(asked.number);
+}
+
+std::string answer_name(const request& asked) {
+  return asked.idempotency_key.empty() ? own_answer_name(asked) : "key:" + asked.idempotency_key;
+}
+
+}  // namespace lifering::tenants_detail

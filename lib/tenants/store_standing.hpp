@@ -1,0 +1,109 @@
+// Decides from the regular checks of the state store whether this member may serve tenants, and
+// whether it should leave them to the others. It uses no thread and no clock.
+#pragma once
+
+#include <chrono>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "base/text.hpp"
+#include "base/time.hpp"
+#include "tenants/format.hpp"
+
+namespace lifering::tenants_detail {
+
+/// What this member knows about its state store.
+class store_standing {
+ public:
+  /// The pause between two checks, and the shorter one while something is wrong.
+  static constexpr std::chrono::milliseconds interval{2000};
+  static constexpr std::chrono::milliseconds retry_interval{250};
+  /// After failing for this long we ask peers whether they do better. It is longer than
+  /// `success_counts_for`, so that a peer's success from before a common outage doesn't count.
+  static constexpr std::chrono::milliseconds patience{3000};
+  static constexpr std::chrono::milliseconds success_counts_for{2500};
+  /// For how long the store must work before we take back the tenants that we have given away.
+  static constexpr std::chrono::milliseconds probation{5000};
+
+  explicit store_standing(std::string cluster) : cluster_(std::move(cluster)) {}
+
+  /// Whether `found` has yet to be compared with the id that the group keeps in its lease store.
+  bool must_compare(const state_group& found) const {
+    return found.cluster == cluster_ && (found.id != accepted_.id || is_in_doubt_ || !may_serve());
+  }
+  /// The lease store has lost writes, and so perhaps the id.
+  void doubt() { is_in_doubt_ = true; }
+
+  /// Takes what the state store has for the group, and the id from the lease store if
+  /// must_compare(). Returns whether the tenants in memory must be loaded again.
+  bool opened(const state_group& found, const std::optional<result<std::string>>& group_id) {
+    if (found.cluster != cluster_) {
+      objection_ = "the state store has these tenants for the cluster " +
+                   base::quoted(found.cluster) + ", and ours is " + base::quoted(cluster_) +
+                   "; give each service a tenants_options::name of its own, or after a renaming "
+                   "change the cluster in the store's table of groups";
+    } else if (group_id && !*group_id) {
+      if (found.id != accepted_.id)
+        objection_ = "the state store can't be checked: " + group_id->message;
+    } else if (group_id && group_id->value != std::to_string(found.id)) {
+      objection_ = "the state store is not the one that this group has used: it has the id " +
+                   std::to_string(found.id) + " instead of " + base::escaped(group_id->value, "") +
+                   "; correct its address, or if it is right, change the id in its table of groups";
+    } else {
+      objection_.clear();
+      is_in_doubt_ = false;
+      const state_group before = std::exchange(accepted_, found);
+      return before.id != 0 && (before.id != found.id || before.edition != found.edition);
+    }
+    return false;
+  }
+
+  /// Reports the end of a check that began at `began`. `error` is empty after a success.
+  void checked(base::time_point began, const std::string& error) {
+    if (error.empty() != error_.empty()) changed_at_ = began;
+    error_ = error;
+    checked_at_ = began;
+    // The peer has answered before this check began, so the store hasn't merely come back for all.
+    const bool does_peer_better = std::exchange(has_working_peer_, false);
+    if (!error.empty() && does_peer_better) has_stepped_aside_ = true;
+    if (error.empty() && began >= changed_at_ + probation) has_stepped_aside_ = false;
+  }
+  bool must_ask_peers(base::time_point now) const {
+    return !error_.empty() && !abstains() && now >= changed_at_ + patience;
+  }
+  /// Reports that a peer has answered that the store works for it.
+  void peer_works() { has_working_peer_ = true; }
+  /// Our answer to a peer that asks.
+  bool works(base::time_point now) const {
+    return may_serve() && error_.empty() && now < checked_at_ + success_counts_for;
+  }
+
+  /// Whether the store is known to be that of our group.
+  bool may_serve() const { return accepted_.id != 0 && objection_.empty(); }
+  /// Whether this member should hold no tenants.
+  bool abstains() const { return !may_serve() || has_stepped_aside_; }
+  /// What is wrong, for the operator; or empty.
+  std::string trouble() const {
+    if (!objection_.empty()) return "this member takes no tenants, because " + objection_;
+    if (error_.empty()) return has_stepped_aside_ ? "the state store has just come back" : "";
+    return (has_stepped_aside_ ? "this member leaves its tenants to the others, because " : "") +
+           ("the state store fails for this member: " + error_);
+  }
+  std::chrono::milliseconds pause() const {
+    return error_.empty() && (accepted_.id != 0 || !objection_.empty()) ? interval : retry_interval;
+  }
+
+ private:
+  const std::string cluster_;
+  state_group accepted_;   ///< What the store had when we last found it right. The id is 0 before.
+  std::string objection_;  ///< Why the store is the wrong one.
+  bool is_in_doubt_ = false;
+  std::string error_;              ///< Of the last check.
+  base::time_point checked_at_{};  ///< When the last check began.
+  base::time_point changed_at_{};  ///< When the checks began to fail, or to succeed again.
+  bool has_working_peer_ = false;
+  bool has_stepped_aside_ = false;
+};
+
+}  // namespace lifering::tenants_detail

@@ -1,0 +1,49 @@
+// Any bytes as a message between the members of a group of tenants, and as a stored answer. What is
+// accepted must survive being encoded and decoded again, and a holder must bear it.
+#include "fuzz/fuzz_target.hpp"
+#include "tenants/holder.hpp"
+
+namespace lifering::fuzz {
+namespace {
+
+using namespace tenants_detail;
+
+struct echo final : tenant {
+  explicit echo(std::string_view stored) : text(stored) {}
+  std::string change(std::string_view request) override { return text = request; }
+  std::string read(std::string_view) const override { return text; }
+  std::string encode() const override { return text; }
+  std::string text;
+};
+
+template <class Value>
+std::optional<Value> round_trip(std::string_view bytes) {
+  Value value, again;
+  if (!decode(bytes, value)) return std::nullopt;
+  LIFERING_CHECK(decode(encode(value), again) && again == value);
+  return value;
+}
+
+}  // namespace
+
+void run(bytes_view input) {
+  const std::string_view bytes = as_text(input);
+  round_trip<sealed_message>(bytes);
+  round_trip<reply>(bytes);
+  const answer kept = decode_answer(bytes);
+  LIFERING_CHECK(is_final(kept.type) && decode_answer(encode(kept)) == kept);
+
+  const auto asked = round_trip<request>(bytes);
+  if (!asked) return;
+  const tenants_options options;
+  const tenant_factory make = make_tenant<echo>;
+  holder machine(asked->key, options, make, base::rng(1));
+  const member_snapshot now{{asked->holder}, true};
+  machine.begin({*asked, *asked}, now);
+  state_record found{1, "state"};
+  if (asked->is_repeat) found.answers.push_back({answer_name(*asked), asked->body});
+  if (machine.loaded({{}, found}, now) == holder::need::save)
+    LIFERING_CHECK(machine.write().answers.size() == 1);
+}
+
+}  // namespace lifering::fuzz

@@ -1,0 +1,114 @@
+"""Runs each statement of the guide's tenant-data.md beside a running member.
+
+    data_page_test.py ONE_MEMBER PostgreSQL|SQLite
+"""
+import contextlib
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/support"))
+import servers
+
+PROGRAM, KIND = os.path.abspath(sys.argv[1]), sys.argv[2]
+unused = {section.partition("\n")[0]: [text for kinds, text in re.findall(r"```sql\n-- (.*?)\n(.*?)```", section, re.S) if KIND in kinds]
+          for section in (ROOT / "examples/guide/tenant-data.md").read_text().split("\n## ")}
+ACME, ODD = '{"balance": 5}', '{"balance": 7, "note": "\\"ü\\", \\\\"}'
+
+
+def run(statements):
+    return subprocess.check_output(client, input=statements, text=True)
+
+
+def follow(heading):
+    return run(unused[heading].pop(0))
+
+
+@contextlib.contextmanager
+def member(cluster="shop"):
+    with contextlib.ExitStack() as own:
+        process = servers.start(own, [PROGRAM, cluster, "leases", address], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+        def comes_to(line, pattern):
+            def ask():
+                print(line, file=process.stdin, flush=True)
+                return process.stdout.readline()[:-1]
+            return servers.eventually(lambda: re.fullmatch(pattern, ask()), ask)
+        yield comes_to
+
+
+with contextlib.ExitStack() as cleanup:
+    os.chdir(cleanup.enter_context(tempfile.TemporaryDirectory()))
+    if KIND == "PostgreSQL":
+        server = servers.Postgres(cleanup)
+        address = os.environ["DATABASE"] = server.address
+        os.environ["PATH"] = f"{server.programs}:{os.environ['PATH']}"
+        client = ["psql", "-XqAt", "-v", "ON_ERROR_STOP=1", address]
+    elif shutil.which("sqlite3"):
+        address = os.path.abspath("tenants.db")
+        client = ["sqlite3", "-bail", "-cmd", ".timeout 60000", address]
+    else:
+        sys.exit("SKIPPED: sqlite3 is not installed")
+
+    with member() as comes_to:
+        def set_state(key, state):
+            comes_to(f"set {key} {state}", re.escape(state))
+
+        def has(key, state):
+            comes_to(f"read {key}", re.escape(state))
+
+        for key, state in ("acme", ACME), ("o'dd,\\", ODD), ("gone", "{}"):
+            set_state(key, state)
+        comes_to("erase gone", "")
+        assert (listed := follow("List and query")) == "acme|5\no'dd,\\|7\n", listed
+        follow("Export")
+        follow("Back up")
+
+        # The import meets a changed tenant, an erased one, and one that is in memory as new.
+        set_state("acme", "{}")
+        comes_to("erase o'dd,\\", "")
+        has("new", "")
+        with open("tenants.csv", "a") as exported:
+            exported.write("new,{}\n")
+        follow("Import")
+        for key, state in ("acme", ACME), ("o'dd,\\", ODD), ("new", "{}"):
+            has(key, state)
+        assert run("SELECT count(expires_at) FROM lifering_tenants WHERE length(state) > 0") == "0\n"
+
+        set_state("acme", "broken")
+        run("UPDATE lifering_tenants_groups SET edition = 77")
+        comes_to("read acme", ".*this is no JSON")
+        follow("Repair")
+        has("acme", '{"balance": 0}')
+
+        follow("Restore")
+        has("acme", ACME)
+        has("new", "")
+        set_state("new", "{1}")
+
+        # An empty record goes when its time has come, and no other does.
+        comes_to("erase gone", "")
+        past = "now()" if KIND == "PostgreSQL" else "1"
+        run(f"UPDATE lifering_tenants SET expires_at = {past} WHERE expires_at IS NOT NULL; UPDATE lifering_tenants_answers SET expires_at = {past}")
+        counts = "SELECT count(*) FROM lifering_tenants; SELECT count(*) FROM lifering_tenants_answers"
+        servers.eventually(lambda: run(counts) == "3\n0\n", lambda: run(counts))
+
+    if KIND == "PostgreSQL":
+        run("CREATE ROLE shop LOGIN")
+        follow("The tables")
+        address += " user=shop"
+    with member("new-name") as comes_to:
+        comes_to("read acme", '.*for the cluster "shop".*')
+        follow("Accept another cluster or store")
+        set_state("other", "{}")
+        run("UPDATE lifering_tenants_groups SET id = 1")
+        right = comes_to("read acme", r".*has the id 1 instead of (\d+);.*")[1]
+        run(unused["Accept another cluster or store"].pop(0).replace("12345", right))
+        has("acme", ACME)
+
+assert not any(unused.values()), unused
