@@ -68,6 +68,7 @@ set(rules
   "lib/tenants/stores            : std impure system public base stores"
   "lib/tenants/envelope.hpp      : std impure value base tenants sodium"
   "lib/tenants/format.cpp        : std tenants protobuf"
+  "lib/tenants/links.cpp         : std impure public base net tenants"
   "lib/tenants/shell.hpp         : std impure public base tenants"
   "lib/tenants/store_queue.hpp   : std impure public base tenants"
   "lib/tenants/store_watch.hpp   : std impure public base tenants"

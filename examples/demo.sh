@@ -230,7 +230,7 @@ first_free_port() {
   while true; do
     first=$((20000 + RANDOM % 10000))
     for ((port = first; port < first + 2 * ${#names[@]}; port++)); do
-      ! grep -qi ":$(printf %04x "$port") " /proc/net/{tcp,tcp6,udp,udp6} 2>/dev/null || continue 2
+      ! grep -qiE ":($(printf '%04x|%04x' "$port" $((port + 2000)))) " /proc/net/{tcp,tcp6,udp,udp6} 2>/dev/null || continue 2
     done
     echo "$first"
     return

@@ -126,7 +126,7 @@ def _ownership():
 def _tenants():
     machine = ["lib/tenants/caller.cpp", "lib/tenants/format.cpp", "lib/tenants/holder.cpp"]
     layers = [_layer("tenants_machine", machine), _layer("tenants", ["lib/tenants/*.cpp"], exclude = machine)]
-    _part("tenants", layers + [_messages("tenants", ["tenants"])], uses = ["@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
+    _part("tenants", layers + [_messages("tenants", ["tenants"])], uses = [_ASIO, "@libsodium", "@protobuf//:protobuf_lite"], base = ":ownership")
     _part("sqlite", ["lib/tenants/stores/sqlite.cpp"], uses = ["@sqlite3"], base = ":tenants")
 
 def lifering_targets():

@@ -52,6 +52,7 @@ spec:
     metadata:
       labels: {app: tenant-service, app.kubernetes.io/part-of: lifering}
       # Members must talk to each other directly, since a sidecar may end before its member has handed over.
+      # With lifering::tenants, add its port 9946 here and in the NetworkPolicy.
       annotations:
         traffic.sidecar.istio.io/excludeInboundPorts: "7946"
         traffic.sidecar.istio.io/excludeOutboundPorts: "7946"

@@ -12,8 +12,10 @@
 #include <vector>
 
 #include "environment.hpp"
-#include "http_client.hpp"
+#include "http_server.hpp"
 // These come after Boost, so that <lifering/asio.hpp> uses it.
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/thread_pool.hpp>
 #include <lifering/asio.hpp>
 #include <lifering/balancer.hpp>
 #include <lifering/cache.hpp>
@@ -85,20 +87,14 @@ int main() try {
   cluster.start();
 
   // Each cart is in the memory of one member. The balancer moves hot tenants to less busy members.
-  web::poster peers;
   lifering::balancer balancer(cluster);
   const auto make_cart = [](const std::string& tenant, std::string_view stored) {
     return std::make_unique<cart>(cluster.name() + " holds the cart of " + tenant, stored);
   };
   lifering::tenants carts(cluster, lifering::postgres_lease_store(variable("DATABASE")),
                           lifering::postgres_state_store(variable("DATABASE")), make_cart,
-                          {.send = std::bind_front(&web::poster::post, &peers, "/lifering"),
-                           .on_request = [&](const std::string& key) { balancer.count(key); },
+                          {.on_request = [&](const std::string& key) { balancer.count(key); },
                            .lease = 1ms * number_variable("LEASE_MS", 4000)});
-  const auto from_peer = [&](web::request& in) -> awaitable<response> {
-    std::string reply = co_await lifering::async_receive(carts, in.body(), use_awaitable);
-    co_return response(web::status::ok, 11, std::move(reply));
-  };
 
   // All members share one cache of prices.
   lifering::cache_node caches(cluster, {.replicas = number_variable("CACHE_REPLICAS", 1)});
@@ -157,8 +153,7 @@ int main() try {
                          {{web::verb::put, "/prices/{name}/{number}", put_price},
                           {web::verb::put, "/cart/{name}/{number}", change_cart},
                           {web::verb::post, "/cart/{name}", change_cart},
-                          {web::verb::get, "/cart", show_cart},
-                          {web::verb::post, "/lifering", from_peer}});
+                          {web::verb::get, "/cart", show_cart}});
 
   cluster.serve_when_joined();
   return exit_code(cluster.wait_for_end());

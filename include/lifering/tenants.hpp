@@ -3,18 +3,18 @@
 //
 //     lifering::tenants carts(cluster, lifering::postgres_lease_store(database),
 //                             lifering::postgres_state_store(database),
-//                             lifering::make_tenant<cart>, {.send = post_to_member});
+//                             lifering::make_tenant<cart>);
 //
 //     // For a client's request:
 //     carts.change("acme", "add anvil", [](lifering::result<std::string> answer) { ... });
-//     // For what post_to_member() of another member has sent:
-//     carts.receive(body, [](std::string reply) { ... });
+//
+// The members bring each request to the tenant's holder, on a TCP port of their own.
 //
 // Guarantees:
 //   1. A change that succeeds was applied exactly once, and was stored before its answer. One that
 //      fails was applied once or not at all.
 //   2. The requests of one tenant are linearizable.
-//   3. Neither guarantee depends on your transport, which may lose, delay, repeat, swap or invent
+//   3. Neither guarantee depends on the network, which may lose, delay, repeat, swap or invent
 //      messages. The first doesn't depend on leases or the members' clocks either. It holds with
 //      two holders, a paused machine and a wiped lease store, as long as the state store keeps what
 //      it has acknowledged, and its clock isn't set back behind something that has expired.
@@ -34,8 +34,9 @@
 //   - A member takes no tenants, and is not ready, if its state store is not the one that its group
 //     has used, or has tenants of this `name` for another cluster. A copy of a store passes for it.
 //   - A member that alone has lost the state store hands its tenants to the others within seconds.
-//   - Without `options::keys`, whoever reaches receive() can read and change any tenant. With them,
-//     messages are encrypted and authenticated, and follow the keyring's mode and rotation.
+//   - Without `options::keys`, whoever reaches that port or receive() can read and change any
+//     tenant. With them, messages are encrypted and authenticated, and follow the keyring's mode
+//     and rotation.
 #pragma once
 
 #include <chrono>
@@ -93,7 +94,8 @@ struct LIFERING_API tenants_options {
   /// never.
   using reply_handler = std::function<void(std::string_view reply)>;
 
-  /// Required. Brings `message` to tenants::receive() of the member whose `member::service` is
+  /// Optional, for a network in which members can reach each other only through your own RPC.
+  /// Brings `message` to tenants::receive() of the member whose `member::service` is
   /// `address`, and passes whatever comes back to `on_reply`, whatever its status. If nothing comes
   /// back, pass an error text, which shows in the error of the request. Both are binary data.
   ///
@@ -101,6 +103,18 @@ struct LIFERING_API tenants_options {
   /// about ten seconds, and never repeat one: lifering does that after a second.
   std::function<void(const std::string& address, std::string message, reply_handler on_reply)>
       send{};
+
+  /// The `IP:PORT` for TCP connections from other members, to which `options::allow` applies too.
+  /// Port 0 lets the system choose.
+  ///
+  /// Empty means the cluster's address with its port plus 2000, so 9946 by default, or any free
+  /// port if the cluster's is 0 or above 63535. A member's second `tenants` object needs another
+  /// port. With `send`, empty means no port.
+  std::string bind{};
+
+  /// The `IP:PORT` at which other members reach that port. Empty: `bind`, with the cluster's
+  /// advertised IP address in place of a wildcard.
+  std::string advertise{};
 
   /// Called on the member that holds the tenant for each request, on any thread. Call
   /// balancer::count() in it.
@@ -160,12 +174,12 @@ struct tenants_status {
   std::uint64_t undecodable = 0;   ///< Loads of a record that could not be decoded.
   std::uint64_t rollbacks = 0;     ///< How often the state store has lost acknowledged writes.
   std::uint64_t timeouts = 0;      ///< Requests through this member that have timed out.
-  std::uint64_t bad_messages = 0;  ///< Calls of receive() with something that no member has sent.
+  std::uint64_t bad_messages = 0;  ///< Received messages that no member has sent.
 };
 
 /// Serves this member's share of the tenants. Every function may be called from any thread.
 /// <lifering/callback.hpp> describes the forms with a callback, and <lifering/asio.hpp> has those
-/// with a completion token. Don't use a blocking form on a thread that your transport needs. After
+/// with a completion token. Don't use a blocking form on a thread that your `send` needs. After
 /// fork(), the child may only destroy the object.
 ///
 /// A tenant's key has 1 to 1024 bytes. After these errors a request has not been applied:
@@ -186,13 +200,13 @@ struct tenants_status {
 ///   - errc::canceled and errc::stopped.
 class LIFERING_API tenants {
  public:
-  /// Joins the group, and returns without waiting for a store. The cluster needs an
-  /// `options::service`, must have been started, and must outlive this object. The member takes
-  /// tenants while its phase is `serving`, so start it as `joining`, and let it serve when your
-  /// port is open. Keep that open until the member has left. Throws what the constructor of
-  /// `ownership` throws.
+  /// Opens the port, joins the group, and returns without waiting for a store. The cluster must
+  /// have been started, and must outlive this object. The member takes tenants while its phase is
+  /// `serving`. Throws what the constructor of `ownership` throws, and the error of a port that
+  /// can't be opened. With `send`, the cluster needs an `options::service`; let the member serve
+  /// only once that is open, and keep it open until the member has left.
   tenants(cluster& members, std::shared_ptr<lease_store> leases,
-          std::shared_ptr<state_store> states, tenant_factory make, tenants_options options);
+          std::shared_ptr<state_store> states, tenant_factory make, tenants_options options = {});
 
   /// Ends the open requests with errc::stopped, and waits for their callbacks and for running calls
   /// of your functions. So whatever those use must outlive this object. No change is lost if the

@@ -6,10 +6,13 @@ lifering_layer(tenants_machine SOURCES caller.cpp format.cpp holder.cpp ${messag
 target_include_directories(lifering_tenants_machine SYSTEM PRIVATE
   ${CMAKE_CURRENT_BINARY_DIR}/generated/tenants ${CMAKE_CURRENT_BINARY_DIR}/generated)
 
-lifering_layer(tenants SOURCES shell.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
+lifering_layer(tenants SOURCES links.cpp shell.cpp store_watch.cpp tenants.cpp testing.cpp LINKS lifering lifering::sodium)
 
 lifering_companion(tenants LINKS lifering::protobuf lifering::sodium)
 target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_tenants_machine>)
+if(BUILD_SHARED_LIBS)
+  target_sources(lifering-tenants PRIVATE $<TARGET_OBJECTS:lifering_net_carriers>)
+endif()
 target_link_libraries(lifering-tenants PUBLIC lifering-ownership)
 
 # The state store for PostgreSQL is part of lifering::postgres; see ../ownership.

@@ -150,6 +150,14 @@ void caller::handle_reply(std::uint64_t number, const std::string& address, repl
   if (now + pause < pending.due) schedule(pending, now + pause, "");
 }
 
+void caller::hurry(std::uint64_t number, time_point now) {
+  const auto found = calls_.find(number);
+  if (found == calls_.end()) return;
+  call& pending = found->second;
+  if (!pending.address.empty() && pending.due <= now && now < pending.deadline)
+    make_attempt(pending, now);
+}
+
 void caller::end(std::uint64_t number, result<std::string> outcome) {
   const auto ended = calls_.extract(number);
   if (!ended) return;

@@ -58,6 +58,9 @@ class caller {
   /// Handles a reply from `address` to any attempt of that request, however late. If another
   /// attempt is needed, a later advance() makes it.
   void handle_reply(std::uint64_t number, const std::string& address, reply got, time_point now);
+  /// Makes that request's next attempt without waiting for advance(), if it is due and goes to
+  /// another member.
+  void hurry(std::uint64_t number, time_point now);
   /// Takes a ticket of the member at `address`, which is empty for this member.
   void take_ticket(const std::string& address, const ticket& given, time_point now);
   /// Ends the request, unless it has ended.

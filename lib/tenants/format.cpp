@@ -39,6 +39,7 @@ std::string encode(const request& value) {
   out.set_deadline_ms(value.deadline);
   out.set_expires_ms(to_number(value.expires));
   out.set_is_repeat(value.is_repeat);
+  out.set_wants_port(value.wants_port);
   return out.SerializeAsString();
 }
 
@@ -57,7 +58,8 @@ bool decode(std::string_view bytes, request& value) {
            in.holder(),
            in.deadline_ms(),
            to_time(in.expires_ms()),
-           in.is_repeat()};
+           in.is_repeat(),
+           in.wants_port()};
   return true;
 }
 

@@ -38,6 +38,8 @@ struct request {
   store_time expires{};
   /// An earlier attempt may have been executed. This is only a hint that saves a refused write.
   bool is_repeat = false;
+  /// A redirect should name the holder's port for tenants, and not its member::service.
+  bool wants_port = false;
 
   friend bool operator==(const request&, const request&) = default;
 };

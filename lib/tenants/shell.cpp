@@ -59,6 +59,12 @@ void shell::start(std::shared_ptr<lease_store> leases) {
                                   .idle_timeout = options_.idle_timeout,
                                   .is_default_ring = options_.is_default_ring});
   try {
+    keys_->abstain(true);
+    if (!options_.send || !options_.bind.empty()) {
+      links_.emplace(cluster_, options_, static_cast<links::listener&>(*this));
+      cluster_.update({.services = {{port_service_, links_->address()}}});
+      links_->start();
+    }
     extension(cluster_).attach(*this, options_.name + " store");
     report();
     store_.start();
@@ -79,6 +85,7 @@ void shell::stop() {
       caller_.end(number, {{errc::stopped, stopped_text}, {}});
   });
   timer_thread_ = {};
+  if (links_) links_->flush();
   watch_.stop();
   // Wait for running callbacks, since one may be making a new call, which uses `keys_`.
   callbacks_->flush();
@@ -87,6 +94,12 @@ void shell::stop() {
   for (unsigned left = 0; (left = running_batches_) != 0;)
     running_batches_.wait(left);
   store_.stop();
+  if (links_) {
+    links_->stop();
+    static_cast<void>(base::run_catching([&] {
+      cluster_.update({.services = {{port_service_, ""}}});
+    }));
+  }
   workers_.finish(0, std::chrono::years{1});
   callbacks_->flush();
 }
@@ -126,6 +139,7 @@ void shell::drive(auto input) {
 
 std::function<void()> shell::begin(request asked, milliseconds timeout, result_handler done) {
   std::uint64_t number = 0;
+  asked.wants_port = !options_.send;
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     if (is_stopped_) return done({{errc::stopped, stopped_text}, {}});
     caller_.take_ticket("", own_ticket(now), now);
@@ -144,12 +158,16 @@ void shell::end(std::uint64_t number, const result<>& error) {
 void shell::handle_reply(std::uint64_t number, const std::string& address, reply got) {
   drive([&](time_point now) LIFERING_REQUIRES(mutex_) {
     caller_.handle_reply(number, address, std::move(got), now);
+    // The application's `send` may be called only on the timer thread.
+    if (!options_.send) caller_.hurry(number, now);
   });
 }
 
 void shell::send(const caller::attempt& made) {
-  const auto on_reply = [weak = weak_from_this(), address = made.address,
-                         number = made.asked.number](std::string_view bytes) {
+  if (!options_.send)
+    return links_->send(made.address, made.asked.number, envelope_.seal(made.asked));
+  const auto take_reply = [weak = weak_from_this(), address = made.address,
+                           number = made.asked.number](std::string_view bytes) {
     const auto self = weak.lock();
     if (!self) return;
     auto got = self->envelope_.open<reply>(bytes);
@@ -159,8 +177,8 @@ void shell::send(const caller::attempt& made) {
     }
     self->handle_reply(number, address, *std::move(got));
   };
-  const auto call = [&] { options_.send(made.address, envelope_.seal(made.asked), on_reply); };
-  if (const result<> sent = base::run_catching(call); !sent) on_reply(sent.message);
+  const auto call = [&] { options_.send(made.address, envelope_.seal(made.asked), take_reply); };
+  if (const result<> sent = base::run_catching(call); !sent) take_reply(sent.message);
 }
 
 void shell::run_timers() {
@@ -177,26 +195,79 @@ void shell::run_timers() {
   }
 }
 
+// --- Our connections ---
+
+bool shell::on_request(links::link_id from, std::string_view message) {
+  auto asked = open_request(message);
+  if (!asked) return false;
+  auto answer = [this, from, id = asked->caller, number = asked->number](reply made) {
+    links_->reply(from, seal_reply(std::move(made), id, number));
+  };
+  // Even a read goes to a worker, because a slow one would hold up all connections.
+  serve(*std::move(asked), std::move(answer), 0);
+  return true;
+}
+
+std::optional<std::uint64_t> shell::on_reply(const std::string& address, std::string_view message) {
+  auto got = envelope_.open<reply>(message);
+  if (!got) return std::nullopt;
+  const std::uint64_t number = got->number;
+  handle_reply(number, address, *std::move(got));
+  return number;
+}
+
+void shell::on_failure(const std::string& address, std::uint64_t number,
+                       const std::string& reason) {
+  handle_reply(number, address,
+               {reply_type::retry, "can't reach its holder at " + address + ": " + reason});
+}
+
+void shell::on_unreachable(const std::string& address, const std::string& reason) {
+  if (is_stopped_) return;
+  for (const member& each : cluster_.members()) {
+    const auto port = each.services.find(port_service_);
+    // A member that gossip doesn't reach either is reported as such.
+    if (port == each.services.end() || port->second != address || each.state != member_state::alive)
+      continue;
+    const base::unique_lock lock(mutex_);
+    note_trouble(
+        trouble_kind::unreachable,
+        "can't reach the tenants of " + base::quoted(each.name) + " at " + address + ": " + reason);
+  }
+}
+
+void shell::on_port_trouble(const std::string& text) {
+  const base::unique_lock lock(mutex_);
+  note_trouble(trouble_kind::port, text);
+}
+
+std::string shell::first_message() const {
+  return envelope_.seal(request{operation::unknown, "-"});
+}
+
 // --- The requests that we are asked to serve ---
+
+std::optional<request> shell::open_request(std::string_view message) {
+  auto asked = envelope_.open<request>(message);
+  if (asked) return asked;
+  const base::unique_lock lock(mutex_);
+  ++status_.bad_messages;
+  return std::nullopt;
+}
+
+std::string shell::seal_reply(reply made, std::uint64_t caller_id, std::uint64_t number) const {
+  made.new_ticket = own_ticket(boot_time());
+  made.caller = caller_id;
+  made.number = number;
+  return envelope_.seal(made);
+}
 
 void shell::receive(std::string_view message,
                     std::shared_ptr<async_detail::completion<std::string>> done) {
-  auto asked = envelope_.open<request>(message);
-  if (!asked) {
-    base::unique_lock lock(mutex_);
-    ++status_.bad_messages;
-    lock.unlock();
-    return done->complete(
-        "this is no message of a member; check that both have the same cluster id, keys and "
-        "tenants_options::name, and that the transport keeps every byte\n");
-  }
-  auto answer = [this, done = std::move(done), id = asked->caller,
-                 number = asked->number](reply made) {
-    made.new_ticket = own_ticket(boot_time());
-    made.caller = id;
-    made.number = number;
-    done->complete(envelope_.seal(made));
-  };
+  auto asked = open_request(message);
+  if (!asked) return done->complete(bad_message_text);
+  auto answer = [this, done = std::move(done), id = asked->caller, number = asked->number](
+                    reply made) { done->complete(seal_reply(std::move(made), id, number)); };
   if (asked->type == operation::read && has_valid_ticket(*asked, id_, steady_of(boot_time()))) {
     if (auto made = read_at_once(asked->key, asked->body)) return answer(*std::move(made));
   }
@@ -232,10 +303,17 @@ void shell::serve(request asked, reply_handler done, std::uint64_t own_number) {
                  if (own_number != 0 && entered.error == errc::stopped)
                    return self->end(own_number, entered);
                  if (!other) return done({reply_type::retry, self->explain(entered.message)});
-                 if (!other->service.empty()) return done({reply_type::redirect, other->service});
-                 done({reply_type::retry, "its holder " + base::quoted(other->name) +
-                                              " has no address; set options::service there"});
+                 done(self->redirect_to(*other, asked.wants_port));
                });
+}
+
+reply shell::redirect_to(const member& other, bool wants_port) const {
+  const auto port = other.services.find(port_service_);
+  if (wants_port && port != other.services.end()) return {reply_type::redirect, port->second};
+  if (!wants_port && !other.service.empty()) return {reply_type::redirect, other.service};
+  return {reply_type::retry, "its holder " + base::quoted(other.name) + " has no address; set " +
+                                 (wants_port ? "tenants_options::bind" : "options::service") +
+                                 " there"};
 }
 
 void shell::admit(admitted_request entered) {
@@ -390,7 +468,8 @@ void shell::note_trouble(trouble_kind kind, const std::string& text) {
   const bool is_grave =
       kind == trouble_kind::rollback || (kind == trouble_kind::standing && !watch_.may_serve());
   // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
-  // "a record that can't be decoded", "this member takes no tenants"
+  // "a record that can't be decoded", "this member takes no tenants",
+  // "can't reach the tenants of", "turned away by the allow list"
   log_(kind, is_grave ? log_level::error : log_level::warning, now,
        [&] { return options_.name + ": " + text; });
   if (kind == trouble_kind::conflict) return;  // The next load resolves a conflict.

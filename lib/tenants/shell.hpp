@@ -1,5 +1,5 @@
 // The I/O driver of tenants. It runs the state machines `caller` and `holder` on threads, and
-// connects them to ownership, the state store and the application's transport.
+// connects them to ownership, the state store and the other members.
 #pragma once
 
 #include <array>
@@ -23,13 +23,16 @@
 #include "tenants/caller.hpp"
 #include "tenants/envelope.hpp"
 #include "tenants/holder.hpp"
+#include "tenants/links.hpp"
 #include "tenants/store_queue.hpp"
 #include "tenants/store_watch.hpp"
 
 namespace lifering::tenants_detail {
 
 /// Runs the state machines of one `tenants` object on threads.
-class shell final : public std::enable_shared_from_this<shell>, private part {
+class shell final : public std::enable_shared_from_this<shell>,
+                    private part,
+                    private links::listener {
  public:
   using result_handler = std::function<void(result<std::string>)>;
 
@@ -61,8 +64,10 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
     rollback,
     store_error,
     removal,
+    unreachable,
     undecodable,
     one_tenant,
+    port,
     conflict,
     count_
   };
@@ -115,6 +120,21 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   /// The loop of the thread that retries and times out our requests, and reports trouble.
   void run_timers();
 
+  /// Decrypts a request of another member, and counts it if it is none.
+  std::optional<request> open_request(std::string_view message);
+  /// Completes and encrypts the reply to another member's request.
+  std::string seal_reply(reply made, std::uint64_t caller_id, std::uint64_t number) const;
+  bool on_request(links::link_id from, std::string_view message) override;
+  std::optional<std::uint64_t> on_reply(const std::string& address,
+                                        std::string_view message) override;
+  void on_failure(const std::string& address, std::uint64_t number,
+                  const std::string& reason) override;
+  void on_unreachable(const std::string& address, const std::string& reason) override;
+  void on_port_trouble(const std::string& text) override;
+  std::string first_message() const override;
+  /// The reply that sends a caller to this other member.
+  reply redirect_to(const member& other, bool wants_port) const;
+
   /// Serves the request if we hold its tenant, and otherwise redirects it. `own_number` is the
   /// request's number if it comes from this member, and otherwise 0.
   void serve(request asked, reply_handler done, std::uint64_t own_number);
@@ -150,6 +170,8 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   cluster& cluster_;
   const tenants_options options_;
   const tenant_factory factory_;
+  /// The entry of member::services that has the address of a member's port for these tenants.
+  const std::string port_service_ = "lifering.port." + options_.name;
   const envelope envelope_;  ///< Encrypts and decrypts the messages between members.
   const std::shared_ptr<base::callback_thread> callbacks_;
   const base::fork_detector fork_detector_;
@@ -159,6 +181,7 @@ class shell final : public std::enable_shared_from_this<shell>, private part {
   /// The number of batches of requests that are being processed. stop() waits until it is 0.
   std::atomic<unsigned> running_batches_{0};
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
+  std::optional<links> links_;     ///< Empty if we have no port.
   store_queue store_;
   store_watch watch_;
   base::thread_pool workers_{"lifering-change"};

@@ -32,7 +32,6 @@ store_watch::store_watch(cluster& members, std::shared_ptr<state_store> states,
 void store_watch::start(std::shared_ptr<shared_leases> leases, ownership& keys) {
   leases_ = std::move(leases);
   keys_ = &keys;
-  keys.abstain(true);
   listener_ = messenger(cluster_).on_query(topic_, [this](const incoming_query& asked) {
     base::unique_lock lock(mutex_);
     const bool works = standing_.works(base::boot_time());

@@ -2,6 +2,7 @@
 #include <lifering/tenants.hpp>
 
 #include "base/option_checks.hpp"
+#include "base/text.hpp"
 #include "base/threads/calls.hpp"
 #include "base/threads/wait.hpp"
 #include "tenants/shell.hpp"
@@ -66,10 +67,14 @@ using tenants_detail::operation;
 std::optional<problem> tenants_options::validate() const {
   using namespace std::chrono_literals;
   base::option_checks check;
-  check.require(send != nullptr, errc::invalid_option, [] {
-    return "tenants_options::send is empty; give a function that brings a message to "
-           "tenants::receive() of another member";
-  });
+  check.require(bind.empty() || endpoint::parse(bind), errc::invalid_address,
+                [&] { return "bind is " + base::quoted(bind) + "; give IP:PORT or [IPV6]:PORT"; });
+  const auto at = endpoint::parse(advertise);
+  check.require(advertise.empty() || (at && !at->is_unspecified() && at->port != 0),
+                errc::invalid_address, [&] {
+                  return "advertise is " + base::quoted(advertise) +
+                         "; give an IP:PORT that other members reach";
+                });
   check.merge(ownership_options{.name = name, .shard_bits = shard_bits, .lease = lease}.validate());
   check.zero_or_range("idle_timeout", idle_timeout, 2s, std::chrono::years{1});
   check.range("idempotency_time", idempotency_time, 1s, 30 * 24h);

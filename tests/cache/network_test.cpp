@@ -82,7 +82,7 @@ struct node_under_test final : network::listener {
   void on_refused(const std::string& at, instant) override { events.push_back("refused " + at); }
   void on_unanswered(const std::string& at, instant) override { events.push_back("closed " + at); }
   void on_incompatible_group(const std::string& text, bool) override { events.push_back(text); }
-  void on_turned_away(const endpoint&) override { events.push_back("turned away"); }
+  void on_turned_away(const std::string&) override { events.push_back("turned away"); }
   void on_error(const std::string& text) override { events.push_back(text); }
   void on_messages(node_id from, std::vector<message>& messages) override {
     for (const message& each : messages)
@@ -141,7 +141,7 @@ struct node_under_test final : network::listener {
   /// Dials the node as this peer, and waits for the node's hello or for the connection's end.
   peer_end& dial_as(const credentials& peer, const char* source = "127.0.0.1") {
     tcp::socket socket(io, {asio::ip::make_address(source), 0});
-    socket.connect({asio::ip::address_v4::loopback(), links.address().port});
+    socket.connect({asio::ip::address_v4::loopback(), links.port().local().port});
     peer_end& made = ends.emplace_back(std::move(socket), peer, true);
     REQUIRE(run_until([&] { return made.frames.peer() != 0 || made.is_closed; }));
     return made;

@@ -9,7 +9,6 @@
 //   - add TENANT: counts a request in the tenant's memory, and returns the count and proof_of().
 //   - stream TENANT: does the same when the tenant has to go, or else after 15 s.
 //   - deposit LEDGER: raises a counter of lifering::tenants, and returns it.
-//   - relay HEX: takes a message of lifering::tenants from another member.
 //   - get ITEM: returns the item's version from the cache.
 //   - put ITEM: raises the version in the database, and removes the item from the cache.
 //   - browse PAGE: returns when each of 100 constant entries was loaded, or "-" if just now.
@@ -254,34 +253,8 @@ struct ledger final : lifering::tenant {
   long count;
 };
 
-/// Sends the message to another pod, and returns what comes back within two seconds.
-std::string relay(const std::string& to, const std::string& message) {
-  std::string text = "POST /relay/";
-  for (const char byte : message)
-    text += {"0123456789abcdef"[byte >> 4 & 15], "0123456789abcdef"[byte & 15]};
-  text += " HTTP/1.0\r\n\r\n";
-  const int link = ::socket(AF_INET, SOCK_STREAM, 0);
-  const timeval timeout{2 * patience, 0};
-  for (const int option : {SO_SNDTIMEO, SO_RCVTIMEO})
-    ::setsockopt(link, SOL_SOCKET, option, &timeout, sizeof timeout);
-  const in_addr ip{::inet_addr(to.substr(0, to.find(':')).c_str())};
-  const sockaddr_in address{AF_INET, htons(9000), ip, {}};
-  if (::connect(link, reinterpret_cast<const sockaddr*>(&address), sizeof address) == 0)
-    ::send(link, text.data(), text.size(), MSG_NOSIGNAL);
-  text.resize(1000);
-  text.resize(static_cast<std::size_t>(std::max<ssize_t>(::recv(link, text.data(), 1000, 0), 0)));
-  ::close(link);
-  return text.empty() ? "no answer" : text.substr(text.find("\r\n\r\n") + 4);
-}
-
 lifering::tenants_options ledger_options() {
-  const auto send = [](const std::string& to, const std::string& message, const auto& on_reply) {
-    in_background([=] { on_reply(relay(to, message)); }, on_reply);
-  };
-  return {.send = send,
-          .name = "ledgers",
-          .lease = ownership_options().lease,
-          .is_default_ring = false};
+  return {.name = "ledgers", .lease = ownership_options().lease, .is_default_ring = false};
 }
 
 class service {
@@ -300,7 +273,6 @@ class service {
       if (key == "exits-hang") std::signal(SIGTERM, SIG_IGN);
       return from->answer("ok");
     }
-    if (verb == "relay") return receive(from, key);
     obey("requests");
     if (verb == "deposit") return deposit(from, key);
     if (verb == "get") return get(from, key);
@@ -316,13 +288,6 @@ class service {
     ledgers_.change(key, "", {.timeout = 11s}, [from](const result<std::string>& got) {
       got ? from->answer("ok " + got.value) : from->fail(got.message);
     });
-  }
-
-  void receive(const caller& from, const std::string& hex) {
-    std::string message;
-    for (std::size_t at = 0; at + 1 < hex.size(); at += 2)
-      message += static_cast<char>(std::stoi(hex.substr(at, 2), nullptr, 16));
-    ledgers_.receive(message, [from](const std::string& reply) { from->answer(reply); });
   }
 
   void get(const caller& from, const std::string& item) {

@@ -46,6 +46,7 @@ function(follow_page page program)
 endfunction()
 follow_page(cache user_cache)
 follow_page(balancer route_tenants pins)
+follow_page(tenants counter)
 follow_page(shop shop)
 
 lifering_add_test(guide.readme_example COMMAND route_request LABELS long

@@ -67,10 +67,9 @@ int main(int argc, char** argv) {
   options.seeds = {a.cluster.self().address.to_string()};
   instance b(options, leases->connect());
 
-  const lifering::tenants carts(a.cluster, leases->connect(),
-                                std::make_shared<lifering::testing::memory_state_store>(),
-                                [](auto&&...) { return nullptr; },
-                                {.send = [](auto&&...) {}, .lease = 15s, .is_default_ring = false});
+  const lifering::tenants carts(
+      a.cluster, leases->connect(), std::make_shared<lifering::testing::memory_state_store>(),
+      [](auto&&...) { return nullptr; }, {.lease = 15s, .is_default_ring = false});
 
   while (!lifering::routing(a.cluster).pin("a large tenant", "a") ||
          !lifering::extension(a.cluster).claim("spare", {1}, true))

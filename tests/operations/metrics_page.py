@@ -39,7 +39,7 @@ SECTIONS = [
     ("Every member", "", "[metrics.hpp](../../include/lifering/cluster/metrics.hpp) explains the reasons for which input is dropped."),
     ("Pins and claims", "lifering_routing_", "These have one series for each [pin](balancer.md), claim or dedicated member of the cluster."),
     ("Ownership", "lifering_ownership_", "A member has these for each [ownership](ownership.md) object. `group` is that object's name."),
-    ("Tenants", "lifering_tenants_", "A member has these for each [tenants](shop.md) object, beside those of ownership."),
+    ("Tenants", "lifering_tenants_", "A member has these for each [tenants](tenants.md) object, beside those of ownership."),
     ("The cache", "lifering_(cache|shards)_",
      "`service` is the name of the cache node, and `cache` that of one [cache](cache.md) on it. `lifering-cache` counts hits and misses without\n"
      "these labels, has no loads, and is the only one that has clients."),

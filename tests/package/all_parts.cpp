@@ -39,7 +39,8 @@ int main() {
         lifering::etcd_lease_store() && lifering::postgres_lease_store("host=127.0.0.1") &&
             lifering::kubernetes_lease_store(
                 {.server = "https://127.0.0.1:1", .lease_namespace = "default"}));
-  check("tenants checks its options", lifering::tenants_options{}.validate().has_value());
+  check("tenants checks its options",
+        lifering::tenants_options{.state_max = 1}.validate().has_value());
   check("the state stores can be made", lifering::postgres_state_store("host=127.0.0.1") &&
                                             lifering::sqlite_state_store("tenants.db"));
   cluster.leave().or_throw();

@@ -55,7 +55,7 @@ class Shop(unittest.TestCase):
         tenant, connection = self.tenant_of("shop-2"), self.connect()
         for _ in range(100):
             self.assertEqual(self.ask(connection, "POST", "/cart/anvil", tenant), (200, "added\n"))
-        self.assertIn(len(unread_bytes_at(f"{HOSTS['shop-2']}:8080")), range(1, 10))
+        self.assertIn(len(unread_bytes_at(f"{HOSTS['shop-2']}:9946")), range(1, 3))
         self.assertEqual(self.ask(connection, "PUT", "/prices/anvil/7", tenant), (200, "ok\n"))
         self.assertEqual(self.ask(connection, "GET", "/cart", tenant)[1], f"shop-2 holds the cart of {tenant}\n100 anvil at 7\n")
 
@@ -80,7 +80,7 @@ class Shop(unittest.TestCase):
         self.send(client, "PUT", "/cart/rocket/1", frozen)
         for number, connection in enumerate(posts):
             self.send(connection, "POST", "/cart/anvil", frozen, **{"Idempotency-Key": str(number)})
-        eventually(lambda: sum(map(bool, unread_bytes_at(f"{HOSTS['shop-2']}:8080"))) > 3)  # shop-1 has two threads.
+        eventually(lambda: sum(unread_bytes_at(f"{HOSTS['shop-2']}:9946")) > 1000)  # More requests than shop-1 has threads.
         self.assertEqual(self.ask(self.connect(), "GET", "/cart", local)[0], 200)
 
         # On a busy machine the take-over may outlast the timeout of a request.
@@ -90,7 +90,7 @@ class Shop(unittest.TestCase):
         self.answer(client)
         eventually(lambda: self.ask(client, "PUT", "/cart/rocket/2", frozen)[0] == 200)
         holder.send_signal(signal.SIGCONT)
-        eventually(lambda: not any(unread_bytes_at(f"{HOSTS['shop-2']}:8080")))
+        eventually(lambda: not any(unread_bytes_at(f"{HOSTS['shop-2']}:9946")))
         self.shops.wait_until_balanced()
         self.assertIn("\n20 anvil\n2 rocket\n", self.ask(client, "GET", "/cart", frozen)[1])
 

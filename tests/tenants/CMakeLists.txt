@@ -9,7 +9,7 @@ if(NOT LIFERING_SANITIZE MATCHES thread)
     LAYERS base ring swim wire tenants_machine LABELS unit long)
 endif()
 
-lifering_test(tenants SOURCES tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
+lifering_test(tenants SOURCES links_test.cpp tenants_test.cpp LINKS lifering::tenants $<TARGET_NAME_IF_EXISTS:lifering::sqlite> WAITS)
 
 find_program(LIFERING_PYTHON python3 HINTS /usr/bin)
 if(LIFERING_SANITIZE OR NOT LIFERING_PYTHON OR NOT TARGET lifering::postgres)

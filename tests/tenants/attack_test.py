@@ -57,40 +57,52 @@ async def ask(host, line, body=b"", headers=""):
         return 0, b""
 
 
+async def read_frame(reader):
+    return await reader.readexactly(int.from_bytes(await reader.readexactly(4), "big"))
+
+
+def write_frame(writer, message):
+    if not writer.is_closing():
+        writer.write(len(message).to_bytes(4, "big") + message)
+
+
 class Proxy:
-    """The address that a member publishes. It harms about one message in twenty."""
-    replies = collections.deque([b""], 50)
+    """The address that a member publishes for its tenants. It harms about one message in twenty."""
+    seen = collections.deque([b""], 50)
 
     def __init__(self, host):
         self.host = host
 
-    async def deliver(self, message, delay=0):
-        if delay:
-            await asyncio.sleep(delay)
-        return (await ask(self.host, "POST /", message))[1]
+    async def deliver(self, message, delay):
+        """On a connection of its own, perhaps to another member or long after its request has ended."""
+        await asyncio.sleep(delay)
+        with contextlib.suppress(*BROKEN):
+            reader, writer = await asyncio.open_connection(random.choice([self.host, random.choice(HOSTS)]), 9946)
+            with contextlib.closing(writer):
+                write_frame(writer, message)
+                await read_frame(reader)
 
-    async def pass_on(self, message):
-        harm = random.randrange(200)
-        counts["harmed"] += harm < 10
-        damaged = lambda text: text[:(place := random.randrange(len(text) + 1))] + os.urandom(1) + text[place + 1:]
-        if harm in (0, 1):  # A repeat, perhaps long after its request has ended.
-            in_background(self.deliver(message, random.choice([0, 0.1, 3, 20])))
-        if harm == 2:  # It runs late, and its sender has long had the proxy's own answer.
-            in_background(self.deliver(message, random.uniform(0, 20)))
-            return b"503 Service Unavailable"
-        if harm == 3:
-            in_background(Proxy(random.choice(HOSTS)).deliver(random.choice([message, damaged(message), os.urandom(80)])))
-        reply = await self.deliver(message, random.uniform(0, 3) if harm == 4 else 0)
-        other = random.choice(self.replies)
-        self.replies.append(reply)
-        if harm == 5:
-            await asyncio.sleep(random.uniform(0, 3))
-        return {6: None, 7: other, 8: damaged(reply), 9: message}.get(harm, reply)
+    async def pass_on(self, reader, writer):
+        later = asyncio.get_running_loop().call_later
+        with contextlib.suppress(*BROKEN, asyncio.CancelledError), contextlib.closing(writer):
+            while True:
+                message, harm = await read_frame(reader), random.randrange(200)
+                counts["harmed"] += harm < 9
+                other = random.choice(self.seen)
+                self.seen.append(message)
+                if harm in (0, 1, 2):
+                    in_background(self.deliver(message, random.choice([0, 0.1, 3, random.uniform(0, 20)])))
+                if harm in (3, 4):
+                    later(random.uniform(0, 3), write_frame, writer, message)
+                if harm == 5:
+                    return
+                damaged = message[:(place := random.randrange(len(message) + 1))] + os.urandom(1) + message[place + 1:]
+                write_frame(writer, {2: b"", 4: b"", 6: other, 7: damaged, 8: os.urandom(80)}.get(harm, message))
 
     async def converse(self, reader, writer):
         with contextlib.suppress(*BROKEN, asyncio.CancelledError), contextlib.closing(writer):
-            while (reply := await self.pass_on((await read_message(reader))[1])) is not None:
-                writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(reply) + reply)
+            far_reader, far_writer = await asyncio.open_connection(self.host, 9946)
+            await asyncio.gather(self.pass_on(reader, far_writer), self.pass_on(far_reader, writer))
 
 
 class Client:
@@ -153,8 +165,8 @@ class Client:
 
 
 def start(host):
-    members[host] = servers.start(cleanup, [PROGRAM, host, "8080"], stderr=log, env={
-        "LIFERING_NAME": host, "LIFERING_CLUSTER": "carts", "LIFERING_BIND": f"{host}:7946", "LIFERING_SERVICE": f"{host}:8081",
+    members[host] = servers.start(cleanup, [PROGRAM, host, "8080", f"{host}:8081"], stderr=log, env={
+        "LIFERING_NAME": host, "LIFERING_CLUSTER": "carts", "LIFERING_BIND": f"{host}:7946",
         "LIFERING_JOIN": ",".join(HOSTS), "LIFERING_KEY_FILE": str(key), "DATABASE": database.address})
 
 

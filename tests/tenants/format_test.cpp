@@ -22,7 +22,8 @@ const std::string frozen_request =
     "\x39\x02\0\0\0\0\0\0\x80"
     "\x40\xac\x02"
     "\x48\x09"
-    "\x50\x01"s;
+    "\x50\x01"
+    "\x58\x01"s;
 const std::string frozen_reply =
     "\x08\x01"
     "\x12\x02ok"
@@ -40,8 +41,8 @@ const std::string frozen_envelope =
     "\x12\x01n"
     "\x1a\x01z"s;
 
-const request some_request{operation::change,     "acme", "\0\xff"s,       "k", 1, 7,
-                           0x8000'0000'0000'0002, 300,    store_time(9ms), true};
+const request some_request{operation::change,     "acme", "\0\xff"s,       "k",  1,   7,
+                           0x8000'0000'0000'0002, 300,    store_time(9ms), true, true};
 const reply some_reply{reply_type::answered, "ok", {2, 5, store_time(9ms)}, 1, 7};
 const answer some_answer{reply_type::rejected, "no", 0x1'0000'0003};
 const sealed_message some_envelope{"i", "n", "z"};

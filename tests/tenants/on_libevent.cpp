@@ -1,7 +1,7 @@
 // A whole durable service on an event loop, which attack_test.py runs and attacks. `POST /TENANT`
 // adds one of the product in its body, and answers with the quantity. `GET /TENANT` shows the cart.
 //
-//     on_libevent IP PORT        with DATABASE and lifering's variables in the environment
+//     on_libevent IP PORT PROXY      with DATABASE and lifering's variables in the environment
 //
 // A line that ends in "// +" is glue: a server of one process without lifering would not have it.
 #include <event2/buffer.h>
@@ -66,23 +66,6 @@ void post(std::function<void()> work) {                                         
   event_base_once(loop, -1, EV_TIMEOUT, run, new job(std::move(work)), nullptr);                    // +
 }                                                                                                   // +
 
-void send_to(const std::string& address, const std::string& message, auto on_reply) {               // +
-  static std::map<std::string, std::vector<evhttp_connection*>> idle;                               // +
-  auto& kept = idle[address];                                                                       // +
-  const auto host = address.substr(0, address.rfind(':'));                                          // +
-  const auto port = static_cast<std::uint16_t>(std::stoi(address.substr(host.size() + 1)));         // +
-  if (kept.empty()) kept.push_back(evhttp_connection_base_new(loop, nullptr, host.c_str(), port));  // +
-  evhttp_connection* const link = kept.back();                                                      // +
-  kept.pop_back();                                                                                  // +
-  evhttp_connection_set_timeout(link, 10);                                                          // +
-  evhttp_request* const out = evhttp_request_new(                                                   // +
-      [](auto* got, void* it) { (*std::unique_ptr<handler>(static_cast<handler*>(it)))(got); },     // +
-      new handler([=, &kept](auto* got) { kept.push_back(link), on_reply(got ? body_of(got) : ""); }));  // +
-  evhttp_add_header(evhttp_request_get_output_headers(out), "Host", address.c_str());               // +
-  evbuffer_add(evhttp_request_get_output_buffer(out), message.data(), message.size());              // +
-  evhttp_make_request(link, out, EVHTTP_REQ_POST, "/");                                             // +
-}                                                                                                   // +
-
 }  // namespace
 
 int main(int, char** arguments) try {
@@ -92,15 +75,13 @@ int main(int, char** arguments) try {
   static lifering::cluster cluster(lifering::options_from_environment());                           // +
   std::signal(SIGTERM, [](int) { cluster.begin_leave(); });                                         // +
   const std::string database = std::getenv("DATABASE");
-  const auto send = [](auto to, auto bytes, auto done) { post([=] { send_to(to, bytes, done); }); };  // +
   lifering::tenants carts(cluster.start(), lifering::postgres_lease_store(database),                // +
                           lifering::postgres_state_store(database), lifering::make_tenant<cart>,    // +
-                          {.send = send, .lease = std::chrono::seconds(2)});                        // +
+                          {.advertise = arguments[3], .lease = std::chrono::seconds(2)});           // +
 
   handler route = [&](evhttp_request* in) {
     const std::string tenant = evhttp_request_get_uri(in) + 1;
     const auto reply = [in](int status, auto text) { post([=] { respond(in, status, text); }); };   // +
-    if (tenant.empty()) return void(carts.receive(body_of(in), std::bind_front(reply, 200)));       // +
     const auto done = [reply](const lifering::result<std::string>& answer) {                        // +
       reply(answer ? 200 : 503, answer ? answer.value : answer.message);                            // +
     };                                                                                              // +

@@ -26,8 +26,7 @@ int main(int, char** argv) {
   cluster member({.name = "a", .cluster = argv[1], .bind = "127.0.0.1:0"});
   tenants documents(member.start(), file_lease_store(argv[2]),
                     argv[3][0] == '/' ? sqlite_state_store(argv[3]) : postgres_state_store(argv[3]),
-                    make_tenant<document>,
-                    {.send = [](auto&&...) {}, .lease = std::chrono::seconds(1)});
+                    make_tenant<document>, {.lease = std::chrono::seconds(1)});
   const request_options options{.timeout = std::chrono::seconds(1)};
   for (std::string verb, key, rest; std::getline(std::cin >> verb >> key, rest);) {
     const auto done = verb == "read"  ? documents.read(key, "", options)

@@ -82,11 +82,12 @@ struct group {
     made.member.start();
     given.lease = 500ms;
     given.shard_bits = 4;
-    given.send = [this](const std::string& to, const std::string& message, const auto& on_reply) {
-      if (intercept && intercept(message, on_reply)) return;
-      const std::shared_lock lock(mutex);
-      if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
-    };
+    if (has_send)
+      given.send = [this](const std::string& to, const std::string& message, const auto& on_reply) {
+        if (intercept && intercept(message, on_reply)) return;
+        const std::shared_lock lock(mutex);
+        if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
+      };
     made.books.emplace(made.member, leases, own_states ? own_states : states, make_tenant<notebook>,
                        given);
     const std::unique_lock lock(mutex);
@@ -105,6 +106,7 @@ struct group {
   }
 
   bool has_addresses = true;
+  bool has_send = false;  ///< New members send through `intercept` and receive().
   log_memory log;
   testing::network network;
   std::shared_ptr<lease_store> leases = std::make_shared<testing::memory_lease_store>();
@@ -124,6 +126,7 @@ bool is_degraded(const cluster& member) {
 TEST_CASE("Any member takes any request, in each form, and a successor has every change") {
   std::atomic<int> counted = 0;
   group all;
+  all.has_send = GENERATE(false, true);
   auto& a = all.add("a", {.on_request = [&](const std::string&) { ++counted; }});
   CHECK(a.books->change("acme", "1", patient).or_throw() == "1");
   CHECK(counted >= 1);
@@ -156,10 +159,11 @@ TEST_CASE("Bad options and requests get an error that names the value") {
   CHECK(books.change("k", std::string(65537, 'x')).message ==
         "the request has 65537 bytes; the limit is 65536");
   CHECK(books.change("k", "x", {std::string(256, 'k')}).error == errc::message_too_large);
-  CHECK(tenants_options{}.validate().value().text.starts_with("tenants_options::send is empty"));
+  CHECK(tenants_options{.bind = "x"}.validate().value().text.starts_with("bind is \"x\""));
+  CHECK(tenants_options{.advertise = "0.0.0.0:1"}.validate());
   CHECK(
       books.change(std::string(1024, 'k'), std::string(65536, 'x'), {std::string(255, 'k'), 120s}));
-  const tenants_options good{.send = [](auto&&...) {}, .name = "other"};
+  const tenants_options good{.name = "other"};
   cluster& member = all.members.front().member;
   CHECK_THROWS(tenants(member, all.leases, nullptr, make_tenant<notebook>, good));
   CHECK_THROWS(tenants(member, all.leases, all.states, nullptr, good));
@@ -169,7 +173,7 @@ TEST_CASE("Bad options and requests get an error that names the value") {
 TEST_CASE("The options have the ranges that the header names") {
   const auto has_range = [](auto option, auto least, auto most) {
     const auto is_valid = [&](auto value) {
-      tenants_options given{.send = [](auto&&...) {}};
+      tenants_options given;
       given.*option = value;
       return !given.validate();
     };
@@ -250,6 +254,7 @@ TEST_CASE("A request that can't reach its holder says why") {
   std::latch gate(1);
   std::atomic<bool> is_saving = false, send_throws = false;
   group all;
+  all.has_send = true;
   all.has_addresses = GENERATE(true, false);
   all.states->on_save = [&](const auto&) {
     is_saving = true;
@@ -274,6 +279,20 @@ TEST_CASE("A request that can't reach its holder says why") {
   CHECK(comes_to_fail(b, "its queue at the holder has reached queue_max"));
   gate.count_down();
   CHECK(b.read("acme", "", patient).or_throw() == "1");
+}
+
+TEST_CASE("A rollout can go from `send` to the members' own connections") {
+  group all;
+  all.has_send = true;
+  const bool has_port = GENERATE(true, false);
+  tenants& a = *all.add("a", {.bind = has_port ? "0.0.0.0:0" : ""}).books;
+  CHECK(a.change("acme", "1", patient));
+  all.has_send = false;
+  tenants& b = group::outsider(all.add("b"));
+  if (has_port)
+    CHECK(b.change("acme", "2", patient).or_throw() == "2");
+  else
+    CHECK(comes_to_fail(b, "its holder \"a\" has no address; set tenants_options::bind there"));
 }
 
 TEST_CASE("The timer thread wakes at once for a short timeout, and otherwise sleeps") {
@@ -353,6 +372,7 @@ TEST_CASE("The repeats of a request that waits at its holder add no work there")
     is_saving = true;
     gate.wait();
   };
+  all.has_send = true;
   all.intercept = [&](const std::string& message, const auto&) {
     if (++sent == 1) return false;  // The first attempt only fetches a ticket.
     if (!is_captured.exchange(true)) captured.set_value(message);
@@ -529,6 +549,7 @@ TEST_CASE("With a cluster key, messages are secret and can't be forged, also dur
   std::atomic<int> sent = 0;
 
   group strangers;
+  strangers.has_send = true;
   strangers.intercept = [&](const std::string& message, const auto&) {
     if (!is_captured.exchange(true)) unkeyed.set_value(message);
     return false;
@@ -540,6 +561,7 @@ TEST_CASE("With a cluster key, messages are secret and can't be forged, also dur
   CHECK_FALSE(stranger.receive(forged).starts_with("this is no message"));
 
   group all;
+  all.has_send = true;
   all.intercept = [&](const std::string& message, const auto& on_reply) {
     if (message.find("secret") != message.npos) has_leaked = true;
     if (++sent % 3 == 0) return false;

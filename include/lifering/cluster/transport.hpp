@@ -102,8 +102,8 @@ class LIFERING_API transport {
   /// deadline.
   virtual void async_connect(const endpoint& to, connected done) = 0;
 
-  /// Makes a transport for another port of the same member. Each cache_node calls this from its
-  /// constructor, on any thread, and uses TCP sockets if the result is null. It passes its
+  /// Makes a transport for another port of the same member. Each cache_node or `tenants` calls this
+  /// from its constructor, on any thread, and uses TCP sockets if the result is null. It passes its
   /// preferred address to open(), with port 0 for any free port, and sends no datagrams.
   virtual std::shared_ptr<transport> another_port() { return nullptr; }
 

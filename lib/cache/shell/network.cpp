@@ -9,13 +9,6 @@
 namespace lifering::cache_detail {
 namespace {
 
-/// This is short, so that we reconnect soon after a partition has healed.
-constexpr duration connect_timeout = std::chrono::seconds{2};
-/// How long an accepted connection may stay unauthenticated.
-constexpr duration authentication_timeout = std::chrono::seconds{20};
-/// The limit for accepted connections that aren't authenticated yet. A further one evicts the
-/// oldest.
-constexpr std::ptrdiff_t handshakes_max = 128;
 /// The limit for all connections: two for each other node, plus a reserve.
 constexpr std::size_t connections_max = 3 * nodes_max;
 /// The bounds for the size of one read. Most connections carry little, so each starts with a small
@@ -114,7 +107,8 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
   liveness answers;  ///< Tracks whether the peer still confirms our messages.
   const instant began = clock_now();
   /// The connection is closed unless it is authenticated by then.
-  instant deadline = began + (dialed ? connect_timeout : authentication_timeout);
+  instant deadline = began + (dialed ? net::stream_port::connect_timeout
+                                     : net::stream_port::authentication_timeout);
   bool owes_receipt = false;  ///< We have read a message that we have yet to confirm to the peer.
   std::vector<char> input;
   std::size_t filled = 0;  ///< The number of bytes in `input` that are yet to be decoded.
@@ -128,29 +122,23 @@ struct network::link final : net::connection_user, std::enable_shared_from_this<
 
 network::network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
                  const credentials& identity, listener& events)
-    : allow_(member.allow),
-      identity_(identity),
+    : identity_(identity),
       events_(events),
       silence_max_(std::max<duration>(3 * liveness::receipt_interval, identity.settings.lease)),
-      strand_(io.get_executor()) {
-  const auto accept_failed = [this](std::error_code error) {
-    events_.on_error("can't accept connections from other nodes: " + error.message());
-  };
-  const auto accepted = std::bind_front(&network::on_accepted, this);
-  const net::carrier::settings carrier{strand_,       pending_, unused_counters_, nullptr, accepted,
-                                       accept_failed, 0};
-  const auto custom = member.transport ? member.transport->another_port() : nullptr;
-  const char* option =
-      "cache_node_options::bind (--peers), whose default is the gossip port plus 1000";
-  throw_if(custom ? net::open_transport(custom, bind, carrier, port_)
-                  : net::open_sockets(bind, option, carrier, port_));
-}
+      port_(io, member, bind,
+            "cache_node_options::bind (--peers), whose default is the gossip port plus 1000",
+            {std::bind_front(&network::on_accepted, this),
+             [this](const std::string& warning) {
+               if (!has_left_) events_.on_turned_away(warning);
+             },
+             [this](std::error_code error) {
+               events_.on_error("can't accept connections from other nodes: " + error.message());
+             }}) {}
 
 void network::on_accepted(std::unique_ptr<net::connection> accepted, const endpoint& from) {
   if (has_left_) return;
-  if (!allow_.allows(from)) return events_.on_turned_away(from);
   const auto is_unproven = [](auto& at) { return !at->dialed && !at->frames.is_authenticated(); };
-  if (std::ranges::count_if(links_, is_unproven) == handshakes_max)
+  if (std::ranges::count_if(links_, is_unproven) == net::stream_port::unauthenticated_max)
     close(*std::ranges::find_if(links_, is_unproven));
   if (links_.size() >= connections_max) return;
   links_.push_back(std::make_shared<link>(*this, std::move(accepted), from.to_string(), false));
@@ -203,8 +191,7 @@ void network::dial_missing_peers() {
   for (const std::string& address : missing) {
     // After an error, such as a lack of descriptors, the next call dials this address again.
     std::error_code ignored;
-    const auto target = endpoint::parse(address);
-    auto stream = target ? port_->make_connection(*target, ignored) : nullptr;
+    auto stream = port_.make_connection(address, ignored);
     if (!stream) continue;
     links_.push_back(std::make_shared<link>(*this, std::move(stream), address, true));
     links_.back()->stream->connect(links_.back());
@@ -332,7 +319,7 @@ void network::close_connections() {
 }
 
 void network::keep_only_dialed() {
-  pending_.post([this] {
+  port_.pending().post([this] {
     has_left_ = true;
     for (const link_ptr& each : all_links())
       each->dialed && each->frames.peer() != 0 ? each->send_receipt() : close(each);
@@ -344,12 +331,12 @@ void network::keep_only_dialed() {
 // later iteration of the event loop, so this reposts itself up to `iterations_left` times while our
 // last writes are pending.
 void network::stop(int iterations_left) {
-  pending_.post([this, iterations_left] {
+  port_.pending().post([this, iterations_left] {
     const auto is_writing = [](const link_ptr& each) { return !each->in_flight.empty(); };
     if (iterations_left > 0 && std::ranges::any_of(links_, is_writing))
       return stop(iterations_left - 1);
     close_connections();
-    port_->close();
+    port_.close();
   });
 }
 

@@ -21,9 +21,8 @@
 #include <string>
 #include <vector>
 
-#include "base/allow_list.hpp"
 #include "cache/wire/framing.hpp"
-#include "net/carrier.hpp"
+#include "net/stream_port.hpp"
 
 namespace lifering::cache_detail {
 
@@ -45,7 +44,7 @@ class network {
     virtual void on_incompatible_group(const std::string& difference, bool is_certain) = 0;
     virtual void on_messages(node_id from, std::vector<message>& messages) = 0;
     /// We have closed a connection whose source is outside of `options::allow`.
-    virtual void on_turned_away(const endpoint& source) = 0;
+    virtual void on_turned_away(const std::string& warning) = 0;
     virtual void on_error(const std::string& explanation) = 0;
 
    protected:
@@ -56,9 +55,9 @@ class network {
   network(asio::io_context& io, const lifering::options& member, const endpoint& bind,
           const credentials& identity, listener& events);
 
-  endpoint address() const { return port_->local(); }
+  const net::stream_port& port() const { return port_; }
   /// Begins to accept. From then on, the io_context must run until stop() has had its effect.
-  void start() { port_->start(); }
+  void start() { port_.start(); }
 
   /// Keeps connections to exactly these addresses. It also closes connections that are silent, or
   /// whose encryption key is no longer in use. To be called regularly.
@@ -105,17 +104,12 @@ class network {
   void close(link_ptr ending);
   std::vector<link_ptr> all_links() const { return {links_.begin(), links_.end()}; }
 
-  const base::allow_list allow_;  ///< The source addresses from which we accept connections.
   const credentials& identity_;
   listener& events_;  ///< Is told of connections, received messages and errors.
   /// How long a peer may take to answer a handshake or a message.
   const duration silence_max_;
-  const net::io::executor strand_;
-  /// Counts the asynchronous operations of our connections that have yet to complete.
-  net::pending_operations pending_{strand_};
-  net::counters unused_counters_;       ///< net::carrier requires these, but nobody reads them.
-  std::unique_ptr<net::carrier> port_;  ///< Listens on our port, and makes outgoing connections.
-  std::set<std::string> wanted_;        ///< The addresses to which we keep a connection.
+  net::stream_port port_;         ///< Listens on our port, and makes outgoing connections.
+  std::set<std::string> wanted_;  ///< The addresses to which we keep a connection.
   /// The hash of each group member's secret, by which we authenticate that member.
   std::map<node_id, std::uint64_t> commitments_;
   /// When maintain() was last called.

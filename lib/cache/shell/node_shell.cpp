@@ -36,12 +36,8 @@ endpoint bind_address(cluster& members, const cache_node_options& settings) {
     throw_if(problem{errc::name_in_use, "this member has a service named '" + settings.name +
                                             "' already; give each node a name of its own"});
   }
-  if (!settings.bind.empty()) return *endpoint::parse(settings.bind);
-  endpoint at = monitor(members).local_address();
-  const std::string& gossip = monitor(members).settings().bind;
-  const bool any_port = gossip.ends_with(":0") || at.port > UINT16_MAX - default_port_offset;
-  at.port = any_port ? 0 : static_cast<std::uint16_t>(at.port + default_port_offset);
-  return at;
+  return net::stream_port::bind_address(settings.bind, monitor(members).settings(),
+                                        monitor(members).local_address(), default_port_offset);
 }
 
 /// Converts a request's outcome into a result. After an error, `body` is an explanation or empty.
@@ -203,11 +199,7 @@ void node_shell::publish_address(const std::string& address) const try {
 }
 
 std::string node_shell::own_address() const {
-  if (!settings().advertise.empty()) return endpoint::parse(settings().advertise)->to_string();
-  const endpoint bound = network_.address();
-  endpoint at = bound.is_unspecified() ? cluster_.self().address : bound;
-  at.port = bound.port;
-  return at.to_string();
+  return network_.port().advertised(settings().advertise, cluster_.self().address);
 }
 
 void node_shell::start_machine(rejoin_state carried_over) {
@@ -430,11 +422,8 @@ void node_shell::on_unanswered(const std::string& address, instant dialed) {
   });
 }
 
-void node_shell::on_turned_away(const endpoint& source) {
-  const std::string address = source.to_string();
-  allow_warning_ = "connections from " + address.substr(0, address.rfind(':')) +
-                   " are turned away by the allow list (--allow); if that is a sidecar, take the " +
-                   "members' ports out of the mesh";
+void node_shell::on_turned_away(const std::string& warning) {
+  allow_warning_ = warning;
   allow_warning_until_ = clock_now() + error_log_interval;
   on_error(allow_warning_);
 }

@@ -125,7 +125,7 @@ class node_shell final : effects, part, network::listener {
   void on_incompatible_group(const std::string& difference, bool is_certain) override;
   void on_messages(node_id from, std::vector<message>& messages) override;
   /// The allow list has refused a connection from `source`.
-  void on_turned_away(const endpoint& source) override;
+  void on_turned_away(const std::string& warning) override;
   void on_error(const std::string& explanation) override;
 
   /// Calls `done` when the node reaches the state `wanted`, or with an error after the timeout.

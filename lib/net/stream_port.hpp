@@ -1,0 +1,100 @@
+// A member's further TCP port, on which a component talks to its peers. The cache and the tenants
+// have one each, with the same rules for its address and for who may connect.
+#pragma once
+
+#include <asio/io_context.hpp>
+#include <chrono>
+#include <functional>
+#include <lifering/cluster/options.hpp>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "base/allow_list.hpp"
+#include "net/carrier.hpp"
+
+namespace lifering::net {
+
+/// Accepts and makes connections, through the member's transport if that has another port. Use it
+/// on the one thread that runs its io_context.
+class stream_port {
+ public:
+  /// This is short, so that we reconnect soon after a partition has healed.
+  static constexpr std::chrono::seconds connect_timeout{2};
+  /// How long an accepted connection may stay unauthenticated.
+  static constexpr std::chrono::seconds authentication_timeout{20};
+  /// The limit for accepted connections that aren't authenticated yet. A further one evicts the
+  /// oldest.
+  static constexpr std::ptrdiff_t unauthenticated_max = 128;
+
+  struct handlers {
+    std::function<void(std::unique_ptr<connection>, const endpoint& from)> accepted;
+    /// We have closed a connection whose source is outside of `options::allow`.
+    std::function<void(const std::string& warning)> turned_away;
+    std::function<void(std::error_code)> accept_failed;
+  };
+
+  /// Where to listen: at `bind`, or if that is empty, at the gossip port plus `offset`.
+  static endpoint bind_address(const std::string& bind, const options& member, endpoint gossip,
+                               int offset) {
+    if (!bind.empty()) return *endpoint::parse(bind);
+    const bool any_port = member.bind.ends_with(":0") || gossip.port > UINT16_MAX - offset;
+    gossip.port = any_port ? 0 : static_cast<std::uint16_t>(gossip.port + offset);
+    return gossip;
+  }
+
+  /// Listens at `bind`, or throws a std::system_error that names `option`.
+  stream_port(asio::io_context& io, const options& member, const endpoint& bind, const char* option,
+              handlers given)
+      : allow_(member.allow), handlers_(std::move(given)), strand_(io.get_executor()) {
+    const auto accepted = [this](std::unique_ptr<connection> made, const endpoint& from) {
+      if (allow_.allows(from)) return handlers_.accepted(std::move(made), from);
+      const std::string address = from.to_string();
+      handlers_.turned_away("connections from " + address.substr(0, address.rfind(':')) +
+                            " are turned away by the allow list (--allow); if that is a sidecar, "
+                            "take the members' ports out of the mesh");
+    };
+    const carrier::settings with{
+        strand_, pending_, unused_counters_, nullptr, accepted, handlers_.accept_failed, 0};
+    const auto custom = member.transport ? member.transport->another_port() : nullptr;
+    throw_if(custom ? open_transport(custom, bind, with, carrier_)
+                    : open_sockets(bind, option, with, carrier_));
+  }
+
+  /// The address at which peers reach us: `advertise`, or else the port's own, with the IP address
+  /// of `member` in place of a wildcard.
+  std::string advertised(const std::string& advertise, const endpoint& member) const {
+    if (!advertise.empty()) return endpoint::parse(advertise)->to_string();
+    const endpoint bound = carrier_->local();
+    endpoint at = bound.is_unspecified() ? member : bound;
+    at.port = bound.port;
+    return at.to_string();
+  }
+
+  /// Returns a connection that is not connected yet, or null and an error.
+  std::unique_ptr<connection> make_connection(const std::string& address, std::error_code& error) {
+    const auto target = endpoint::parse(address);
+    if (!target) error = errc::invalid_address;
+    return target ? carrier_->make_connection(*target, error) : nullptr;
+  }
+
+  /// Begins to accept. From then on, the io_context must run until close() has had its effect.
+  void start() { carrier_->start(); }
+  /// All connections must have been closed before.
+  void close() { carrier_->close(); }
+
+  endpoint local() const { return carrier_->local(); }
+  const io::executor& strand() const { return strand_; }
+  pending_operations& pending() { return pending_; }
+
+ private:
+  const base::allow_list allow_;
+  const handlers handlers_;
+  const io::executor strand_;
+  /// Counts the asynchronous operations of the connections that have yet to complete.
+  pending_operations pending_{strand_};
+  counters unused_counters_;  ///< A carrier requires these, but nobody reads them.
+  std::unique_ptr<carrier> carrier_;
+};
+
+}  // namespace lifering::net
