@@ -69,6 +69,7 @@ set(rules
   "lib/tenants/envelope.hpp      : std impure value base tenants sodium"
   "lib/tenants/format.cpp        : std tenants protobuf"
   "lib/tenants/links.cpp         : std impure public base net tenants"
+  "lib/tenants/residents.hpp     : std impure base"
   "lib/tenants/shell.hpp         : std impure public base tenants"
   "lib/tenants/store_queue.hpp   : std impure public base tenants"
   "lib/tenants/store_watch.hpp   : std impure public base tenants"

@@ -126,9 +126,15 @@ struct LIFERING_API tenants_options {
   unsigned shard_bits = 10;               ///< See ownership_options::shard_bits.
   std::chrono::milliseconds lease{4000};  ///< See ownership_options::lease.
   bool is_default_ring = true;            ///< See ownership_options::is_default_ring.
-  /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never. Nothing
-  /// else limits the number of tenants in memory, and even a read of an unknown key creates one.
+  /// A tenant is unloaded after this time without requests; 2 s to 1 year, or 0 for never.
   std::chrono::milliseconds idle_timeout = std::chrono::minutes{10};
+  /// Beyond this many bytes, the tenants that were used least recently are unloaded; at least 1
+  /// KiB, with no upper limit. A tenant counts as twice its encoded state, four times its key, and
+  /// 2 KiB, even if it was only read and has no state. The sum is checked four times a second.
+  std::size_t memory_max = 128 << 20;
+  /// How many threads may run your functions at once, 1 to 10,000. A function that hangs keeps its
+  /// thread, and after 30 s the log and `lifering status` name its tenant.
+  unsigned threads_max = 256;
 
   /// How long an idempotency key is remembered, by the state store's clock; 1 s to 30 days. The
   /// keys are only in the store. Every answer, also one without a key, stays there until 30 s after

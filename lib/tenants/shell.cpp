@@ -13,10 +13,14 @@ namespace {
 using namespace std::chrono_literals;
 using base::boot_time;
 
-/// How often we update our health report.
+/// How often we unload tenants that don't fit, and update our health report.
 constexpr milliseconds housekeeping_interval{250};
 /// For how long the status mentions an error.
 constexpr milliseconds trouble_shown_for{10'000};
+/// A tenant whose function has run for this long is reported. That is checked every
+/// `hung_check_interval`.
+constexpr milliseconds hung_after{30'000};
+constexpr milliseconds hung_check_interval{2000};
 /// The most requests of one tenant that are processed together and share one save.
 constexpr std::size_t batch_max = 256;
 constexpr const char* stopped_text = "this member has stopped serving tenants";
@@ -48,7 +52,8 @@ void shell::start(std::shared_ptr<lease_store> leases) {
   // there is no `release` handler, and a move waits only for the running requests.
   const auto acquire = [this](const tenure& held) {
     held.state() = std::make_shared<held_tenant>(
-        holder(held.key(), options_, factory_, base::rng(base::random_seed())));
+        holder(held.key(), options_, factory_, base::rng(base::random_seed())), residents_,
+        steady_of(boot_time()));
   };
   const auto shared = std::make_shared<shared_leases>(
       std::move(leases), monitor(cluster_).settings().cluster, options_.name);
@@ -182,10 +187,16 @@ void shell::send(const caller::attempt& made) {
 }
 
 void shell::run_timers() {
-  for (time_point next_housekeeping{}; !is_stopped_;) {
+  for (time_point next_housekeeping{}, next_hung_check{}; !is_stopped_;) {
     drive([this](time_point now) LIFERING_REQUIRES(mutex_) { caller_.advance(now); });
     if (boot_time() >= next_housekeeping) {
       next_housekeeping = boot_time() + housekeeping_interval;
+      for (const std::string& key : residents_->choose_to_unload(options_.memory_max))
+        static_cast<void>(keys_->deactivate(key));
+      if (boot_time() >= next_hung_check) {
+        next_hung_check = boot_time() + hung_check_interval;
+        report_hung_tenant();
+      }
       report();
     }
     base::unique_lock lock(mutex_);
@@ -247,6 +258,14 @@ std::string shell::first_message() const {
 
 // --- The requests that we are asked to serve ---
 
+auto shell::run_machine(held_tenant& state, const guard& held, auto input) const {
+  const member_snapshot now = snapshot_for(held);
+  state.resident.begin_use(now.clocks.steady);
+  auto outcome = input(now);
+  state.resident.end_use();
+  return outcome;
+}
+
 std::optional<request> shell::open_request(std::string_view message) {
   auto asked = envelope_.open<request>(message);
   if (asked) return asked;
@@ -281,7 +300,8 @@ std::optional<reply> shell::read_at_once(std::string_view key, std::string_view 
   const held_tenant_ptr& state = held->get<held_tenant_ptr>();
   if (const base::unique_lock lock(state->mutex); std::exchange(state->is_busy, true))
     return std::nullopt;
-  auto made = state->machine.read_at_once(body, snapshot_for(held));
+  auto made = run_machine(*state, held,
+                          [&](const auto& now) { return state->machine.read_at_once(body, now); });
   start_next_batch(state);
   if (made) call_on_request(held->key());
   return made;
@@ -361,7 +381,9 @@ void shell::begin_batch(const held_tenant_ptr& state) {
     requests.push_back(std::move(state->batch.emplace_back(std::move(state->queue.front())).asked));
   }
   lock.unlock();
-  proceed(state, state->machine.begin(std::move(requests), snapshot_for(state->batch[0].held)));
+  proceed(state, run_machine(*state, state->batch[0].held, [&](const auto& now) {
+            return state->machine.begin(std::move(requests), now);
+          }));
 }
 
 void shell::proceed(const held_tenant_ptr& state, holder::need next) {
@@ -373,7 +395,9 @@ void shell::proceed(const held_tenant_ptr& state, holder::need next) {
     state->has_load_failed = !found;
     if (found) watch_.set_time(found.value.time);
     workers_.post([this, state, found = std::move(found)]() mutable {
-      proceed(state, state->machine.loaded(std::move(found), snapshot_for(state->batch[0].held)));
+      proceed(state, run_machine(*state, state->batch[0].held, [&](const auto& now) {
+                return state->machine.loaded(std::move(found), now);
+              }));
     });
   };
   const auto saved = [this, state, began = boot_time()](const result<state_record>& written) {
@@ -388,6 +412,7 @@ void shell::proceed(const held_tenant_ptr& state, holder::need next) {
 }
 
 void shell::end_batch(const held_tenant_ptr& state) {
+  state->resident.set_state_size(state->machine.size());
   std::vector<admitted_request> batch = std::exchange(state->batch, {});
   std::vector<request> requests = std::exchange(state->machine.batch(), {});
   std::vector<reply> replies = std::exchange(state->machine.replies(), {});
@@ -434,6 +459,15 @@ void shell::call_on_request(const std::string& key) const {
 
 // --- What the operator sees ---
 
+void shell::report_hung_tenant() {
+  const time_point now = boot_time();
+  const auto key = residents_->running_since(steady_of(std::max(now - hung_after, time_point{})));
+  if (!key) return;
+  const base::unique_lock lock(mutex_);
+  note_trouble(trouble_kind::hung,
+               "a function of the tenant " + base::quoted(*key) + " has not returned for 30 s");
+}
+
 void shell::take_notice(const holder::notice& found, const record_version& known) {
   using enum holder::notice::kind;
   const bool is_new_loss = watch_.take_notice(found, known);
@@ -469,7 +503,8 @@ void shell::note_trouble(trouble_kind kind, const std::string& text) {
       kind == trouble_kind::rollback || (kind == trouble_kind::standing && !watch_.may_serve());
   // Runbook: "the state store fails for", "the state store has lost acknowledged writes",
   // "a record that can't be decoded", "this member takes no tenants",
-  // "can't reach the tenants of", "turned away by the allow list"
+  // "can't reach the tenants of", "turned away by the allow list",
+  // "has not returned for"
   log_(kind, is_grave ? log_level::error : log_level::warning, now,
        [&] { return options_.name + ": " + text; });
   if (kind == trouble_kind::conflict) return;  // The next load resolves a conflict.
@@ -488,7 +523,7 @@ std::pair<std::string, bool> shell::trouble(time_point now) {
   set(trouble_kind::removal, "the state store fails for expired answers: ", removal);
   for (std::size_t i = 0; i < troubles_.size(); ++i) {
     if (now < troubles_[i].until)
-      return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::undecodable)};
+      return {troubles_[i].text, i < static_cast<std::size_t>(trouble_kind::hung)};
   }
   return {};
 }

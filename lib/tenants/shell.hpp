@@ -24,6 +24,7 @@
 #include "tenants/envelope.hpp"
 #include "tenants/holder.hpp"
 #include "tenants/links.hpp"
+#include "tenants/residents.hpp"
 #include "tenants/store_queue.hpp"
 #include "tenants/store_watch.hpp"
 
@@ -58,13 +59,14 @@ class shell final : public std::enable_shared_from_this<shell>,
  private:
   using reply_handler = std::function<void(reply)>;
 
-  /// The kinds of trouble, the gravest first. From `undecodable` on, the member counts as healthy.
+  /// The kinds of trouble, the gravest first. From `hung` on, the member counts as healthy.
   enum class trouble_kind {
     standing,
     rollback,
     store_error,
     removal,
     unreachable,
+    hung,
     undecodable,
     one_tenant,
     port,
@@ -87,7 +89,10 @@ class shell final : public std::enable_shared_from_this<shell>,
   /// The state of a tenant that this member holds. A thread sets `is_busy` to get exclusive use of
   /// `machine`, for one batch or one read.
   struct held_tenant {
-    explicit held_tenant(holder given) : machine(std::move(given)) {}
+    held_tenant(holder given, std::shared_ptr<residents> all, std::uint64_t now)
+        : resident(std::move(all), given.known().key, now), machine(std::move(given)) {}
+
+    residents::entry resident;
 
     // Only the thread that has set `is_busy` uses these.
     holder machine;
@@ -154,9 +159,12 @@ class shell final : public std::enable_shared_from_this<shell>,
   ticket own_ticket(time_point now) const;
   /// Why a request can't be served here, if the state store is to blame; or else `otherwise`.
   std::string explain(const std::string& otherwise);
+  /// Passes an input that may run the application's code to the tenant's state machine.
+  auto run_machine(held_tenant& state, const guard& held, auto input) const;
   /// Calls the application's hook tenants_options::on_request.
   void call_on_request(const std::string& key) const;
 
+  void report_hung_tenant();
   /// Logs and counts an event from a tenant's state machine.
   void take_notice(const holder::notice& found, const record_version& known);
   /// What is wrong, and whether it concerns the whole member rather than one tenant.
@@ -180,11 +188,12 @@ class shell final : public std::enable_shared_from_this<shell>,
   std::atomic<bool> is_stopped_{false};
   /// The number of batches of requests that are being processed. stop() waits until it is 0.
   std::atomic<unsigned> running_batches_{0};
+  const std::shared_ptr<residents> residents_ = std::make_shared<residents>();
   std::optional<ownership> keys_;  ///< Decides which tenants this member holds.
   std::optional<links> links_;     ///< Empty if we have no port.
   store_queue store_;
   store_watch watch_;
-  base::thread_pool workers_{"lifering-change"};
+  base::thread_pool workers_{"lifering-change", options_.threads_max};
   std::jthread timer_thread_;
   /// Whether the cluster has a report of ours, which report() must withdraw once the trouble is
   /// over. After start(), only the timer thread uses this flag.

@@ -81,6 +81,8 @@ std::optional<problem> tenants_options::validate() const {
   check.range("request_max", request_max, 1 << 10, 256 << 20);
   check.range("state_max", state_max, 1 << 10, 256 << 20);
   check.range("queue_max", queue_max, 1 << 10, 256 << 20);
+  check.range("memory_max", memory_max, 1 << 10, SIZE_MAX);
+  check.range("threads_max", threads_max, 1, 10'000);
   check.range("store_threads", store_threads, 1, 256);
   check.range("store_timeout", store_timeout, 10ms, 1min);
   return check.result();

@@ -5,6 +5,7 @@
 #include "simulator.hpp"
 #include "support/catch.hpp"
 #include "support/sanitized.hpp"
+#include "tenants/residents.hpp"
 #include "tenants/rollback_watch.hpp"
 #include "tenants/store_standing.hpp"
 
@@ -377,6 +378,27 @@ TEST_CASE("A member steps aside only while the store fails for it alone") {
   CHECK(standing.abstains());
   standing.checked(at(85s), "");
   CHECK_FALSE(standing.abstains());
+}
+
+TEST_CASE("The tenants that were used least recently are unloaded, and one that hangs is named") {
+  using keys = std::vector<std::string>;
+  const auto all = std::make_shared<residents>();
+  std::list<residents::entry> entries;
+  for (const char* key : {"a", "b", "c", "d", "e"})
+    entries.emplace_back(all, key, entries.size()).set_state_size(974);  // So it counts as 4000.
+  entries.front().begin_use(10);
+  entries.front().end_use();
+  std::next(entries.begin())->begin_use(1);
+  CHECK(all->choose_to_unload(20'000) == keys{});
+  CHECK(all->choose_to_unload(19'999) == keys{"c"});
+  CHECK(all->choose_to_unload(16'000) == keys{});
+  CHECK(all->choose_to_unload(13'000) == keys{"d", "e"});
+  entries.back().set_state_size(1'000'000);
+  entries.pop_back();
+  entries.pop_front();
+  CHECK(all->choose_to_unload(4000) == keys{});
+  CHECK(all->running_since(10) == "b");
+  CHECK_FALSE(all->running_since(0));
 }
 
 TEST_CASE("An answer and a state may have exactly the size of their limits") {

@@ -88,8 +88,7 @@ struct group {
         const std::shared_lock lock(mutex);
         if (reachable.contains(to)) reachable.at(to)->receive(message, on_reply);
       };
-    made.books.emplace(made.member, leases, own_states ? own_states : states, make_tenant<notebook>,
-                       given);
+    made.books.emplace(made.member, leases, own_states ? own_states : states, make, given);
     const std::unique_lock lock(mutex);
     reachable[name] = &*made.books;
     return made;
@@ -105,6 +104,7 @@ struct group {
     return *each.books;
   }
 
+  tenant_factory make = make_tenant<notebook>;
   bool has_addresses = true;
   bool has_send = false;  ///< New members send through `intercept` and receive().
   log_memory log;
@@ -186,6 +186,7 @@ TEST_CASE("The options have the ranges that the header names") {
   CHECK(has_range(&given::idle_timeout, 2000ms, 31'556'952'000ms));
   CHECK(has_range(&given::idempotency_time, 1000ms, 2'592'000'000ms));
   CHECK(has_range(&given::store_timeout, 10ms, 60'000ms));
+  CHECK(has_range(&given::threads_max, 1U, 10'000U));
   CHECK(has_range(&given::store_threads, 1U, 256U));
 }
 
@@ -338,6 +339,48 @@ TEST_CASE("Open requests have a limit, and end when they are canceled or the obj
   CHECK(eventually([&] { return is_degraded(a.member); }));
   a.books.reset();
   CHECK(endings[2].get_future().get() == errc::stopped);
+}
+
+TEST_CASE("Memory and threads keep their limits, and an unloaded tenant comes back") {
+  std::atomic<int> running = 0;
+  std::atomic<bool> is_crowded = false;
+  std::atomic<std::size_t> answered = 0;
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    if (++running > 3) is_crowded = true;
+    std::this_thread::sleep_for(1ms);
+    --running;
+    return make_tenant<notebook>(key, stored);
+  };
+  tenants& books = *all.add("a", {.memory_max = 100'000, .threads_max = 3}).books;
+  for (int key = 0; key < 200; ++key) {
+    books.change(std::to_string(key), std::string(4000, 'x'), patient,
+                 [&](const auto& got) { answered += got ? 1 : 0; });
+  }
+  CHECK(eventually([&] { return answered == 200 && books.status().ownership.active_keys <= 10; }));
+  CHECK_FALSE(is_crowded);
+  for (int key = 0; key < 20; ++key)
+    CHECK(books.read(std::to_string(key), "", patient).or_throw().size() == 4000);
+}
+
+TEST_CASE("A tenant that hangs is reported, and its member stays healthy", "[long]") {
+  std::latch gate(1);
+  group all;
+  all.make = [&](const std::string& key, std::string_view stored) {
+    if (key == "hung") gate.wait();
+    return make_tenant<notebook>(key, stored);
+  };
+  auto& a = all.add("a");
+  a.books->read("hung", "", patient, [](const auto&) {});
+  const auto is_reported = [&] {
+    return all.log.says("a function of the tenant \"hung\" has not returned");
+  };
+  CHECK((eventually(is_reported) || eventually(is_reported) || eventually(is_reported)));
+  CHECK(eventually(
+      [&] { return !extension(a.member).component_reports()["tenants store"].summary.empty(); }));
+  CHECK_FALSE(is_degraded(a.member));
+  CHECK(a.books->change("acme", "1", patient));
+  gate.count_down();
 }
 
 TEST_CASE("A tenant that the store rejects doesn't fail those that share its save") {
